@@ -160,6 +160,23 @@ impl Config {
         Ok(())
     }
 
+    /// Limits the entries in flight, so that they fit into a log of `log_bytes` bytes. `in_flight_bytes_min` is what a small log must allow.
+    ///
+    /// Entries that are proposed and not committed cannot be truncated. If those of a few leaders could fill the logs of all replicas,
+    /// no log would take what the others need to commit theirs.
+    #[must_use]
+    pub fn within_log(self, log_bytes: u64, in_flight_bytes_min: usize) -> Self {
+        let of_log = |part| usize::try_from(log_bytes / part).unwrap_or(usize::MAX);
+        let in_flight = of_log(8).max(in_flight_bytes_min);
+        Self {
+            in_flight_bytes_max: self.in_flight_bytes_max.min(in_flight),
+            host_in_flight_bytes_max: self.host_in_flight_bytes_max.min(in_flight),
+            turn_message_bytes_max: self.turn_message_bytes_max.min(in_flight),
+            snapshot_log_bytes_max: self.snapshot_log_bytes_max.min(of_log(4)),
+            ..self
+        }
+    }
+
     /// How long a follower keeps its promise after it has heard from the leader (R2).
     #[must_use]
     pub fn election_timeout(&self) -> Duration {

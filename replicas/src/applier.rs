@@ -27,6 +27,7 @@ use stator_consensus::{ApplyJob, Event, InstallJob, ReplicaView};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
 use stator_storage::machine::{Applier, GroupId};
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::PartitionApplier;
 use stator_storage::partition::entry::{asks_for_sums, up_to_sums};
 use stator_storage::{Error, Result};
@@ -223,6 +224,16 @@ impl ApplyLoop {
         }
     }
 
+    /// Whether a snapshot is partly installed.
+    #[must_use]
+    pub fn is_installing(&self) -> bool {
+        let has_begun = |replica: &Applying| match &replica.phase {
+            Phase::Installing(installation) => installation.run.has_begun(),
+            _ => false,
+        };
+        self.replicas.values().any(has_begun)
+    }
+
     /// Starts the thread. It ends when the mailbox is closed and empty.
     ///
     /// # Errors
@@ -359,8 +370,12 @@ impl Applying {
             self.applier.apply(piece)?;
             let Some(last) = piece.last() else { continue };
             self.applied = last.index;
-            if asks_for_sums(&last.data) {
-                views.keep(job.group, last.index, self.applier.view()?, now_ns);
+            let asking = match planted(Mutation::SumsLate) {
+                true => piece.iter().rfind(|entry| asks_for_sums(&entry.data)),
+                false => Some(last).filter(|last| asks_for_sums(&last.data)),
+            };
+            if let Some(asking) = asking {
+                views.keep(job.group, asking.index, self.applier.view()?, now_ns);
             }
         }
         Ok(())

@@ -186,7 +186,7 @@ impl FlushLoop {
             }
             Err(error) => {
                 // Report only the first failure since the engine was flushed or reopened, because a disk can stay full for a long time.
-                if self.reported != Some(reopened) {
+                if self.reported != Some(reopened) && !planted(Mutation::FlushFailureIgnored) {
                     tracing::error!(%error, "cannot flush the engine");
                     self.reported = Some(reopened);
                     self.links

@@ -296,6 +296,7 @@ impl HostLoop {
 
     fn append(&self, turn: Option<u64>, records: &[Record]) -> stator_storage::Result<()> {
         let (mailbox, failed) = (self.links.mailbox.clone(), self.on_failure());
+        self.links.recorder.offered(&self.links.log, records);
         self.links.log.append(records, move |result| match (result, turn) {
             (Ok(()), Some(turn)) => {
                 mailbox.push(Event::Persisted { turn });
@@ -326,6 +327,7 @@ impl HostLoop {
             return;
         }
         let failed = self.on_failure();
+        self.links.recorder.offered(log, &releasing);
         let appended = log.append(&releasing, move |result| {
             if let Err(error) = result {
                 failed(&error);

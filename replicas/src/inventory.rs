@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use stator_consensus::group::FIRST_MARK;
 use stator_consensus::{GroupId, Recovered};
 use stator_storage::engine::Engine;
 use stator_storage::log::{GroupRecovery, Recovery};
@@ -75,6 +76,20 @@ impl Inventory {
         self.start.iter().any(|found| found.spec.group == group)
             || self.lost.contains_key(&group)
             || self.failed.contains_key(&group)
+    }
+}
+
+/// What a replica starts from whose engine is rebuilt: its votes and entries count (R8), and it has data only if its log begins behind the made-up first entry (R14).
+#[must_use]
+pub fn recovered_without_data(known: &GroupRecovery) -> Recovered {
+    let mark = (known.mark.index, known.mark.term);
+    Recovered {
+        term: known.hard_state.term,
+        vote: known.hard_state.vote,
+        commit: known.hard_state.commit,
+        mark,
+        terms: known.terms.clone(),
+        applied: if mark == FIRST_MARK { FIRST_MARK } else { (0, 0) },
     }
 }
 

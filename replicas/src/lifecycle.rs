@@ -7,6 +7,7 @@ use stator_consensus::{
     Event, GroupSpec, Member, NodeId, Recovered, ReplicaId, ReplicaView, StartGroup,
 };
 use stator_storage::engine::Engine;
+use stator_storage::log::Log;
 use stator_storage::machine::{AppliedMark, GroupId};
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::spec::list_specs;
@@ -27,6 +28,7 @@ const DELETE_STEP: usize = 2000;
 /// The parts of a node that are needed to start and remove replicas.
 pub struct Lifecycle {
     pub engine: Arc<dyn Engine>,
+    pub log: Arc<Log>,
     pub known_items: Arc<KnownItems>,
     pub replicas: Arc<Replicas>,
     pub host: HostMailbox,
@@ -43,6 +45,32 @@ pub struct Removal {
 }
 
 impl Lifecycle {
+    /// Whether this node must create a replica. Returns false if the replica runs already. `is_rebuilt` says that the node rebuilds its engine, so the replica
+    /// continues with its log.
+    ///
+    /// # Errors
+    /// The reason why the replica must not be created.
+    pub fn is_missing(&self, group: GroupId, is_rebuilt: bool) -> Result<bool, String> {
+        if self.replicas.get(group).is_some() {
+            return Ok(false);
+        }
+        if planted(Mutation::RemovedMadeAgain) {
+            return Ok(true);
+        }
+        if self.replicas.was_removed(group) {
+            return Err(format!("the replica of group {} was removed from this node", group.0));
+        }
+        // A replica that has voted or acknowledged anything must not begin again under its id (R8).
+        let is_known = self.log.mark(group).is_some() && !is_rebuilt;
+        if self.replicas.has_failed(group) || is_known {
+            return Err(format!(
+                "the replica of group {} existed here before, and its data is damaged or lost",
+                group.0
+            ));
+        }
+        Ok(true)
+    }
+
     /// Starts a replica that is in the engine. While the engine is being rebuilt, the replica serves no reads until it has applied all
     /// entries that its log knows to be committed.
     ///
@@ -86,7 +114,10 @@ impl Lifecycle {
     /// lost, the replica starts without data and requests another one, or fails if no other node has the partition.
     fn start_group(&self, mut start: StartGroup<PartitionEvaluator>) {
         let (host, group, mark) = (self.host.clone(), start.spec.group, start.recovered.mark);
-        if start.recovered.applied.0 >= mark.0 || planted(Mutation::InstallNotRedone) {
+        if planted(Mutation::InstallNotRedone) {
+            start.recovered.applied = start.recovered.applied.max(mark);
+        }
+        if start.recovered.applied.0 >= mark.0 {
             host.push(Event::Start(Box::new(start)));
             return;
         }
@@ -112,7 +143,12 @@ impl Lifecycle {
     pub fn remove(&self, group: GroupId) -> Removal {
         self.replicas.note_removed(group);
         self.replicas.remove(group);
-        let logged = self.replicas.tombstone(group);
+        let mut logged = self.replicas.tombstone(group);
+        if planted(Mutation::DeletedBeforeTombstone) {
+            let (send, early) = oneshot::channel();
+            let _ = send.send(());
+            logged = early;
+        }
         self.host.push(Event::Remove { group });
         let (done, stopped) = oneshot::channel();
         let done = Box::new(move || {

@@ -211,6 +211,18 @@ impl<T> Inbox<T> {
         self.shared.lock().waiting.extract_if(.., |event| is_wanted(event)).collect()
     }
 
+    /// Lets the consumer sleep until a producer wakes it, unless an event waits. For a consumer that is driven by steps instead of [`Inbox::drain`].
+    pub fn rest(&self) {
+        let mut state = self.shared.lock();
+        state.asleep = state.waiting.is_empty() && !state.closed;
+    }
+
+    /// Whether a producer has woken the consumer since [`Inbox::rest`], or the consumer did not go to sleep.
+    #[must_use]
+    pub fn is_awake(&self) -> bool {
+        !self.shared.lock().asleep
+    }
+
     /// Sleeps until a producer wakes the consumer, or the time is over. May also return earlier.
     fn sleep<'a>(
         &'a self,

@@ -37,6 +37,9 @@ pub trait Recorder: Send + Sync + 'static {
     /// A host has finished a turn, and carries out its effects next.
     fn turn(&self, _effects: &Effects<PartitionEvaluator, Token>) {}
 
+    /// The log receives this batch next, and may refuse it.
+    fn offered(&self, _log: &Log, _records: &[Record]) {}
+
     /// The log has accepted a batch, but not synced it yet.
     fn staged(&self, _log: &Log, _records: &[Record]) {}
 

@@ -48,7 +48,7 @@ const WRITE_BYTES_MAX: usize = stator_model::limits::LOGGED_WRITE_BYTES_MAX + (9
 const LOG_SEGMENT_MIN: ByteSize = ByteSize::mib(8);
 
 /// The least that requests and entries in flight may take of a small log: the largest write fits several times.
-const UNCOMMITTED_BYTES_MIN: usize = 6 << 20;
+const IN_FLIGHT_BYTES_MIN: usize = 6 << 20;
 
 /// The settings of a node. Each field is a key of the file, a variable and a flag; [`PartialConfig`] documents them.
 #[derive(Clone, Debug, PartialEq)]
@@ -185,24 +185,12 @@ impl NodeConfig {
 
     /// The timing and limits of Raft groups, according to [`NodeConfig::reads`], [`NodeConfig::memory_plan`] and
     /// [`NodeConfig::log_budget`].
-    ///
-    /// Entries that are proposed and not committed cannot be truncated. If those of a few leaders could fill the logs of all replicas,
-    /// no log would take what the others need to commit theirs.
     #[must_use]
     pub fn consensus(&self) -> stator_consensus::Config {
         let leases = self.timing.leases && self.reads == ReadMode::Lease;
-        let of_log = |part| usize::try_from(self.log_budget.bytes() / part).unwrap_or(usize::MAX);
-        let uncommitted = of_log(8).max(UNCOMMITTED_BYTES_MIN);
         let within = self.memory_plan().consensus(self.timing);
-        stator_consensus::Config {
-            leases,
-            entry_bytes_max: self.entry_bytes_max(),
-            in_flight_bytes_max: within.in_flight_bytes_max.min(uncommitted),
-            host_in_flight_bytes_max: within.host_in_flight_bytes_max.min(uncommitted),
-            turn_message_bytes_max: within.turn_message_bytes_max.min(uncommitted),
-            snapshot_log_bytes_max: within.snapshot_log_bytes_max.min(of_log(4)),
-            ..within
-        }
+        stator_consensus::Config { leases, entry_bytes_max: self.entry_bytes_max(), ..within }
+            .within_log(self.log_budget.bytes(), IN_FLIGHT_BYTES_MIN)
     }
 
     /// The limit for the requests in one entry, in bytes. An entry must fit into the log of every node, and other nodes may have the smallest

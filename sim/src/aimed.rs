@@ -13,7 +13,7 @@ impl World {
     /// The node that leads a group, if one does; of several that think so, the one of the highest term.
     pub(crate) fn leader_of(&self, group: GroupId) -> Option<usize> {
         let leading = self.nodes.iter().enumerate().filter_map(|(at, node)| {
-            let status = node.process.as_ref()?.host.status(group)?;
+            let status = node.process.as_ref()?.status(group)?;
             (status.leads && !node.paused).then_some((status.term, at))
         });
         leading.max().map(|(_, at)| at)
@@ -60,8 +60,7 @@ impl World {
     /// The log of a node lets go of everything that its engine durably holds.
     pub(crate) fn press(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
-        let applied: Vec<_> =
-            process.replicas.iter().map(|(group, replica)| (*group, replica.applied)).collect();
+        let applied = process.lifecycle.replicas.applied();
         for (group, index) in applied {
             self.tell(node, Event::Pressure { group, index });
         }
@@ -93,6 +92,24 @@ impl World {
         self.nodes[first].dies_elected = true;
         let to = Some(replica_id(group, first));
         self.tell(leader, Event::HandOver { group, to });
+    }
+
+    /// Cuts off a node that has just renewed its lease on a group, if that is planned. The other nodes elect a leader as soon as they may, and the
+    /// lease must have ended by then.
+    pub(crate) fn cut_off_leased(&mut self, node: usize) {
+        let state = &mut self.nodes[node];
+        let Some(group) = state.cut_off_leased else { return };
+        let nearly_all = self.plan.config.usable_lease().mul_f64(0.98);
+        let end_ns = state.clock.monotonic_ns(self.now) + nearly_all.as_nanos() as u64;
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
+        if replica.is_none_or(|replica| replica.view.begin(end_ns).is_none()) {
+            return;
+        }
+        state.cut_off_leased = None;
+        let others = (0..NODES).filter(|other| *other != node);
+        let links = others.flat_map(|other| [(node, other), (other, node)]).collect();
+        let state = Link { cut: true, ..Link::SOUND };
+        self.strike(Fault::Links { links, state, for_ns: 2 * SECOND });
     }
 
     /// What followers said to a leader comes once more after they have lost it.

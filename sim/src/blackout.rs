@@ -45,12 +45,12 @@ impl World {
 fn is_at(node: &Node, moment: Moment) -> bool {
     let Some(process) = &node.process else { return false };
     if moment == Moment::Installation {
-        return process.installing.as_ref().is_some_and(|installing| installing.begun);
+        return process.applier.is_installing();
     }
-    let Some((write, done)) = &process.log.write else { return false };
+    let Some((write, done)) = process.writer.writing() else { return false };
     let last = done.checked_sub(1).and_then(|last| write.ops.get(last));
     let is_unsynced = matches!(last, Some(DiskOp::Write { .. }))
-        && matches!(write.ops.get(*done), Some(DiskOp::Sync { .. }));
+        && matches!(write.ops.get(done), Some(DiskOp::Sync { .. }));
     let Some(number) = write.number().filter(|_| is_unsynced) else { return false };
     let has = |is_one: fn(&Record) -> bool| node.shadow.is_under_way(number, is_one);
     match moment {

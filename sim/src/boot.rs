@@ -1,30 +1,37 @@
-//! How nodes begin, die and come back: by the real recovery of the log, and the same look at the engine as a real node takes.
+//! How nodes start, crash and start again: the log is recovered, and the replicas are found, by the code that a real node runs.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use stator_consensus::group::FIRST_MARK;
-use stator_consensus::{Event, GroupId, Host, Recovered, ReplicaView, StartGroup};
+use stator_consensus::{GroupId, Recovered};
+use stator_replicas::applier::{ApplyLinks, ApplyLoop, ApplyMailbox};
+use stator_replicas::clock::TestClock;
+use stator_replicas::damage::Inspector;
+use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::flusher::{FlushLinks, FlushLoop};
+use stator_replicas::host::{HostLinks, HostLoop};
+use stator_replicas::inventory::Inventory;
+use stator_replicas::lifecycle::{Lifecycle, create, first_mark, free_at_once};
+use stator_replicas::mailbox::mailbox;
+use stator_replicas::snapshots::files::SnapshotFiles;
+use stator_replicas::views::Views;
+use stator_replicas::{Clock, EngineLosses, Fatal, Recorder, Replicas};
 use stator_storage::disk::{Crash, CrashDisk, Fault, FaultOp};
-use stator_storage::engine::Engine;
-use stator_storage::log::{GroupRecovery, LogQueue, Recovery, recover};
-use stator_storage::machine::AppliedMark;
-use stator_storage::mutation::{Mutation, planted};
-use stator_storage::partition::spec::list_specs;
-use stator_storage::partition::{
-    AppliedRecord, Deletion, KnownItems, PartitionApplier, PartitionEvaluator, PartitionSpec,
-    ReplicaState, initialise,
-};
+use stator_storage::log::{Log, Recovery, recover};
+use stator_storage::partition::KnownItems;
 
-use crate::evaluator::SimEvaluator;
+use crate::drive::{LOOPS, Loop};
+use crate::engine::InterruptedEngine;
 use crate::faults::CrashKind;
 use crate::invariants::durable_log::Shadow;
-use crate::invariants::tables;
-use crate::items::{founded, group_spec, groups, partition_spec};
-use crate::node::{LogAccess, LogDriver, Process, Replica, Work};
-use crate::snapshots::{install_again, take_for_installed};
+use crate::items::{founded, groups, partition_spec};
+use crate::node::Process;
+use crate::observed::Observer;
+use crate::outbox::Outbox;
 use crate::time::{MS, Ns};
 use crate::world::{Action, Step, World};
+use stator_catalog::records::CATALOG_GROUP;
 
 /// What a node remembers of the items that it has written: two in a slot at most times.
 const KNOWN_BYTES: usize = 256;
@@ -32,21 +39,13 @@ const KNOWN_BYTES: usize = 256;
 impl World {
     /// A node begins for the first time, with a replica of every group that is on it.
     pub(crate) fn found(&mut self, node: usize) {
-        let engine = Arc::clone(&self.nodes[node].engine);
         let shape = self.plan.shape;
         let here = |group: &GroupId| {
             shape.members(*group).contains(&node) && shape.late() != Some((*group, node))
         };
-        for group in founded().filter(here) {
-            let spec = partition_spec(group, node, shape);
-            let (index, term) = FIRST_MARK;
-            let mark = AppliedMark { index, term, voters: spec.replicas() };
-            if let Err(error) = initialise(engine.as_ref(), &spec, Some(&mark)) {
-                self.fail(format!("node {node} cannot be made: {error}"));
-            }
-        }
-        // What the engine knows of a replica must not be younger than what the log knows.
-        if let Err(error) = engine.flush() {
+        let specs = founded().filter(here).map(|group| partition_spec(group, node, shape));
+        let replicas: Vec<_> = specs.map(|spec| (spec.clone(), Some(first_mark(&spec)))).collect();
+        if let Err(error) = create(self.nodes[node].engine.as_ref(), &replicas) {
             self.fail(format!("node {node} cannot be made: {error}"));
         }
         self.boot(node);
@@ -56,163 +55,241 @@ impl World {
     pub(crate) fn begin_late(&mut self, group: GroupId, node: usize) {
         let spec = partition_spec(group, node, self.plan.shape);
         let state = &self.nodes[node];
-        let is_up = state.process.is_some() && !state.paused;
-        let engine = state.engine();
-        if !is_up || initialise(engine.as_ref(), &spec, None).is_err() || engine.flush().is_err() {
+        let Some(process) = state.process.as_ref().filter(|_| !state.paused) else {
+            return self.queue.push(self.now + 50 * MS, Action::Late { group, node });
+        };
+        if create(state.engine.as_ref(), &[(spec.clone(), None)]).is_err() {
             return self.queue.push(self.now + 50 * MS, Action::Late { group, node });
         }
         // A crash may have come between the two before.
-        let is_there = state.process.as_ref().is_some_and(|it| it.replicas.contains_key(&group));
-        if !is_there && let Err(what) = self.start_replica(node, spec, None, false) {
-            self.fail(format!("node {node} cannot begin group {} late: {what}", group.0));
+        if process.replica(group).is_none() {
+            let started = process.lifecycle.start(spec, Recovered::default(), false, false);
+            if let Err(what) = started {
+                self.fail(format!("node {node} cannot begin group {} late: {what}", group.0));
+            }
         }
         self.reached.one("replicas begun without data");
     }
 
     /// A process begins on what its node has kept.
     fn boot(&mut self, node: usize) {
-        match self.recover_log(node) {
-            Ok((access, recovery)) => {
-                if let Err(what) = self.begin_process(node, access, &recovery) {
-                    self.fail(format!("node {node} does not start: {what}"));
-                }
-            }
-            Err(what) => self.fail(format!("node {node} does not start: {what}")),
+        if let Err(what) = self.begin_process(node) {
+            self.fail(format!("node {node} does not start: {what}"));
         }
     }
 
-    /// Recovers the log, perhaps with a crash in the middle of that.
-    fn recover_log(&mut self, node: usize) -> Result<(LogAccess, Recovery), String> {
-        let options = self.plan.log.clone();
+    /// Now and then a crash comes in the middle of a recovery of the log.
+    fn cut_recovery_short(&mut self, node: usize) {
         self.nodes[node].disk.heal();
-        if self.rng.chance(150) {
-            let op =
-                self.rng.pick(&[FaultOp::Write, FaultOp::Sync, FaultOp::Create, FaultOp::SyncDir]);
-            let kind = std::io::ErrorKind::Other;
-            let after = self.rng.below(3);
-            let disk = self.nodes[node].disk.clone();
-            disk.fail(Fault { op, after, times: u64::MAX, kind });
-            let is_cut_short = recover(Arc::new(disk.clone()), &options).is_err();
-            disk.heal();
-            if is_cut_short {
-                self.reached.one("recoveries cut short");
-                let crash = self.draw_crash();
-                self.nodes[node].disk = disk.crash(crash);
-            }
+        if !self.rng.chance(150) {
+            return;
         }
-        let state = &mut self.nodes[node];
-        let recovered = recover(Arc::new(state.disk.clone()), &options);
-        let (core, files, recovery) = recovered.map_err(|error| error.to_string())?;
+        let op = self.rng.pick(&[FaultOp::Write, FaultOp::Sync, FaultOp::Create, FaultOp::SyncDir]);
+        let kind = std::io::ErrorKind::Other;
+        let after = self.rng.below(3);
+        let disk = self.nodes[node].disk.clone();
+        disk.fail(Fault { op, after, times: u64::MAX, kind });
+        let is_cut_short = recover(Arc::new(disk.clone()), &self.plan.log).is_err();
+        disk.heal();
+        if is_cut_short {
+            self.reached.one("recoveries cut short");
+            let crash = self.draw_crash();
+            self.nodes[node].disk = disk.crash(crash);
+        }
+    }
+
+    fn check_recovery(&mut self, node: usize, recovery: &Recovery) {
         self.trace.note(self.now, format_args!("{node} recovered, torn: {}", recovery.torn));
         if recovery.torn {
             self.reached.one("torn tails");
         }
+        let state = &mut self.nodes[node];
         let holds = if state.life > 0 { state.shadow.allows(&recovery.groups) } else { Ok(()) };
         state.shadow = Shadow::of(&recovery.groups);
         self.check("durable_log", holds);
-        Ok((LogAccess { core: Mutex::new(core), files }, recovery))
     }
 
-    fn begin_process(
-        &mut self,
-        node: usize,
-        access: LogAccess,
-        recovery: &Recovery,
-    ) -> Result<(), String> {
-        let access = Arc::new(access);
+    fn begin_process(&mut self, node: usize) -> Result<(), String> {
+        self.cut_recovery_short(node);
+        let disk = Arc::new(self.nodes[node].disk.clone());
+        let opened = Log::open_stepped(disk, &self.plan.log);
+        let (log, writer, filler, recovery) = opened.map_err(|error| error.to_string())?;
+        self.check_recovery(node, &recovery);
+        let log = Arc::new(log);
+        let now = self.set_clock(node);
         let state = &mut self.nodes[node];
         state.life += 1;
-        let engine = state.engine();
-        let tombstones = recovery.groups.iter().filter(|(_, known)| known.tombstone);
+        let found = Inventory::take(state.engine.as_ref(), &recovery);
+        let found = found.map_err(|error| error.to_string())?;
+
+        let clock = Arc::new(TestClock::new(now.monotonic_ns, now.wall_ms));
+        let timed: Arc<dyn Clock> = clock.clone();
+        let snapshots = SnapshotFiles::open(
+            Arc::new(state.snapshots.clone()),
+            Box::new(|| true),
+            timed.clone(),
+        );
+        let snapshots = Arc::new(snapshots.map_err(|error| error.to_string())?);
+        snapshots.retain(|group| found.knows(group));
+        let replicas = Arc::new(Replicas::default());
+        let engine =
+            InterruptedEngine::new(state.engine.clone(), replicas.clone(), self.rng.fork());
+        let engine = Arc::new(engine);
+        let observer = Arc::new(Observer::new(
+            node,
+            state.engine.clone(),
+            replicas.clone(),
+            self.plan.config.apply_backlog_bytes_max,
+        ));
+        let recorder: Arc<dyn Recorder> = observer.clone();
+        let disk_space = Arc::new(DiskSpace::new(None, 0, timed));
+        let fatal = Arc::<Mutex<Option<String>>>::default();
+        let told = fatal.clone();
+        let fatal_by: Fatal = Arc::new(move |why| {
+            if let Ok(mut told) = told.lock() {
+                told.get_or_insert(why);
+            }
+        });
+        let (outbox, views, losses) =
+            (Arc::<Outbox>::default(), Arc::<Views>::default(), Arc::<EngineLosses>::default());
+        let (host, host_inbox) = mailbox(usize::MAX);
+        let (apply, apply_inbox) = mailbox(usize::MAX);
+        let applier = ApplyMailbox(apply);
+        replicas.set_hosts(vec![host.clone()]);
+        let damage = Inspector::new(
+            engine.clone(),
+            replicas.clone(),
+            disk_space.clone(),
+            fatal_by.clone(),
+            None,
+        );
+        let host_loop = HostLoop::new(HostLinks {
+            config: self.plan.config,
+            mailbox: host.clone(),
+            log: log.clone(),
+            applier: applier.clone(),
+            outbound: outbox.clone(),
+            replicas: replicas.clone(),
+            disk_space: disk_space.clone(),
+            recorder: recorder.clone(),
+            catalog: CATALOG_GROUP,
+            batch_bytes_max: self.plan.log.pending_bytes,
+            fatal: fatal_by.clone(),
+        });
+        let apply_loop = ApplyLoop::new(ApplyLinks {
+            host: host.clone(),
+            engine: engine.clone(),
+            log: log.clone(),
+            replicas: replicas.clone(),
+            fatal: fatal_by,
+            recorder: recorder.clone(),
+            snapshots: Some(snapshots.clone()),
+            losses: losses.clone(),
+            disk_space: disk_space.clone(),
+            views: views.clone(),
+            damage: Arc::new(damage),
+        });
+        let flusher = FlushLoop::new(FlushLinks {
+            every: Duration::from_nanos(self.plan.flush_every),
+            engine: engine.clone(),
+            applier: applier.clone(),
+            log: log.clone(),
+            replicas: replicas.clone(),
+            recorder,
+            snapshots: Some(snapshots.clone()),
+            losses: losses.clone(),
+            disk_space: disk_space.clone(),
+        });
+        // So few that they displace each other.
+        let known_items = Arc::new(KnownItems::new(KNOWN_BYTES, [1, 2]));
+        let lifecycle =
+            Lifecycle { engine, log: log.clone(), known_items, replicas, host, applier };
         state.process = Some(Process {
-            host: Host::new(self.plan.config, access.clone()),
-            mailbox: Vec::new(),
-            turn_due: false,
-            log: LogDriver {
-                access,
-                write: None,
-                queue: LogQueue::default(),
-                waiting: VecDeque::new(),
-            },
-            replicas: BTreeMap::new(),
-            // So few that they displace each other.
-            known_items: Arc::new(KnownItems::new(KNOWN_BYTES, [1, 2])),
-            work: VecDeque::new(),
-            working: false,
-            installing: None,
-            restoring: false,
-            removed: tombstones.map(|(group, _)| (*group, true)).collect(),
-            tombstones: BTreeSet::new(),
-            removing: Vec::new(),
-            is_making: false,
+            clock,
+            host: host_loop,
+            host_inbox,
+            applier: apply_loop,
+            apply_inbox,
+            flusher,
+            log,
+            writer,
+            filler,
+            due: [None; LOOPS],
+            woken: [false; LOOPS],
+            lifecycle,
+            snapshots,
+            disk_space,
+            losses,
+            views,
+            outbox,
+            observer,
+            fatal,
+            asked: Vec::new(),
+            removals: Vec::new(),
+            lost: BTreeMap::new(),
+            is_creating: false,
             readings: BTreeMap::new(),
+            interrupted_readings: Vec::new(),
+            is_suspended: false,
             glances: BTreeMap::new(),
             sending: BTreeMap::new(),
         });
-        let specs = list_specs(engine.as_ref()).map_err(|error| error.to_string())?;
-        self.check("tables", tables::known(node, &recovery.groups, &specs));
-        for spec in specs.clone() {
-            let known = recovery.groups.get(&spec.group);
-            let state = read_record(&engine, spec.group)?.state;
-            if state == ReplicaState::Deleting || known.is_some_and(|known| known.tombstone) {
-                let removed = self.nodes[node].process.as_mut().map(|process| &mut process.removed);
-                removed.and_then(|removed| removed.insert(spec.group, true));
-                self.give_work(node, Work::Delete(Box::new(Deletion::new(&specs, spec))));
-                continue;
-            }
-            let holds = self.invariants.tables.made(node, spec.group);
-            self.check("tables", holds);
-            let is_fresh = known.is_none() && state != ReplicaState::AwaitingSnapshot;
-            self.start_replica(node, spec, known, is_fresh)?;
+        self.start_replicas(node, found)?;
+        for which in [Loop::Host, Loop::Flusher, Loop::LogWriter] {
+            let first = self.rng.between(MS / 100, 50 * MS);
+            self.run_at(node, which, self.now + first);
         }
-        let first_tick = self.rng.between(MS, 50 * MS);
-        self.after(first_tick, node, Step::Tick);
-        let first_flush = self.rng.between(MS, self.plan.flush_every);
-        self.after(first_flush, node, Step::FlushBegin);
-        let first_look = self.rng.between(MS, 50 * MS);
-        self.after(first_look, node, Step::Catalog);
-        self.pump_log(node);
+        for step in [Step::Upkeep, Step::Catalog] {
+            let first = self.rng.between(MS, 50 * MS);
+            self.after(first, node, step);
+        }
         self.check_committed();
         Ok(())
     }
 
-    /// Starts a replica that is in the engine.
-    pub(crate) fn start_replica(
-        &mut self,
-        node: usize,
-        spec: PartitionSpec,
-        known: Option<&GroupRecovery>,
-        fresh: bool,
-    ) -> Result<(), String> {
-        let group = spec.group;
-        self.groups.insert(group);
-        // A snapshot that was received may be lost for good; then the replica has to ask for another.
-        let is_lost = self.rng.chance(200);
-        let state = &mut self.nodes[node];
-        let engine = state.engine();
-        let begun = begin_replica(&engine, &state.snapshots, spec, known, is_lost)?;
-        match begun.installed {
-            Some(true) => self.reached.one("snapshots installed anew after a crash"),
-            Some(false) => self.reached.one("received snapshots lost"),
-            None => {}
+    /// Starts what was found, and continues interrupted deletions.
+    fn start_replicas(&mut self, node: usize, found: Inventory) -> Result<(), String> {
+        let Inventory { start, mut delete, removed, lost, failed } = found;
+        let is_rebuilding = self.nodes[node].is_rebuilding;
+        if is_rebuilding {
+            self.restore_lost(node, lost)?;
+        } else if let Some(group) = lost.keys().next() {
+            let what = "the log knows a replica that the engine does not contain";
+            self.violated("tables", format!("node {node}, group {}: {what}", group.0));
         }
-        let process = state.process.as_mut().ok_or("a replica is started without a process")?;
-        let (spec, known) = (begun.replica.spec.clone(), process.known_items.clone());
-        let evaluator = SimEvaluator {
-            inner: PartitionEvaluator::new(engine, spec, known),
-            heard: Arc::clone(&self.heard),
-            view: begun.replica.view.clone(),
-            rng: self.rng.fork(),
-        };
-        let start = StartGroup {
-            spec: group_spec(&begun.replica.spec),
-            recovered: begun.recovered,
-            fresh,
-            evaluator,
-            view: begun.replica.view.clone(),
-        };
-        process.replicas.insert(group, begun.replica);
-        self.tell(node, Event::Start(Box::new(start)));
+        if let Some((group, why)) = failed.first_key_value() {
+            return Err(format!("the replica of group {} is damaged: {why}", group.0));
+        }
+        for replica in start {
+            let group = replica.spec.group;
+            let holds = self.invariants.tables.made(node, group);
+            self.check("tables", holds);
+            self.groups.insert(group);
+            let lacks_snapshot = replica.recovered.applied.0 < replica.recovered.mark.0;
+            // A snapshot that was received may be lost for good. Then the replica has to ask for another.
+            let is_lost = lacks_snapshot && replica.spec.members.len() > 1 && self.rng.chance(200);
+            let Some(process) = &self.nodes[node].process else { return Ok(()) };
+            if is_lost {
+                process.snapshots.forget(group);
+                self.reached.one("received snapshots lost");
+            } else if lacks_snapshot {
+                self.reached.one("snapshots installed anew after a crash");
+            }
+            process.lifecycle.start(
+                replica.spec,
+                replica.recovered,
+                replica.fresh,
+                is_rebuilding,
+            )?;
+        }
+        let Some(process) = &self.nodes[node].process else { return Ok(()) };
+        free_at_once(process.lifecycle.engine.as_ref(), &mut delete);
+        for group in removed.into_iter().chain(delete.iter().map(|deletion| deletion.group())) {
+            process.lifecycle.replicas.note_gone(group);
+        }
+        for deletion in delete {
+            self.after(MS, node, Step::Delete(Box::new(deletion)));
+        }
         Ok(())
     }
 
@@ -320,68 +397,4 @@ impl World {
         let names = disk.list().ok()?;
         (!names.is_empty()).then(|| names[self.rng.index(names.len())].clone())
     }
-}
-
-/// A replica that was found in the engine.
-struct Begun {
-    replica: Replica,
-    recovered: Recovered,
-    /// Whether a snapshot that had to be installed again was there.
-    installed: Option<bool>,
-}
-
-fn begin_replica(
-    engine: &Arc<dyn Engine>,
-    snapshots: &CrashDisk,
-    spec: PartitionSpec,
-    known: Option<&GroupRecovery>,
-    is_lost: bool,
-) -> Result<Begun, String> {
-    let group = spec.group;
-    let spec = Arc::new(spec);
-    let mut applier = PartitionApplier::open(Arc::clone(engine), spec.clone())
-        .map_err(|error| error.to_string())?;
-    let view = Arc::new(ReplicaView::default());
-    let mut record = read_record(engine, group)?;
-    let mut installed = None;
-    if let Some(known) = known
-        && record.mark.index < known.mark.index
-    {
-        let mark = (known.mark.index, known.mark.term);
-        if planted(Mutation::InstallNotRedone) {
-            take_for_installed(engine.as_ref(), snapshots, group, mark)?;
-        } else if !is_lost {
-            let installed = install_again(snapshots, &mut applier, group, mark);
-            installed.map_err(|error| error.to_string())?;
-        }
-        installed = Some(!is_lost);
-        record = read_record(engine, group)?;
-    }
-    if !record.is_complete() {
-        // Items are as of different entries until so much is applied (R18).
-        view.replace_data(record.complete_from);
-        view.data_restored();
-    }
-    let applied = (record.mark.index, record.mark.term);
-    let recovered = match known {
-        Some(known) => Recovered {
-            term: known.hard_state.term,
-            vote: known.hard_state.vote,
-            commit: known.hard_state.commit,
-            mark: (known.mark.index, known.mark.term),
-            terms: known.terms.clone(),
-            applied,
-        },
-        // The node died between beginning the replica and its first log record: it has promised nothing to anybody.
-        None if record.state == ReplicaState::AwaitingSnapshot => Recovered::default(),
-        None => Recovered { applied, ..Recovered::fresh() },
-    };
-    let data = applier.data_generation();
-    let replica = Replica { spec, view, data, applier, applied: applied.0, lacking: false };
-    Ok(Begun { replica, recovered, installed })
-}
-
-fn read_record(engine: &Arc<dyn Engine>, group: GroupId) -> Result<AppliedRecord, String> {
-    let record = AppliedRecord::read(engine.as_ref(), group).map_err(|error| error.to_string())?;
-    record.ok_or_else(|| format!("group {} has no applied record", group.0))
 }

@@ -1,11 +1,11 @@
 //! What callers do, and what becomes of it: a call is begun, sent, answered, sent elsewhere, given up.
 
-use stator_consensus::{Event, GroupId, Refusal};
+use stator_consensus::{GroupId, Refusal};
 
 use crate::callers::{End, Reply, each};
 use crate::history::Output;
 use crate::items::{NODES, node_at, output_of};
-use crate::node::{Reading, Token};
+use crate::node::{Asker, Reading};
 use crate::requests::content_of;
 use crate::time::{MS, Ns, SECOND};
 use crate::world::{Action, Phase, World};
@@ -75,8 +75,7 @@ impl World {
                 self.reply(attempt, Reply::Refused(Refusal::Throttled));
             }
             Some(request) => {
-                let token = Token::Write(attempt);
-                self.tell(node, Event::Submit { group, request, deadline_ns, token });
+                self.submit(node, group, request, deadline_ns, Asker::Write(attempt));
             }
             None => {
                 let reading = Reading {

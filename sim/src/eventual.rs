@@ -11,10 +11,10 @@ use stator_storage::partition::generation::GenerationTicket;
 use stator_consensus::lease::ReadTicket;
 
 use crate::items::NODES;
-use crate::node::Replica;
 use crate::rng::Rng;
 use crate::time::{MS, Ns, US};
 use crate::world::{Action, Phase, Step, World};
+use stator_replicas::Replica;
 
 /// How often a read is begun again.
 const TRIES: u32 = 4;
@@ -98,8 +98,8 @@ impl World {
         let Some(glance) = process.glances.get_mut(&id) else { return };
         glance.tries += 1;
         glance.found = None;
-        let replica = process.replicas.get(&self.callers.items[glance.item].name.group);
-        glance.noted = replica.and_then(|it| it.data.note().zip(it.view.begin_unleased()));
+        let replica = process.lifecycle.replicas.get(self.callers.items[glance.item].name.group);
+        glance.noted = replica.as_ref().and_then(|it| it.data.note().zip(it.view.begin_unleased()));
         let is_readable = glance.noted.is_some() || planted(Mutation::EventualUnchecked);
         if !is_readable || replica.is_none() || glance.tries > TRIES {
             // Sent to another replica.
@@ -117,7 +117,7 @@ impl World {
         let Some(process) = &mut state.process else { return };
         let Some(glance) = process.glances.get_mut(&id) else { return };
         let name = &self.callers.items[glance.item].name;
-        let Some(replica) = process.replicas.get(&name.group) else { return };
+        let Some(replica) = process.lifecycle.replicas.get(name.group) else { return };
         let Some((found, floor)) = &glance.found else {
             match partition::get(state.engine.as_ref(), &replica.spec, &name.key) {
                 Ok(found) => {
@@ -129,7 +129,7 @@ impl World {
             let delay = self.eventual.delay();
             return self.after(delay, node, Step::Glance(id));
         };
-        if !holds(replica, glance.noted) {
+        if !holds(&replica, glance.noted) {
             self.reached.one("eventual reads begun again");
             return self.begin_glance(node, id);
         }

@@ -1,6 +1,6 @@
-//! Faults: what goes wrong, when, and how it ends.
+//! Faults: what goes wrong, and how it ends.
 //!
-//! Most are drawn without looking at what the nodes are doing. Some look, see `aimed`.
+//! Most do not depend on what the nodes are doing. Those that do are in `aimed`.
 
 use stator_consensus::GroupId;
 use stator_storage::Error;
@@ -8,9 +8,7 @@ use stator_storage::disk::{Fault as DiskFault, FaultOp};
 
 use crate::items::{GROUPS, NODES};
 use crate::network::Link;
-use crate::plan::SAFETY_NS;
-use crate::rng::Rng;
-use crate::time::{MS, Ns, SECOND};
+use crate::time::Ns;
 use crate::world::{Action, Phase, World};
 
 /// How a process ends.
@@ -62,6 +60,23 @@ pub(crate) enum Fault {
     EngineFails {
         node: usize,
     },
+    /// The engine takes writes, and cannot be flushed until it is reopened.
+    FlushFails {
+        node: usize,
+    },
+    /// The engine is slow for a while, so that its log fills with entries that it needs. Then its files are lost.
+    EngineDecays {
+        node: usize,
+        for_ns: Ns,
+    },
+    /// The engine's files are lost.
+    EngineLost {
+        node: usize,
+    },
+    /// A leader gets a large write.
+    LargeWrite {
+        group: GroupId,
+    },
     /// The next sync of the log fails.
     SyncFails {
         node: usize,
@@ -85,6 +100,10 @@ pub(crate) enum Fault {
     },
     /// A leader hears its followers late, and is cut off while their answers are on the way.
     LateAnswers {
+        group: GroupId,
+    },
+    /// A leader is cut off right after it has renewed its lease.
+    LeasedCutOff {
         group: GroupId,
     },
     /// A leader is paused right after a read has looked at its lease.
@@ -138,72 +157,6 @@ pub(crate) enum Behind {
 }
 
 impl World {
-    /// Draws what goes wrong in this run: enough of each kind, at any times.
-    pub(crate) fn plan_faults(&mut self) {
-        let mut rng = self.rng.fork();
-        let mut faults = Vec::new();
-        for _ in 0..rng.between(7, 12) {
-            faults.push(draw_crash(&mut rng));
-        }
-        for _ in 0..rng.between(1, 4) {
-            faults.push(Fault::TornWrite { node: rng.index(NODES) });
-        }
-        for _ in 0..rng.between(6, 12) {
-            faults.push(draw_links(&mut rng));
-        }
-        for _ in 0..rng.between(2, 5) {
-            faults.push(Fault::Pause {
-                node: rng.index(NODES),
-                for_ns: rng.between(100 * MS, 3 * SECOND),
-            });
-        }
-        for _ in 0..rng.between(4, 8) {
-            let group = GroupId(rng.between(1, GROUPS));
-            let behind = rng.pick(&[
-                Behind::Nothing,
-                Behind::OldLeaderCutOff,
-                Behind::OrderHeldBack,
-                Behind::SlowHeir,
-            ]);
-            faults.push(Fault::HandOver { group, behind });
-        }
-        for _ in 0..rng.between(2, 4) {
-            faults.push(Fault::ForgottenPromise { group: GroupId(rng.between(1, GROUPS)) });
-        }
-        for _ in 0..rng.between(1, 3) {
-            let group = GroupId(rng.between(1, GROUPS));
-            let for_ns = rng.between(1500 * MS, 3500 * MS);
-            faults.push(Fault::PauseAtRead { group, for_ns });
-            let group = GroupId(rng.between(1, GROUPS));
-            faults.push(Fault::EngineFailsAtRead { group });
-            faults.push(Fault::Forgotten { group: GroupId(rng.between(1, GROUPS)) });
-            faults.push(Fault::LeftBehind { group: GroupId(rng.between(1, GROUPS)) });
-            faults.push(Fault::Echo { group: GroupId(rng.between(1, GROUPS)) });
-            faults.push(Fault::LateAnswers { group: GroupId(rng.between(1, GROUPS)) });
-        }
-        for _ in 0..rng.between(4, 12) {
-            faults.push(Fault::Pressure { node: rng.index(NODES) });
-        }
-        for _ in 0..rng.between(1, 3) {
-            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
-            faults.push(Fault::SlowDisk { node, for_ns });
-            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
-            faults.push(Fault::SlowEngine { node, for_ns });
-            faults.push(Fault::EngineFails { node: rng.index(NODES) });
-            faults.push(Fault::WallClock { node: rng.index(NODES) });
-        }
-        if rng.chance(400) {
-            faults.push(Fault::SyncFails { node: rng.index(NODES) });
-        }
-        if rng.chance(600) {
-            faults.push(Fault::Blackout { at: self.plan.blackout });
-        }
-        for fault in faults {
-            let at = rng.between(2 * SECOND, SAFETY_NS - 2 * SECOND);
-            self.queue.push(at, Action::Fault(fault));
-        }
-    }
-
     /// A fault begins.
     pub(crate) fn strike(&mut self, fault: Fault) {
         if self.phase == Phase::Liveness {
@@ -228,6 +181,9 @@ impl World {
             }
             Fault::SlowEngine { node, for_ns } => {
                 self.nodes[node].slow_engine_until = self.now + for_ns;
+                if self.rng.chance(400) {
+                    self.fill_logs(for_ns / 2, 0);
+                }
             }
             // The engine of a node that is down does nothing that could fail.
             Fault::EngineFails { node } if self.nodes[node].process.is_none() => {}
@@ -241,6 +197,22 @@ impl World {
                 };
                 self.nodes[node].engine.fail_next_write(error, draw);
             }
+            Fault::FlushFails { node } if self.nodes[node].process.is_none() => {}
+            Fault::FlushFails { node } => {
+                let draw = self.rng.next();
+                self.nodes[node].engine.fail_flushes(full(), draw);
+            }
+            Fault::EngineDecays { node, for_ns } => {
+                self.nodes[node].slow_engine_until = self.now + for_ns;
+                self.fill_logs(for_ns, 1);
+                self.queue.push(self.now + for_ns, Action::Fault(Fault::EngineLost { node }));
+            }
+            Fault::EngineLost { node } => self.lose_engine(node),
+            Fault::LargeWrite { group } => {
+                if let Some(leader) = self.leader_of(group) {
+                    self.write_expiring(leader, group, self.plan.fill_bytes());
+                }
+            }
             Fault::SyncFails { node } => {
                 let kind = std::io::ErrorKind::Other;
                 let fault = DiskFault { op: FaultOp::Sync, after: 0, times: 1, kind };
@@ -251,6 +223,11 @@ impl World {
             Fault::ForgottenPromise { group } => self.make_forget(group),
             Fault::Echo { group } => self.echo(group),
             Fault::LateAnswers { group } => self.delay_answers(group),
+            Fault::LeasedCutOff { group } => {
+                if let Some(leader) = self.leader_of(group) {
+                    self.nodes[leader].cut_off_leased = Some(group);
+                }
+            }
             Fault::PauseAtRead { group, for_ns } => {
                 if let Some(leader) = self.leader_of(group) {
                     self.nodes[leader].pauses_at_read = Some(for_ns);
@@ -267,6 +244,18 @@ impl World {
                 let mut rng = self.rng.fork();
                 self.nodes[node].clock.jump(&mut rng);
             }
+        }
+    }
+
+    /// Leaders get writes that fill the log at least `min` times, and at most twice. Often all of them are for one group: then only this group can free
+    /// the log again.
+    pub(crate) fn fill_logs(&mut self, for_ns: Ns, min: u64) {
+        let fills_log = self.plan.log.budget_bytes / self.plan.fill_bytes() as u64;
+        let only = self.rng.chance(500).then(|| self.rng.between(1, GROUPS));
+        for _ in 0..self.rng.between(min * fills_log, 2 * fills_log) {
+            let at = self.now + self.rng.between(0, for_ns);
+            let group = GroupId(only.unwrap_or_else(|| self.rng.between(1, GROUPS)));
+            self.queue.push(at, Action::Fault(Fault::LargeWrite { group }));
         }
     }
 
@@ -320,6 +309,7 @@ impl World {
             state.pauses_at_read = None;
             state.engine_fails_at_read = false;
             state.dies_elected = false;
+            state.cut_off_leased = None;
             state.full_times = 0;
             state.slow_disk_until = 0;
             state.slow_engine_until = 0;
@@ -337,37 +327,4 @@ impl World {
 /// What an engine says whose disk is full.
 pub(crate) fn full() -> Error {
     Error::Full("a planned fault".to_owned())
-}
-
-fn draw_crash(rng: &mut Rng) -> Fault {
-    Fault::Crash {
-        node: rng.index(NODES),
-        kind: if rng.chance(300) { CrashKind::Kill } else { CrashKind::PowerCut },
-        down: rng.pick(&[5 * MS, 50 * MS, 500 * MS, 2 * SECOND]),
-    }
-}
-
-fn draw_links(rng: &mut Rng) -> Fault {
-    let one = rng.index(NODES);
-    let others = (0..NODES).filter(|node| *node != one);
-    let out = others.clone().map(|node| (one, node));
-    let into = others.clone().map(|node| (node, one));
-    let two = (one + 1) % NODES;
-    let everything = (0..NODES)
-        .flat_map(|from| (0..NODES).map(move |to| (from, to)))
-        .filter(|(from, to)| from != to);
-    let links = match rng.below(6) {
-        0 => out.chain(into).collect(),
-        1 => out.collect(),
-        2 => into.collect(),
-        3 => vec![(one, two), (two, one)],
-        4 => vec![(one, two)],
-        _ => everything.collect(),
-    };
-    let state = match rng.below(4) {
-        0 => Link { lost_per_mille: 200, twice_per_mille: 200, ..Link::SOUND },
-        1 => Link { slower: rng.pick(&[20 * MS, 200 * MS, SECOND]), ..Link::SOUND },
-        _ => Link { cut: true, ..Link::SOUND },
-    };
-    Fault::Links { links, state, for_ns: rng.between(100 * MS, 3 * SECOND) }
 }

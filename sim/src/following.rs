@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use stator_consensus::{Event, GroupId};
+use stator_consensus::GroupId;
 use stator_model::api::PutItem;
 use stator_model::schema::StreamView;
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
@@ -14,7 +14,7 @@ use stator_storage::partition::{
 };
 
 use crate::indexes::{self, ENTRIES, INDEXED};
-use crate::node::Token;
+use crate::node::Asker;
 use crate::regions;
 use crate::time::SECOND;
 use crate::world::{Phase, World};
@@ -25,6 +25,8 @@ const TRIMMED_AT_ONCE: usize = 20;
 /// What is left of a log at least, in bytes.
 const KEPT_BYTES: u64 = 2_000;
 
+/// Maximum number of items that a request deletes: an entry contains all of them, and has to fit into a small log.
+const EXPIRED_AT_ONCE: usize = 5;
 /// Names of items that expire, in each partition.
 const EXPIRING: u64 = 10;
 /// The attributes of such an item besides its key: its write, of which no caller's has so great a number, and when it expires.
@@ -75,7 +77,7 @@ impl World {
                 self.trim(node, group);
             }
             if self.rng.chance(100) {
-                self.write_expiring(node, group);
+                self.write_expiring(node, group, 0);
             }
             if self.rng.chance(60) {
                 self.expire(node, group);
@@ -88,11 +90,11 @@ impl World {
         settings.is_ok_and(|settings| settings.regions.is_some() || !settings.indexes.is_empty())
     }
 
-    /// Writes an item that expires a while from now.
-    fn write_expiring(&mut self, node: usize, group: GroupId) {
+    /// Writes an item that expires a while from now, and is larger by `pad` bytes.
+    pub(crate) fn write_expiring(&mut self, node: usize, group: GroupId, pad: usize) {
         let now = self.nodes[node].clock.wall_ms(self.now) / 1000;
         let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replicas.get(&group));
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
         let Some(spec) = replica.map(|replica| replica.spec.clone()) else { return };
         self.asked.written += 1;
         let number = |number: u64| AttributeValue::N(Number::from(number));
@@ -104,6 +106,7 @@ impl World {
                 ("pk".to_owned(), format!("expiring-{name}-{more}").as_str().into()),
                 (LAST.to_owned(), number(WRITTEN_FROM + written)),
                 (ENDS.to_owned(), number(ends)),
+                ("pad".to_owned(), "x".repeat(pad).as_str().into()),
             ]);
             let put = PutItem { item: EncodedItem::encode(&item), ..PutItem::default() };
             put.prepare(&spec.key_schema)
@@ -118,7 +121,7 @@ impl World {
     fn expire(&mut self, node: usize, group: GroupId) {
         let now = self.nodes[node].clock.wall_ms(self.now) / 1000;
         let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replicas.get(&group));
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
         let Some(replica) = replica.filter(|replica| replica.data.note().is_some()) else { return };
         let engine = state.engine.as_ref();
         let found = Settings::read(engine, group).and_then(|settings| {
@@ -131,7 +134,7 @@ impl World {
                 let version = settings.version;
                 return Ok(PartitionRequest::Queue { version, items, are_last: true });
             }
-            expiry::due(engine, group, 0, now + 1, 20).map(PartitionRequest::Expire)
+            expiry::due(engine, group, 0, now + 1, EXPIRED_AT_ONCE).map(PartitionRequest::Expire)
         });
         match found {
             Ok(PartitionRequest::Expire(due)) if due.is_empty() => {}
@@ -145,15 +148,14 @@ impl World {
 
     /// The groups that are led on a node, by its word.
     pub(crate) fn led(&self, node: usize) -> Vec<GroupId> {
-        let Some(process) = &self.nodes[node].process else { return Vec::new() };
-        let leads = |group: &GroupId| process.host.status(*group).is_some_and(|it| it.leads);
-        self.groups.iter().copied().filter(leads).collect()
+        let process = self.nodes[node].process.as_ref();
+        process.map_or_else(Vec::new, |process| process.host.groups().led().collect())
     }
 
     /// Asks something of a leader for nobody.
     pub(crate) fn ask_leader(&mut self, node: usize, group: GroupId, request: PartitionRequest) {
         let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + SECOND;
-        self.tell(node, Event::Submit { group, request, deadline_ns, token: Token::Nobody });
+        self.submit(node, group, request, deadline_ns, Asker::Nobody);
     }
 
     /// The stream of a partition's table ends if it goes on, or another one begins.
@@ -179,7 +181,7 @@ impl World {
 
     fn trim(&mut self, node: usize, group: GroupId) {
         let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replicas.get(&group));
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
         let Some(replica) = replica.filter(|replica| replica.data.note().is_some()) else { return };
         let (engine, through) = (state.engine.as_ref(), replica.view.applied());
         let found = ChangeLog::read(engine, group).and_then(|log| {

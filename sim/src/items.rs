@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_consensus::{GroupId, GroupSpec, Member, NodeId, ReplicaId};
+use stator_consensus::{GroupId, NodeId, ReplicaId};
 use stator_model::error::ErrorKind;
 use stator_model::key::Key;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
@@ -148,15 +148,6 @@ pub(crate) fn catalog_spec(node: usize, shape: Shape) -> PartitionSpec {
 /// Replica ids tell nothing of nodes, so that mixing them up shows.
 pub(crate) const fn replica_id(group: GroupId, node: usize) -> ReplicaId {
     ReplicaId(group.0 * 10 + node as u64 + 1)
-}
-
-/// What consensus knows of a partition.
-pub(crate) fn group_spec(spec: &PartitionSpec) -> GroupSpec {
-    let members = spec
-        .members
-        .iter()
-        .map(|member| Member { replica: ReplicaId(member.replica), node: NodeId(member.node) });
-    GroupSpec { group: spec.group, replica: ReplicaId(spec.replica), members: members.collect() }
 }
 
 /// An item: its name, its key and its partition.

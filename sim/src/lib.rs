@@ -1,69 +1,77 @@
 //! The deterministic simulator: three nodes in one thread, in virtual time, from one seed.
 //!
-//! It runs the real cores, and plays the shell around them: [`stator_consensus::Host`] with the real evaluator, the real log
-//! (core, format, recovery) on a disk that loses what was not synced, the real applier and snapshots on the engine in memory, which
-//! loses what was not flushed. The catalog and the four partitions of a table on three nodes (in some runs one of them on two, and one
-//! on a single node), and tables that come and go; callers talk to partitions directly and follow the hints of those who do not lead,
-//! for a server's routing and doors stay outside.
+//! It runs the loops of real nodes step by step (`stator_replicas`): hosts, log writers, appliers and flushers, and what opens, restores, creates and removes replicas. Their
+//! disks lose what was not synced, and their engines, in memory, lose what was not flushed. The nodes have a catalog, a table with four partitions, and tables that come and
+//! go. Callers ask the partitions' replicas directly, without a server's routing and endpoints.
 //!
 //! ```text
-//!  seed ──▶ plan (sizes, bounds, clocks, faults)
-//!           queue of events ──▶ World::act ──▶ host turns · log operations · applies · reads · messages · callers · faults
+//!  seed ──▶ plan (sizes, limits, clocks, faults)
+//!           queue of events ──▶ World::act ──▶ steps of components · reads · messages · callers · faults
 //!                 ▲                  │
 //!                 └── what follows ──┴──▶ invariants after each · trace and its hash · what was reached
 //! ```
 //!
 //! # A run
-//! Sixty virtual seconds of faults (crashes, power cuts, cut links, pauses, slow disks, failing engines, clocks that drift and
-//! jump), then everything is mended: every partition has to serve within a bound, every item is read once more, replicas have to
-//! come together. Then each item's history is checked for linearizability.
+//! There are faults for sixty virtual seconds: crashes, power cuts, cut links, pauses, slow and full disks, failing engines, clocks that drift and jump. Then everything is
+//! mended. Each partition has to serve again within a time limit, each item is read once more, and the replicas must become equal. Then the history of each item is checked for
+//! linearizability.
 //!
 //! # Map
-//! - `world`: the loop. `time`, `rng`, `plan`, `trace`, [`Reached`]: what a run is made of, and what it comes to.
-//! - `node`, `boot`: what a node keeps, how it begins, dies and comes back. `turn`: mailbox, turns, effects.
-//! - `log_driver`, `apply`, `snapshots`, `reads`, `eventual`: the threads of a real node, as events. `network`, `callers`, `calling`, `faults`, `aimed`, `blackout`: the rest.
-//! - `catalog`: tables made and deleted. `following`: streams of changes. `regions`, `indexes`: who else follows them.
-//! - [`run_many`]: seeds side by side. `invariants`: one file each. [`history`]: what callers saw, and the checker;
-//!   [`requests`]: how they ask. Both serve the tests of real processes, too.
+//! - `world`: the loop. `time`, `rng`, `plan`, `trace`, [`Reached`]: what a run consists of, and its result.
+//! - `node`, `boot`, `rebuild`: what a node keeps, how it starts, dies and returns.
+//! - `drive`: calls the components' steps. `observed`, `outbox`, `answers`: what they report, send and answer.
+//! - `reads`, `eventual`, `snapshots`: reads, and snapshots that are sent. `network`, `callers`, `calling`: messages and requests.
+//! - `faults`, `fault_plan`, `aimed`, `blackout`: what goes wrong, and when.
+//! - `catalog`: tables that are created and deleted. `following`: streams of changes. `regions`, `indexes`: other readers of changes.
+//! - `invariants`: one file each. `checks`: those that involve several nodes. `comparison`: of replicas.
+//! - [`run_many`]: many seeds at once.
+//! - [`history`]: what callers saw, and the checker. [`requests`]: how they ask. The tests of real processes use both as well.
 //!
 //! # Replay
-//! A seed gives the same run, event for event, under the same code and toolchain: nothing draws from anything but the seed, and
-//! election timeouts inside raft-rs are constant, because each replica's range is one tick wide. (raft-rs iterates over maps with a
-//! constant hasher, so a failing seed is noted with the toolchain it failed under.) A test runs a seed twice and compares the
-//! hashes of the whole traces.
+//! With the same code and toolchain, a seed gives the same run, event by event. All random values come from the seed, and election timeouts in raft-rs are constant, because each
+//! replica's range is one tick wide. raft-rs iterates over maps with a constant hasher, so a failing seed is noted with its toolchain. A test runs a seed twice and compares the
+//! hashes of the traces.
 //!
 //! # Blind spots
-//! fjall's and sled's own threads are outside; they have crash tests of their own. Clocks drift by at most 1% of true time.
+//! - The threads of fjall and sled are outside. They have crash tests of their own.
+//! - Clocks run at most 10% too fast or too slow.
+//! - What the server does with a request before a replica gets it, and the tasks that send changes to indexes and regions, are simulated by
+//!   code of the simulator's own.
 
 mod aimed;
-mod apply;
+mod answers;
 mod blackout;
 mod boot;
 mod callers;
 mod calling;
 mod catalog;
-mod evaluator;
+mod checks;
+mod comparison;
+mod drive;
+mod engine;
 mod eventual;
+mod fault_plan;
 mod faults;
 mod following;
 pub mod history;
 mod indexes;
 mod invariants;
 mod items;
-mod log_driver;
 mod many;
 mod network;
 mod node;
+mod observed;
+mod outbox;
 mod plan;
 mod reached;
 mod reads;
+mod rebuild;
 mod regions;
 pub mod requests;
 pub mod rng;
 mod snapshots;
 mod time;
 mod trace;
-mod turn;
 mod world;
 
 pub use invariants::Violation;

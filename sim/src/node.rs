@@ -1,37 +1,39 @@
-//! A simulated node: what outlives a crash, and the process that does not.
+//! A simulated node: what survives a crash, and the process that does not.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use stator_consensus::lease::ReadTicket;
-use stator_consensus::{
-    ApplyJob, Event, GroupId, Host, InstallJob, LogReader, PeerMessage, ReplicaId, ReplicaView,
+use stator_consensus::{Answer, GroupId, GroupStatus, PeerMessage, ReplicaId};
+use stator_replicas::clock::TestClock;
+use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::lifecycle::{Lifecycle, Removal};
+use stator_replicas::mailbox::Inbox;
+use stator_replicas::snapshots::files::SnapshotFiles;
+use stator_replicas::views::Views;
+use stator_replicas::{
+    ApplyEvent, ApplyLoop, EngineLosses, FlushLoop, HostEvent, HostLoop, Replica,
 };
 use stator_storage::disk::CrashDisk;
 use stator_storage::engine::memory::MemoryEngine;
-use stator_storage::engine::{Batch, Change, Direction, Engine, EngineSize, Isolation, Reader};
-use stator_storage::engine::{KeyRange, Visitor};
-use stator_storage::key::EngineKey;
-use stator_storage::log::{Files, LogCore, LogEntry, LogQueue, Write, read_entries};
-use stator_storage::mutation::{Mutation, planted};
+use stator_storage::log::{GroupRecovery, Log, LogWriter, SegmentFiller};
 use stator_storage::partition::generation::GenerationTicket;
-use stator_storage::partition::{
-    DataGeneration, Deletion, KnownItems, PartitionApplier, PartitionSpec, SnapshotWriter,
-};
+use stator_storage::partition::{PartitionOutcome, SnapshotHeader, SnapshotWriter};
+use tokio::sync::oneshot;
 
 use crate::catalog::carry::OrderOf;
-use crate::catalog::replicas::Removed;
-use crate::evaluator::SimEvaluator;
+use crate::drive::{LOOPS, Loop};
 use crate::eventual::Glance;
 use crate::invariants::durable_log::Shadow;
+use crate::observed::Observer;
+use crate::outbox::Outbox;
 use crate::time::{NodeClock, Ns};
 use crate::world::Action;
 
-/// Whom a host answers.
+/// Who asked a host for something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Token {
+pub(crate) enum Asker {
     /// A caller's attempt at a write.
     Write(u64),
     /// A read that waits for a quorum.
@@ -40,12 +42,11 @@ pub(crate) enum Token {
     Task(u64),
     /// Another region is to be told of this group.
     Region(GroupId),
+    /// Another region has delivered something to this group.
+    Delivery(GroupId),
     /// Nobody: the request is for its entry.
     Nobody,
 }
-
-/// What happens to a simulated host.
-pub(crate) type HostEvent = Event<SimEvaluator, Token>;
 
 /// A node.
 pub(crate) struct Node {
@@ -71,88 +72,94 @@ pub(crate) struct Node {
     pub(crate) engine_fails_at_read: bool,
     /// The power goes as soon as a replica here is elected.
     pub(crate) dies_elected: bool,
+    /// The node is cut off as soon as it has renewed its lease on this group.
+    pub(crate) cut_off_leased: Option<GroupId>,
+    /// The engine was lost, and is rebuilt from the other nodes.
+    pub(crate) is_rebuilding: bool,
     /// How often the engine, opened again, still finds its disk full.
     pub(crate) full_times: u64,
     pub(crate) slow_disk_until: Ns,
     pub(crate) slow_engine_until: Ns,
 }
 
-impl Node {
-    /// The engine as the process sees it.
-    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
-        if planted(Mutation::AppliedApart) {
-            return Arc::new(AppliedApart(Arc::clone(&self.engine)));
-        }
-        Arc::clone(&self.engine) as Arc<dyn Engine>
-    }
-}
-
-/// A process.
+/// A process: the loops that a real node runs on threads, and what they share.
 pub(crate) struct Process {
-    pub(crate) host: Host<SimEvaluator, Token>,
-    pub(crate) mailbox: Vec<HostEvent>,
-    /// Whether a turn is on its way.
-    pub(crate) turn_due: bool,
-    pub(crate) log: LogDriver,
-    pub(crate) replicas: BTreeMap<GroupId, Replica>,
-    pub(crate) known_items: Arc<KnownItems>,
-    /// What waits for the apply thread.
-    pub(crate) work: VecDeque<Work>,
-    /// Whether the apply thread is at work.
-    pub(crate) working: bool,
-    pub(crate) installing: Option<Installing>,
-    /// Whether the engine was opened again, and what it lost is still to be applied.
-    pub(crate) restoring: bool,
-    /// Replicas that were removed from here.
-    pub(crate) removed: Removed,
-    /// Of these, those that the log has synced a tombstone of.
-    pub(crate) tombstones: BTreeSet<GroupId>,
-    /// Removals that wait for that.
-    pub(crate) removing: Vec<(GroupId, OrderOf)>,
-    /// Whether a replica is being made.
-    pub(crate) is_making: bool,
+    pub(crate) clock: Arc<TestClock>,
+    pub(crate) host: HostLoop,
+    pub(crate) host_inbox: Inbox<HostEvent>,
+    pub(crate) applier: ApplyLoop,
+    pub(crate) apply_inbox: Inbox<ApplyEvent>,
+    pub(crate) flusher: FlushLoop,
+    pub(crate) log: Arc<Log>,
+    pub(crate) writer: LogWriter,
+    pub(crate) filler: SegmentFiller,
+    /// When each loop runs next.
+    pub(crate) due: [Option<Ns>; LOOPS],
+    /// The loops that were woken and have not run since.
+    pub(crate) woken: [bool; LOOPS],
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) snapshots: Arc<SnapshotFiles>,
+    pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) losses: Arc<EngineLosses>,
+    pub(crate) views: Arc<Views>,
+    pub(crate) outbox: Arc<Outbox>,
+    pub(crate) observer: Arc<Observer>,
+    /// Why the process has to stop.
+    pub(crate) fatal: Arc<Mutex<Option<String>>>,
+    /// Requests that the host has not answered.
+    pub(crate) asked: Vec<(Asker, oneshot::Receiver<Answer<PartitionOutcome>>)>,
+    pub(crate) removals: Vec<PendingRemoval>,
+    /// What the log knows of replicas that a rebuilt engine does not contain yet.
+    pub(crate) lost: BTreeMap<GroupId, GroupRecovery>,
+    /// Whether a replica is being created.
+    pub(crate) is_creating: bool,
     pub(crate) readings: BTreeMap<u64, Reading>,
+    /// Strong reads that read the engine while it is being restored.
+    pub(crate) interrupted_readings: Vec<u64>,
+    /// Whether the engine is about to be reopened.
+    pub(crate) is_suspended: bool,
     pub(crate) glances: BTreeMap<u64, Glance>,
     pub(crate) sending: BTreeMap<GroupId, Sending>,
 }
 
-/// A replica.
-pub(crate) struct Replica {
-    pub(crate) spec: Arc<PartitionSpec>,
-    pub(crate) view: Arc<ReplicaView>,
-    pub(crate) data: Arc<DataGeneration>,
-    pub(crate) applier: PartitionApplier,
-    /// The last entry applied.
-    pub(crate) applied: u64,
-    /// The engine lost some of it, and the log has been reset to a snapshot that is on its way.
-    pub(crate) lacking: bool,
+impl Process {
+    pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Replica>> {
+        self.lifecycle.replicas.get(group)
+    }
+
+    pub(crate) fn status(&self, group: GroupId) -> Option<GroupStatus> {
+        self.host.groups().status(group)
+    }
+
+    pub(crate) const fn due(&mut self, which: Loop) -> &mut Option<Ns> {
+        &mut self.due[which as usize]
+    }
 }
 
-/// What the apply thread does.
-#[derive(Debug)]
-pub(crate) enum Work {
-    Apply(ApplyJob),
-    Install(InstallJob),
-    /// A replica is removed for good, on this order.
-    Remove(GroupId, OrderOf),
-    /// What is left of a removed replica is deleted.
-    Delete(Box<Deletion>),
-}
-
-/// A snapshot that is being installed.
-#[derive(Debug)]
-pub(crate) struct Installing {
+/// A replica that is being removed, for a task.
+pub(crate) struct PendingRemoval {
     pub(crate) group: GroupId,
-    pub(crate) frames: VecDeque<Bytes>,
-    pub(crate) begun: bool,
-    pub(crate) cleared: bool,
+    pub(crate) removal: Removal,
+    pub(crate) of: OrderOf,
+    pub(crate) has_stopped: bool,
+    pub(crate) is_logged: bool,
 }
+
+/// Something that the applier does for a task, once it has.
+pub(crate) type Slot<T> = Arc<Mutex<Option<Result<T, String>>>>;
 
 /// A snapshot for a follower.
 pub(crate) struct Sending {
     pub(crate) to: ReplicaId,
-    pub(crate) writer: Option<SnapshotWriter>,
+    pub(crate) stage: SendingStage,
     pub(crate) frames: Vec<Bytes>,
+}
+
+pub(crate) enum SendingStage {
+    Begin(Slot<SnapshotWriter>),
+    Read(Box<SnapshotWriter>),
+    End(Box<SnapshotHeader>, Slot<Bytes>),
+    Complete,
 }
 
 /// A strong read: check, engine read and second look are steps of their own (R23).
@@ -175,100 +182,9 @@ pub(crate) struct NotedBefore {
     pub(crate) data: GenerationTicket,
 }
 
-/// Drives the log's core: one operation on the disk after another, each an event.
-pub(crate) struct LogDriver {
-    pub(crate) access: Arc<LogAccess>,
-    /// The write under way, and how many of its operations are done.
-    pub(crate) write: Option<(Write, usize)>,
-    /// Turns that the log has not taken yet.
-    pub(crate) queue: LogQueue,
-    /// Turns whose batches wait, with the numbers of their writes.
-    pub(crate) waiting: VecDeque<(u64, u64)>,
-}
-
-/// The log as the host and the apply thread read it.
-pub(crate) struct LogAccess {
-    pub(crate) core: Mutex<LogCore>,
-    pub(crate) files: Files,
-}
-
-impl LogAccess {
-    pub(crate) fn core(&self) -> MutexGuard<'_, LogCore> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl LogReader for LogAccess {
-    fn entries(
-        &self,
-        group: GroupId,
-        range: Range<u64>,
-        bytes_max: u64,
-    ) -> stator_storage::Result<Vec<LogEntry>> {
-        read_entries(&self.files, group, || {
-            let core = self.core();
-            let located = core.locate(group, range.clone(), bytes_max)?;
-            Ok(located.into_iter().filter_map(|at| core.source(at)).collect())
-        })
-    }
-}
-
 /// A message with a snapshot's frames before it.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotParcel {
     pub(crate) message: PeerMessage,
     pub(crate) frames: Vec<Bytes>,
-}
-
-/// A planted bug: the applied record goes into the engine in a batch of its own, before the data.
-struct AppliedApart(Arc<MemoryEngine>);
-
-impl Reader for AppliedApart {
-    fn get(&self, key: &[u8]) -> stator_storage::Result<Option<Bytes>> {
-        self.0.get(key)
-    }
-
-    fn scan(
-        &self,
-        range: &KeyRange,
-        direction: Direction,
-        visit: &mut Visitor<'_>,
-    ) -> stator_storage::Result<()> {
-        self.0.scan(range, direction, visit)
-    }
-}
-
-impl Engine for AppliedApart {
-    fn name(&self) -> &'static str {
-        self.0.name()
-    }
-
-    fn write(&self, batch: &Batch) -> stator_storage::Result<()> {
-        let is_record = |change: &Change| {
-            matches!(EngineKey::decode(change.key()), Ok(EngineKey::Applied { .. }))
-        };
-        let (records, rest) = batch.changes.iter().cloned().partition(is_record);
-        self.0.write(&Batch { changes: records })?;
-        self.0.write(&Batch { changes: rest })
-    }
-
-    fn flush(&self) -> stator_storage::Result<()> {
-        self.0.flush()
-    }
-
-    fn snapshot(&self) -> Option<Box<dyn Reader>> {
-        self.0.snapshot()
-    }
-
-    fn isolation(&self) -> Isolation {
-        self.0.isolation()
-    }
-
-    fn size(&self) -> EngineSize {
-        self.0.size()
-    }
-
-    fn reopen(&self) -> stator_storage::Result<()> {
-        self.0.reopen()
-    }
 }

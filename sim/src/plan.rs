@@ -6,7 +6,7 @@ use stator_consensus::Config;
 use stator_storage::log::LogOptions;
 
 use crate::faults::Moment;
-use crate::items::Shape;
+use crate::items::{NODES, Shape};
 use crate::rng::Rng;
 use crate::time::{MS, Ns, SECOND};
 
@@ -44,6 +44,8 @@ pub(crate) struct Plan {
     pub(crate) blackout: Moment,
     /// When the replica that begins late begins.
     pub(crate) late_at: Ns,
+    /// The node whose clock is as slow as a clock may be, while the others are as fast. In most runs, the rates are random.
+    pub(crate) slowest_clock: Option<usize>,
 }
 
 impl Plan {
@@ -54,9 +56,13 @@ impl Plan {
             (from, from + rng.between(3 * SECOND, 6 * SECOND))
         });
         let large_per_mille = rng.pick(&[0, 50, 200]);
+        let config = config(rng);
+        let log = log_options(rng, large_per_mille == 0);
+        let config = within_log(config, &log);
+        config.validate().expect("the simulator's limits are valid");
         Self {
-            config: config(rng),
-            log: log_options(rng, large_per_mille == 0),
+            config,
+            log,
             engine_snapshots: rng.chance(500),
             callers: rng.between(5, 8) as usize,
             contended: rng.between(2, 6) as usize,
@@ -74,12 +80,18 @@ impl Plan {
                 Moment::Installation,
             ]),
             late_at: more.between(2 * SECOND, 20 * SECOND),
+            slowest_clock: more.chance(300).then(|| more.index(NODES)),
         }
+    }
+
+    /// The size of the writes that fill a log.
+    pub(crate) const fn fill_bytes(&self) -> usize {
+        fill_bytes(&self.log)
     }
 }
 
 fn config(rng: &mut Rng) -> Config {
-    let config = Config {
+    Config {
         leases: rng.chance(900),
         sleep_ticks: rng.pick(&[0, 20, 40]),
         entry_bytes_max: rng.pick(&[4 << 10, 16 << 10]),
@@ -98,9 +110,20 @@ fn config(rng: &mut Rng) -> Config {
         snapshot_log_bytes_max: rng.pick(&[2 << 10, 1 << 20]),
         drift_margin: Duration::from_millis(25),
         ..Config::default()
-    };
-    config.validate().expect("the simulator's own table is sound");
-    config
+    }
+}
+
+/// Adapts the limits to the log, in the same proportions as `NodeConfig::consensus` for the smallest log.
+fn within_log(config: Config, log: &LogOptions) -> Config {
+    // The last request of an entry can exceed its estimate by the old items, of which there are a few.
+    let excess_bytes_max = 7 * fill_bytes(log);
+    let record_bytes_max = (log.segment_bytes / 4) as usize;
+    let entry_bytes_max = config.entry_bytes_max.min(record_bytes_max - excess_bytes_max);
+    Config { entry_bytes_max, ..config }.within_log(log.budget_bytes, 3 * record_bytes_max)
+}
+
+const fn fill_bytes(log: &LogOptions) -> usize {
+    (log.segment_bytes / 64) as usize
 }
 
 /// Small segments hold small records only: a quarter of one is the largest, and has to hold a full entry, and a large item as it was and as
@@ -111,7 +134,7 @@ fn log_options(rng: &mut Rng, small: bool) -> LogOptions {
     let segment_bytes = rng.pick(&sizes);
     LogOptions {
         segment_bytes,
-        budget_bytes: 8 * segment_bytes,
+        budget_bytes: rng.pick(&[4, 8]) * segment_bytes,
         pending_bytes: segment_bytes / 2,
         pending_batches: 4096,
         spare_segments: 2,

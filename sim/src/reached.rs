@@ -63,6 +63,10 @@ pub const REQUIRED: &[&str] = &[
     "replicas compared",
     "replicas compared on request",
     "segments used again",
+    "segments filled ahead",
+    "engines rebuilt",
+    "resets written to a full log",
+    "turns that waited for a full log",
 ];
 
 /// Counts by name.

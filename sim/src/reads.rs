@@ -5,14 +5,14 @@
 //!     └── no ──▶ ask the quorum ──▶ may read ──┘                                   └── no ──▶ once more
 //! ```
 
-use stator_consensus::{Event, Refusal};
+use stator_consensus::Refusal;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition;
 
 use crate::callers::Reply;
 use crate::faults::Fault;
-use crate::node::{NotedBefore, Reading, Token};
-use crate::time::{MS, Ns, US};
+use crate::node::{Asker, NotedBefore, Reading};
+use crate::time::{MS, Ns, SECOND, US};
 use crate::world::{Step, World};
 
 /// How often a read is begun again before its caller is sent elsewhere.
@@ -30,7 +30,7 @@ impl World {
         let state = &mut self.nodes[node];
         let Some(process) = &mut state.process else { return };
         let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.replicas.get(&reading.group) else {
+        let Some(replica) = process.lifecycle.replicas.get(reading.group) else {
             return self.read_refused(node, id, Refusal::NoGroup);
         };
         reading.tries += 1;
@@ -43,7 +43,7 @@ impl World {
             self.note_and_read(node, id, Some(ticket));
         } else {
             let (group, deadline_ns) = (reading.group, reading.deadline_ns);
-            self.tell(node, Event::Read { group, deadline_ns, token: Token::Read(id) });
+            self.ask_to_read(node, group, deadline_ns, Asker::Read(id));
         }
     }
 
@@ -60,7 +60,7 @@ impl World {
     ) {
         let Some(process) = &mut self.nodes[node].process else { return };
         let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.replicas.get(&reading.group) else { return };
+        let Some(replica) = process.lifecycle.replicas.get(reading.group) else { return };
         let noted = replica.data.note().zip(replica.view.begin_unleased());
         let Some((data, unleased)) = noted else {
             let leader = replica.view.leader();
@@ -72,8 +72,11 @@ impl World {
         if leased.is_some() {
             self.pause_reader(node, id);
             if std::mem::take(&mut self.nodes[node].engine_fails_at_read) {
-                delay = self.rng.between(10 * MS, 80 * MS);
-                self.nodes[node].slow_engine_until = self.now + 200 * MS;
+                // At the latest: it reads as soon as the engine has lost something.
+                delay = SECOND;
+                if let Some(process) = &mut self.nodes[node].process {
+                    process.interrupted_readings.push(id);
+                }
                 self.strike(Fault::EngineFails { node });
             }
         }
@@ -102,14 +105,14 @@ impl World {
         let state = &mut self.nodes[node];
         let Some(process) = &mut state.process else { return };
         let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.replicas.get(&reading.group) else { return };
+        let Some(replica) = process.lifecycle.replicas.get(reading.group) else { return };
         if reading.found.is_none() {
             match partition::get(state.engine.as_ref(), &replica.spec, &reading.key) {
                 Ok(found) => reading.found = Some(found),
                 Err(error) => return self.fail(format!("node {node} cannot read: {error:?}")),
             }
             // Who has read an engine that is being restored looks again when it is whole, if nothing holds it back.
-            let delay = match process.restoring {
+            let delay = match replica.data.note().is_none() {
                 true => self.rng.between(20 * MS, 200 * MS),
                 false => self.read_delay(),
             };

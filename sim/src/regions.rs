@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use stator_consensus::{Event, GroupId};
+use stator_consensus::GroupId;
 use stator_model::EncodedItem;
 use stator_storage::engine::{Direction, Engine};
 use stator_storage::item::{Region, Stamp, StoredItem};
@@ -20,7 +20,7 @@ use stator_storage::partition::{
 use crate::indexes::{ENTRIES, INDEXED, indexes};
 use crate::invariants::Holds;
 use crate::items::{GROUPS, NODES, partition_spec};
-use crate::node::Token;
+use crate::node::Asker;
 use crate::time::{MS, SECOND};
 use crate::world::{Action, Phase, World};
 
@@ -83,11 +83,8 @@ impl World {
         if follower(group).is_none() {
             return;
         }
-        if self.rng.chance(300) || self.phase == Phase::Liveness {
-            // Somebody else may lead by now, and have told more: so a majority is asked first.
-            let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + SECOND;
-            let token = Token::Region(group);
-            self.tell(node, Event::Read { group, deadline_ns, token });
+        if self.rng.chance(300) {
+            self.ask_to_tell(node, group);
         }
         if let Some(to) = other(group)
             && self.rng.chance(200)
@@ -103,6 +100,12 @@ impl World {
         }
     }
 
+    /// Somebody else may lead by now, and have told more: so a majority is asked first.
+    fn ask_to_tell(&mut self, node: usize, group: GroupId) {
+        let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + SECOND;
+        self.ask_to_read(node, group, deadline_ns, Asker::Region(group));
+    }
+
     /// A leader may read what it has to tell.
     pub(crate) fn region_may_be_told(&mut self, node: usize, group: GroupId) {
         let Some(to) = follower(group) else { return };
@@ -111,8 +114,9 @@ impl World {
                 if to == ENTRIES {
                     self.reached.one("index entries told");
                 }
-                self.deliver_later(to, merge.clone(), 300 * MS);
-                if self.rng.chance(200) {
+                let is_ending = self.phase == Phase::Liveness;
+                self.deliver_later(to, merge.clone(), if is_ending { 5 } else { 300 } * MS);
+                if !is_ending && self.rng.chance(200) {
                     self.deliver_later(to, merge, 8 * SECOND);
                 }
             }
@@ -130,14 +134,20 @@ impl World {
     pub(crate) fn delivery_arrives(&mut self, group: GroupId, merge: &Merge) {
         for node in 0..NODES {
             if !self.nodes[node].paused && self.led(node).contains(&group) {
-                self.ask_leader(node, group, PartitionRequest::Merge(merge.clone()));
+                let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + SECOND;
+                let request = PartitionRequest::Merge(merge.clone());
+                self.submit(node, group, request, deadline_ns, Asker::Delivery(group));
             }
         }
-        // More may be left than the time for it.
+    }
+
+    /// A leader has taken what another region has delivered, or refused it.
+    pub(crate) fn delivery_answered(&mut self, group: GroupId) {
+        // In the end the next delivery follows at once: more may be left than the time for it.
         if let Some(from) = followed(group).filter(|_| self.phase == Phase::Liveness) {
             for node in 0..NODES {
                 if !self.nodes[node].paused && self.led(node).contains(&from) {
-                    self.tell_region(node, from);
+                    self.ask_to_tell(node, from);
                 }
             }
         }
@@ -150,15 +160,18 @@ impl World {
         group: GroupId,
         to: GroupId,
     ) -> stator_storage::Result<Option<Merge>> {
-        let asked = self.rng.index(NODES);
+        let mut asked = self.rng.index(NODES);
+        if self.phase == Phase::Liveness {
+            asked = self.leader_of(to).unwrap_or(asked);
+        }
         let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replicas.get(&group));
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
         let Some(replica) = replica.filter(|it| it.data.note().is_some()) else { return Ok(None) };
         let (from, known, place) = self.heard(asked, to, group)?;
         let spec = partition_spec(to, node, self.plan.shape);
         let hashes = spec.hash_start..=spec.hash_end;
         // Logs are small here: where there are large items, each comes by itself.
-        let bytes_max = if self.plan.large_per_mille == 0 { 8_000 } else { 1 };
+        let bytes_max = if self.plan.large_per_mille == 0 { 2_500 } else { 1 };
         let follower = match indexes(group).pop() {
             Some(index) => Follower::Index(index),
             None => Follower::Region(name(to)),

@@ -85,6 +85,12 @@ impl NodeClock {
         clock
     }
 
+    /// Lets the monotonic clock run as slowly or as fast as it may.
+    pub(crate) const fn run_at_limit(&mut self, is_slow: bool) {
+        let limit = RATE_PPM_MAX as i64;
+        self.rate_ppm = if is_slow { -limit } else { limit };
+    }
+
     /// The machine starts again, and with it the monotonic clock.
     pub(crate) fn reboot(&mut self, rng: &mut Rng) {
         self.begin_ns = rng.between(0, 3600 * SECOND);

@@ -2,22 +2,21 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use stator_consensus::{GroupId, PeerMessage};
 use stator_storage::disk::CrashDisk;
 use stator_storage::engine::memory::MemoryEngine;
-use stator_storage::partition::{Merge, PartitionSpec};
+use stator_storage::partition::{Deletion, Merge, PartitionSpec};
 
 use crate::callers::{Callers, Reply};
 use crate::catalog::carry::{Errand, OrderOf, Tasks};
 use crate::catalog::orders::Done;
-use crate::evaluator::Heard;
+use crate::drive::Loop;
 use crate::eventual::Eventual;
 use crate::faults::{Fault, Moment};
 use crate::following;
 use crate::invariants::durable_log::Shadow;
-use crate::invariants::{Holds, Invariants, Violation, committed, leases, replicas};
+use crate::invariants::{Holds, Invariants, Violation};
 use crate::items::{NODES, founded};
 use crate::network::Network;
 use crate::node::{Node, SnapshotParcel};
@@ -77,24 +76,26 @@ pub(crate) enum Action {
 /// A step of a process.
 #[derive(Debug)]
 pub(crate) enum Step {
-    Tick,
-    Turn,
-    /// The next operation of the log's write is done.
-    Log,
-    /// The apply thread does the next piece of work.
-    Apply,
-    FlushBegin,
-    FlushEnd(Vec<(GroupId, u64)>),
+    /// One of its loops runs.
+    Run(Loop),
     /// A strong read goes on.
     Read(u64),
     /// An eventually consistent read goes on.
     Glance(u64),
     /// A snapshot for a follower is read on.
     Cut(GroupId),
+    /// Leaders do what nobody asks for.
+    Upkeep,
     /// The node looks at the catalog.
     Catalog,
-    /// A replica is in the engine.
-    Made(OrderOf, Box<PartitionSpec>, bool),
+    /// A replica is created.
+    Create(OrderOf, Box<PartitionSpec>, bool),
+    /// Removals go on.
+    Remove,
+    /// Some of what is left of a removed replica is deleted.
+    Delete(Box<Deletion>),
+    /// The engine's disk is still full.
+    EngineFull,
 }
 
 /// How far a run is.
@@ -120,7 +121,6 @@ pub(crate) struct World {
     pub(crate) groups: BTreeSet<GroupId>,
     pub(crate) asked: following::Asked,
     pub(crate) invariants: Invariants,
-    pub(crate) heard: Arc<Heard>,
     pub(crate) reached: Reached,
     pub(crate) trace: Trace,
     pub(crate) failure: Option<Violation>,
@@ -133,7 +133,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let mut more = Rng::new(seed ^ 0x6d6f_7265);
         let plan = Plan::draw(&mut rng, &mut more);
-        let nodes = (0..NODES).map(|_| new_node(&plan, &mut rng)).collect();
+        let nodes = (0..NODES).map(|node| new_node(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
             queue: Queue::new(),
@@ -148,7 +148,6 @@ impl World {
             nodes,
             asked: following::Asked::default(),
             invariants: Invariants::default(),
-            heard: Arc::default(),
             reached: Reached::default(),
             trace,
             failure: None,
@@ -201,8 +200,6 @@ impl World {
             self.run_until(self.now + SECOND);
         }
         self.check_rest();
-        self.reached.add("overlay conflicts", self.heard.conflicts.load(Relaxed));
-        self.reached.add("entries taken back", self.heard.refused.load(Relaxed));
         self.reached.add("operations", self.callers.finished());
         self.reached.add("items merged", self.invariants.merged);
     }
@@ -213,6 +210,7 @@ impl World {
                 Some((at, action)) if at < end => {
                     self.now = at;
                     self.act(action);
+                    self.wake_loops();
                 }
                 Some((at, action)) => {
                     // Behind whatever was asked for at that time already: order at equal times is not kept over the end of a
@@ -225,39 +223,6 @@ impl World {
                     self.violated("liveness", "nothing happens any more".to_owned());
                 }
             }
-        }
-    }
-
-    /// What each replica of a group has applied.
-    fn applied(&self, group: GroupId) -> Vec<u64> {
-        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        let statuses = processes.filter_map(|process| process.host.status(group));
-        statuses.map(|status| status.applied).collect()
-    }
-
-    fn is_settled(&self) -> bool {
-        let is_one = |group: &GroupId| replicas::settled(*group, &self.applied(*group)).is_ok();
-        self.groups.iter().all(is_one)
-            && self.table_holds().is_ok()
-            && self.regions_are_one().is_ok()
-            && self.index_is_right().is_ok()
-    }
-
-    /// In the end replicas are equal and histories make sense.
-    fn check_rest(&mut self) {
-        for group in self.groups.clone() {
-            self.check("liveness", replicas::settled(group, &self.applied(group)));
-            for node in 0..NODES {
-                self.compare_replica(node, group);
-            }
-        }
-        let holds = self.table_holds();
-        self.check("tables", holds);
-        self.check("regions", self.regions_are_one());
-        self.check("indexes", self.index_is_right());
-        if self.failure.is_none() {
-            let holds = self.callers.check_histories();
-            self.check("histories", holds);
         }
     }
 
@@ -276,7 +241,21 @@ impl World {
     pub(crate) fn violated(&mut self, invariant: &'static str, what: String) {
         if self.failure.is_none() {
             self.trace.note(self.now, format_args!("FAILURE {what}"));
+            self.describe();
             self.failure = Some(Violation { invariant, at_ms: self.now / MS, what });
+        }
+    }
+
+    /// Notes the state of all nodes in the trace.
+    fn describe(&mut self) {
+        for (node, state) in self.nodes.iter().enumerate() {
+            let Some(process) = &state.process else { continue };
+            self.trace.note(self.now, format_args!("{node} log {:?}", process.log.stats()));
+            for group in &self.groups {
+                if let Some(status) = process.status(*group) {
+                    self.trace.note(self.now, format_args!("{node} group {} {status:?}", group.0));
+                }
+            }
         }
     }
 
@@ -351,18 +330,26 @@ impl World {
 
     fn step(&mut self, node: usize, step: Step) {
         match step {
-            Step::Tick => self.tick(node),
-            Step::Turn => self.turn(node),
-            Step::Log => self.log_step(node),
-            Step::Apply => self.apply_step(node),
-            Step::FlushBegin => self.flush_begins(node),
-            Step::FlushEnd(applied) => self.flush_ends(node, &applied),
+            Step::Run(which) => self.run_loop(node, which),
             Step::Read(reading) => self.read_step(node, reading),
             Step::Glance(id) => self.glance_step(node, id),
             Step::Cut(group) => self.cut_snapshot(node, group),
             Step::Catalog => self.look_at_catalog(node),
-            Step::Made(of, spec, fresh) => self.replica_made(node, of, &spec, fresh),
+            Step::Upkeep => self.look_after_groups(node),
+            Step::Create(of, spec, fresh) => self.create_replica(node, of, &spec, fresh),
+            Step::Remove => self.continue_removals(node),
+            Step::Delete(deletion) => self.delete_some(node, deletion),
+            Step::EngineFull => self.engine_is_full(node),
         }
+    }
+
+    /// Has the leaders on a node do what no caller asks for.
+    fn look_after_groups(&mut self, node: usize) {
+        let every = self.rng.between(20 * MS, self.plan.flush_every);
+        self.after(every, node, Step::Upkeep);
+        self.ask_for_sums(node);
+        self.follow_changes(node);
+        self.end_rebuild(node);
     }
 
     /// Something that a process will do.
@@ -370,71 +357,25 @@ impl World {
         let life = self.nodes[node].life;
         self.queue.push(self.now + delay, Action::Step { node, life, step });
     }
-
-    /// Leases and leaders, after something happened.
-    pub(crate) fn check_leases(&mut self) {
-        for group in self.groups.clone() {
-            let mut stands =
-                [leases::Stand { node: 0, leads: None, leased: false, term: 0 }; NODES];
-            // Who votes alone leads before its vote is synced, but nobody hears of it before it serves.
-            let is_alone = self.plan.shape.members(group).len() == 1;
-            for (at, node) in self.nodes.iter().enumerate() {
-                stands[at].node = at;
-                let Some(process) = &node.process else { continue };
-                let Some(status) = process.host.status(group) else { continue };
-                let now_ns = node.clock.monotonic_ns(self.now);
-                stands[at].term = status.term;
-                let leads = status.leads && (status.serves || !is_alone);
-                stands[at].leads = leads.then_some(status.term);
-                stands[at].leased = process
-                    .replicas
-                    .get(&group)
-                    .is_some_and(|replica| replica.view.begin(now_ns).is_some());
-            }
-            for stand in stands {
-                if let Some(term) = stand.leads {
-                    let life = self.nodes[stand.node].life;
-                    let holds = self.invariants.leaders.leads(group, term, stand.node, life);
-                    self.check("leaders", holds);
-                }
-            }
-            self.check("leases", leases::exclusive(group, &stands));
-        }
-    }
-
-    /// With all nodes up, a quorum's logs hold what was committed.
-    pub(crate) fn check_committed(&mut self) {
-        if self.nodes.iter().any(|node| node.process.is_none()) {
-            return;
-        }
-        for group in founded() {
-            let Some((index, term)) = self.invariants.committed.last(group) else { continue };
-            let holders: Vec<bool> = self
-                .plan
-                .shape
-                .members(group)
-                .into_iter()
-                .filter_map(|node| self.nodes[node].process.as_ref())
-                .map(|process| {
-                    let core = process.log.access.core();
-                    core.term(group, index) == Some(term)
-                        || core.mark(group).is_some_and(|mark| mark.index >= index)
-                })
-                .collect();
-            let holds = committed::Committed::held(&self.invariants.committed, group, &holders);
-            self.check("committed", holds);
-        }
-    }
 }
 
-fn new_node(plan: &Plan, rng: &mut Rng) -> Node {
-    let engine =
-        if plan.engine_snapshots { MemoryEngine::new() } else { MemoryEngine::without_snapshots() };
+pub(crate) fn new_engine(plan: &Plan) -> Arc<MemoryEngine> {
+    Arc::new(match plan.engine_snapshots {
+        true => MemoryEngine::new(),
+        false => MemoryEngine::without_snapshots(),
+    })
+}
+
+fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
+    let mut clock = NodeClock::draw(rng);
+    if let Some(slowest) = plan.slowest_clock {
+        clock.run_at_limit(node == slowest);
+    }
     Node {
-        clock: NodeClock::draw(rng),
+        clock,
         disk: CrashDisk::new(),
         snapshots: CrashDisk::new(),
-        engine: Arc::new(engine),
+        engine: new_engine(plan),
         shadow: Shadow::default(),
         process: None,
         life: 0,
@@ -444,6 +385,8 @@ fn new_node(plan: &Plan, rng: &mut Rng) -> Node {
         pauses_at_read: None,
         engine_fails_at_read: false,
         dies_elected: false,
+        cut_off_leased: None,
+        is_rebuilding: false,
         full_times: 0,
         slow_disk_until: 0,
         slow_engine_until: 0,

@@ -3,8 +3,7 @@
 //! Each bug breaks a rule of the design, see `docs/rules.md`. Without the feature `mutations`, [`planted`] always returns false,
 //! and the compiler removes the bugs. No other feature enables it, and it does not compile without debug assertions.
 //!
-//! Some of these bugs are in code that the simulator replaces with its own. If it finds such a bug, its schedules and checks
-//! work, but this says nothing about the node's code. So these bugs name a *twin*: a test that fails if the node's own code has
+//! A few bugs are in code that the simulator replaces with its own version. These bugs name a *twin*: a test that fails if the node's own code has
 //! the bug.
 //!
 //! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to one. Instead, there are bugs
@@ -27,7 +26,6 @@ pub enum Mutation {
     /// R3: a leader renews its lease after a failed transfer.
     LeaseAfterTransfer,
     /// R4: the outcome of a request that changed nothing is sent before the entries that it depends on are applied.
-    /// Twin: `an_outcome_rests_on_the_newest_entry_it_saw` in `storage/src/partition/evaluator/tests.rs`.
     OutcomeBeforeApplied,
     /// R5: a lease is valid before the read index that granted it is applied.
     LeaseBeforeApplied,
@@ -44,12 +42,10 @@ pub enum Mutation {
     /// R6: votes and messages of a new term are sent before the log has synced the term.
     VoteBeforeSync,
     /// R7: an image leaves the overlay before it is visible in the engine.
-    /// Twin: `an_applied_entry_leaves_the_images_of_later_ones` in `storage/src/partition/overlay/tests.rs`.
     ImageLeavesEarly,
     /// R11: the entries that are queued for a stalled applier are not limited.
     BacklogUnbounded,
     /// R11: entries that a reopened engine has lost are not applied again.
-    /// Twin: `a_batch_that_failed_is_there_or_not_and_is_applied_once` in `replicas/src/applier/tests.rs`.
     NotRestored,
     /// R14: a replica without data accepts the group's first entries instead of a snapshot.
     EmptyTakesEntries,
@@ -58,23 +54,18 @@ pub enum Mutation {
     /// R12: a restart uses the logged commit index without correcting it.
     CommitAsLogged,
     /// R13: the log reports a write as synced before it is.
-    /// Twin: `no_completion_runs_before_the_sync_that_covers_it` in `storage/src/log/writer/tests.rs`.
     PersistedBeforeSync,
     /// R13: recovery treats damage before the synced position as the end of the log.
     DamageIsTheEnd,
     /// R13: a segment is released although it has the last hard state of a group.
     HardStateFreed,
     /// R13: a failed sync is repeated, and then trusted.
-    /// Twin: `a_failed_sync_reaches_every_completion_and_is_not_tried_again` in `storage/src/log/writer/tests.rs`.
     SyncTriedAgain,
     /// R12: the applied index is written in its own batch, before the data.
-    /// Twin: `data_and_mark_are_one_batch` in `storage/src/partition/applier/tests.rs`.
     AppliedApart,
     /// R18: a replica serves reads as soon as its snapshot is loaded, although its items are as of different entries.
-    /// Twin: `nobody_reads_before_the_senders_end_is_applied` in `storage/src/partition/install/tests.rs`.
     SnapshotServedEarly,
     /// R18: an installation that was interrupted by a crash counts as complete.
-    /// Twin: `an_installation_is_begun_again_after_a_crash_at_any_step` in `replicas/src/snapshots/tests/installation.rs`.
     InstallNotRedone,
     /// R2: a restart forgets the promise.
     PromiseLostByRestart,
@@ -97,10 +88,8 @@ pub enum Mutation {
     /// A write is answered when it is proposed.
     AnswerAtOnce,
     /// R8: a removed replica is created again.
-    /// Twin: `what_is_removed_leaves_nothing_and_is_never_made_again` in `server/src/replica_lifecycle/tests.rs`.
     RemovedMadeAgain,
     /// R8: the data of a removed replica is deleted before the log has synced its tombstone.
-    /// Twin: `data_are_kept_until_the_log_knows_that_they_go` in `server/src/replica_lifecycle/tests.rs`.
     DeletedBeforeTombstone,
     /// R9: the loss of a snapshot is not reported to raft-rs.
     SnapshotLossUnreported,
@@ -111,14 +100,12 @@ pub enum Mutation {
     /// R13: new files are used before their directory is synced.
     DirectoryNotSynced,
     /// R16: applied entries are reported as durable without a flush of the engine.
-    /// Twin: `a_flush_that_fails_makes_nothing_durable` in `replicas/src/flusher/tests.rs`.
     DurableUnflushed,
     /// R18: a snapshot is installed before the log has recorded it.
     InstallBeforeReset,
     /// R21: a stamp is the time of the wall clock, even if the last stamp was later.
     StampOfTheClock,
     /// Replicas are compared after all entries that were applied together, not right after the one that requests it.
-    /// Twin: `a_view_is_as_of_the_entry_that_asks_for_it` in `replicas/src/applier/tests.rs`.
     SumsLate,
     /// R10: changes that are already trimmed are trimmed again.
     TrimmedTwice,
@@ -138,8 +125,11 @@ pub enum Mutation {
     FormerPlaceStays,
     /// If an item now expires later, it is not queued again when its old time comes.
     LivesForEver,
+    /// In a full log, a replica that waits for a snapshot keeps its entries, and the record that resets it to the snapshot waits behind other records.
+    SnapshotBlocked,
+    /// A failed flush of the engine is not reported.
+    FlushFailureIgnored,
     /// A replica that leads again uses facts that it cached when it led before.
-    /// Twin: `what_was_known_in_another_era_is_not_believed` in `storage/src/partition/known/tests.rs`.
     KnownForEver,
 }
 
@@ -200,6 +190,8 @@ impl Mutation {
         Self::FormerPlaceStays,
         Self::LivesForEver,
         Self::KnownForEver,
+        Self::SnapshotBlocked,
+        Self::FlushFailureIgnored,
     ];
 }
 

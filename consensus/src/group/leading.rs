@@ -221,7 +221,10 @@ impl<E: Evaluator, T> Group<E, T> {
                 self.drafted.push((token, evaluated.outcome));
             } else {
                 let answer = (token, evaluated.outcome);
-                self.answer_unchanged(cx, answer, evaluated.rests_on, deadline_ns);
+                cx.effects.unapplied_reads += u64::from(evaluated.rests_on > 0);
+                let is_early = planted(Mutation::OutcomeBeforeApplied);
+                let rests_on = if is_early { 0 } else { evaluated.rests_on };
+                self.answer_unchanged(cx, answer, rests_on, deadline_ns);
             }
         }
         Ok(FillResult::Complete { outcome_bytes })
@@ -238,6 +241,9 @@ impl<E: Evaluator, T> Group<E, T> {
     fn propose(&mut self, cx: &mut Context<'_, E, T>, draft: Draft, outcome_bytes: usize) {
         let (index, term) = (draft.index, draft.term);
         let data = self.evaluator.seal(draft);
+        if planted(Mutation::ImageLeavesEarly) {
+            self.evaluator.applied(index);
+        }
         let bytes = data.len();
         let raft = &self.node.raft;
         let is_entitled =
@@ -263,6 +269,7 @@ impl<E: Evaluator, T> Group<E, T> {
     /// Drops an entry that was not proposed. Its requests are certainly not applied, because no log contains the entry
     /// (R7).
     fn withdraw_entry(&mut self, cx: &mut Context<'_, E, T>, index: u64) {
+        cx.effects.taken_back += 1;
         if !planted(Mutation::RefusedImageStays) {
             self.evaluator.refused(index);
         }

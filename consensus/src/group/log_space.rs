@@ -215,7 +215,10 @@ impl<E: Evaluator, T> Group<E, T> {
     /// the term of the last entry, which it needs for votes.
     fn last_unneeded(&self, is_pressed: bool) -> u64 {
         let log = &self.node.raft.raft_log;
-        let covered = is_pressed && self.apply_queue.lacks_snapshot() && !self.is_alone();
+        let covered = is_pressed
+            && self.apply_queue.lacks_snapshot()
+            && !self.is_alone()
+            && !planted(Mutation::SnapshotBlocked);
         let to = if covered { log.committed } else { self.apply_queue.durable() };
         to.min(log.persisted)
     }

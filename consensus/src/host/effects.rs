@@ -88,6 +88,10 @@ pub struct Effects<E: Evaluator, T> {
     pub leases: u64,
     /// Entries proposed.
     pub proposed: u64,
+    /// Entries that were evaluated and not proposed.
+    pub taken_back: u64,
+    /// Requests that changed nothing, and whose answer waits until what they have read is applied.
+    pub unapplied_reads: u64,
     /// Logs truncated.
     pub truncations: u64,
     /// Messages of peers that were refused because no correct replica sends them.
@@ -134,6 +138,8 @@ impl<E: Evaluator, T> Effects<E, T> {
             elections: 0,
             leases: 0,
             proposed: 0,
+            taken_back: 0,
+            unapplied_reads: 0,
             truncations: 0,
             refused_messages: 0,
             throttled_messages: 0,

@@ -156,6 +156,11 @@ impl<E: Evaluator, T> Host<E, T> {
         self.groups.get(&group).map(|group| group.status())
     }
 
+    /// The groups led here.
+    pub fn led(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(|(_, group)| group.is_leading()).map(|(id, _)| *id)
+    }
+
     /// The number of groups led here that another replica could lead. [`Event::Retire`] is done when it is zero.
     #[must_use]
     pub fn leads(&self) -> usize {

@@ -8,8 +8,8 @@
 use stator_consensus::ApplyJob;
 use stator_storage::engine::Batch;
 use stator_storage::machine::GroupId;
-use stator_storage::partition::Staged;
 use stator_storage::partition::entry::asks_for_sums;
+use stator_storage::partition::{Staged, write_entries};
 
 use super::{ApplyEvent, ApplyLoop, Applying, Phase, is_engine_failure};
 
@@ -64,7 +64,7 @@ impl ApplyLoop {
         let SharedBatch { batch, jobs, .. } = std::mem::take(&mut self.batch);
         let Some((first, _)) = jobs.first() else { return };
         let first = first.group;
-        let Err(error) = self.links.engine.write(&batch) else {
+        let Err(error) = write_entries(self.links.engine.as_ref(), &batch) else {
             for (job, staged) in jobs {
                 if let Some(replica) = self.replicas.get_mut(&job.group) {
                     replica.applier.written(staged);

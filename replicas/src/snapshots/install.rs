@@ -88,6 +88,10 @@ impl InstallRun {
         self.file.name
     }
 
+    pub fn has_begun(&self) -> bool {
+        self.stage != Stage::Begin
+    }
+
     /// The progress of the current attempt.
     pub const fn reached(&self) -> Reached {
         Reached(self.stage, self.steps)

@@ -214,6 +214,7 @@ impl Node {
         let known_items = Arc::new(KnownItems::new(known_bytes, [entropy(), entropy()]));
         let groups = Lifecycle {
             engine: stores.engine.clone(),
+            log: stores.log.clone(),
             known_items,
             replicas: replicas.clone(),
             host: threads.hosts[0].clone(),
@@ -227,7 +228,6 @@ impl Node {
         let lifecycle = Arc::new(ReplicaLifecycle {
             own,
             engine: stores.engine.clone(),
-            log: stores.log.clone(),
             replicas: replicas.clone(),
             groups,
             hosts: threads.hosts,

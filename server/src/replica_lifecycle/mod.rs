@@ -19,7 +19,6 @@ use stator_replicas::lifecycle::{Lifecycle, create, first_mark};
 use stator_replicas::snapshots::files::SnapshotFiles;
 use stator_replicas::{HostMailbox, Replicas};
 use stator_storage::engine::Engine;
-use stator_storage::log::Log;
 use stator_storage::partition::PartitionSpec;
 use tokio::sync::Mutex;
 
@@ -33,7 +32,6 @@ use crate::node::state::NodeState;
 pub(crate) struct ReplicaLifecycle {
     pub(crate) own: NodeId,
     pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) log: Arc<Log>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) groups: Lifecycle,
     pub(crate) hosts: Vec<HostMailbox>,
@@ -90,10 +88,10 @@ impl ReplicaLifecycle {
         let mut refusal = None;
         let (mut new, mut starts) = (Vec::new(), Vec::new());
         for spec in specs {
-            match self.is_missing(&spec) {
+            let known = self.rebuild.recovered(spec.group);
+            match self.groups.is_missing(spec.group, known.is_some()) {
                 Ok(true) => {
                     // If the log knows the replica, its votes and entries count (R8), and its group is not new.
-                    let known = self.rebuild.recovered(spec.group);
                     let is_new_group = is_new_group && known.is_none();
                     let recovered = known.unwrap_or_else(Recovered::fresh);
                     let has_whole_log = recovered.applied == FIRST_MARK;
@@ -121,32 +119,6 @@ impl ReplicaLifecycle {
             }
         }
         refusal.map_or(Ok(()), Err)
-    }
-
-    /// Whether a replica has to be created.
-    ///
-    /// # Errors
-    /// The replica must not be created again.
-    fn is_missing(&self, spec: &PartitionSpec) -> Result<bool, String> {
-        if self.replicas.get(spec.group).is_some() {
-            return Ok(false);
-        }
-        if self.replicas.was_removed(spec.group) {
-            return Err(format!(
-                "the replica of group {} was removed from this node",
-                spec.group.0
-            ));
-        }
-        // A replica whose engine is rebuilt continues with its log (R8).
-        let has_lost_log =
-            self.log.mark(spec.group).is_some() && self.rebuild.recovered(spec.group).is_none();
-        if self.replicas.has_failed(spec.group) || has_lost_log {
-            return Err(format!(
-                "the replica of group {} existed here before, and its data is damaged or lost",
-                spec.group.0
-            ));
-        }
-        Ok(true)
     }
 
     /// Starts a replica that is stored in the engine.

@@ -26,9 +26,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use stator_consensus::group::FIRST_MARK;
 use stator_consensus::{GroupId, Recovered};
 use stator_proto::v1;
+use stator_replicas::inventory::recovered_without_data;
 use stator_storage::engine::noted_damage;
 use stator_storage::log::GroupRecovery;
 use tokio::time::Instant;
@@ -89,17 +89,7 @@ impl Rebuild {
     /// The state from which a lost replica starts: everything that its log knows. It counts as having the data of the log's first index, if
     /// its log is complete from there on.
     pub(super) fn recovered(&self, group: GroupId) -> Option<Recovered> {
-        let lost = self.lock();
-        let known = lost.get(&group)?;
-        let mark = (known.mark.index, known.mark.term);
-        Some(Recovered {
-            term: known.hard_state.term,
-            vote: known.hard_state.vote,
-            commit: known.hard_state.commit,
-            mark,
-            terms: known.terms.clone(),
-            applied: if mark == FIRST_MARK { FIRST_MARK } else { (0, 0) },
-        })
+        self.lock().get(&group).map(recovered_without_data)
     }
 
     /// Records that the engine has a replica, with or without its data.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use stator_consensus::{Event, GroupId, Refusal};
+use stator_consensus::{GroupId, Refusal};
 use stator_model::read::PreparedQuery;
 use stator_model::write::PreparedWrite;
 use stator_storage::partition::{
@@ -12,7 +12,7 @@ use stator_storage::partition::{
 use super::orders::{Done, Order, Task};
 use super::stories;
 use crate::items::{NODES, node_at, node_id};
-use crate::node::Token;
+use crate::node::Asker;
 use crate::time::{MS, Ns, SECOND};
 use crate::world::{Action, Phase, Step, World};
 use stator_catalog::records::{CATALOG_GROUP, TableRecord};
@@ -103,7 +103,7 @@ impl World {
         let delay = self.rng.between(20 * MS, 500 * MS);
         self.after(delay, node, Step::Catalog);
         let Some(process) = &self.nodes[node].process else { return };
-        let leads = process.host.status(CATALOG_GROUP).is_some_and(|status| status.leads);
+        let leads = process.status(CATALOG_GROUP).is_some_and(|status| status.leads);
         let home = Some((node, self.nodes[node].life));
         if leads && self.tasks.controls[node].is_none() {
             let number = self.begin_task(Task::new(home, stories::control));
@@ -208,7 +208,7 @@ impl World {
                 let Some(process) = &self.nodes[node].process else { return };
                 let groups = groups.into_iter().map(GroupId);
                 let served =
-                    groups.filter(|group| process.host.status(*group).is_some_and(|it| it.serves));
+                    groups.filter(|group| process.status(*group).is_some_and(|it| it.serves));
                 let served = Done::Served(served.collect());
                 self.errand_done(of, served);
             }
@@ -244,14 +244,14 @@ impl World {
     /// A request arrives at a node.
     pub(crate) fn asked_arrives(&mut self, node: usize, attempt: u64) {
         let Some(asked) = self.tasks.asked.get(&attempt) else { return };
-        let (group, token) = (asked.group, Token::Task(attempt));
+        let (group, asker) = (asked.group, Asker::Task(attempt));
         let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + PATIENCE;
         let request = match asked.request.clone() {
             Request::Write(write) => PartitionRequest::Write(*write),
             Request::Configure(settings) => PartitionRequest::Configure(*settings),
             Request::Query(_) => {
                 if !self.query(node, attempt, true) {
-                    self.tell(node, Event::Read { group, deadline_ns, token });
+                    self.ask_to_read(node, group, deadline_ns, asker);
                 }
                 return;
             }
@@ -259,7 +259,7 @@ impl World {
         if self.log_waits(node) {
             return self.task_refused(attempt, &Refusal::Throttled);
         }
-        self.tell(node, Event::Submit { group, request, deadline_ns, token });
+        self.submit(node, group, request, deadline_ns, asker);
     }
 
     /// A quorum has confirmed the leader.
@@ -274,7 +274,7 @@ impl World {
         let state = &self.nodes[node];
         let Some(asked) = self.tasks.asked.get(&attempt) else { return true };
         let Some(process) = &state.process else { return true };
-        let Some(replica) = process.replicas.get(&asked.group) else { return false };
+        let Some(replica) = process.replica(asked.group) else { return false };
         let ticket = match leased {
             true => replica.view.begin(state.clock.monotonic_ns(self.now)),
             false => replica.view.begin_unleased(),

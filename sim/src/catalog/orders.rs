@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -37,7 +38,7 @@ pub(crate) enum Order {
 }
 
 /// What came of an order.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum Done {
     Written(WriteOutcome),
     Page(Vec<EncodedItem>, Option<Item>),
@@ -45,7 +46,22 @@ pub(crate) enum Done {
     /// As ordered.
     Ready,
     /// Surely or perhaps not done.
-    Failed(#[allow(dead_code, reason = "read in traces")] String),
+    Failed(String),
+}
+
+impl fmt::Debug for Done {
+    /// Without the items, which are long.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Written(outcome) => {
+                write!(f, "Written, {}", if outcome.is_ok() { "ok" } else { "refused" })
+            }
+            Self::Page(items, _) => write!(f, "Page of {}", items.len()),
+            Self::Served(groups) => write!(f, "Served {groups:?}"),
+            Self::Ready => f.write_str("Ready"),
+            Self::Failed(why) => write!(f, "Failed: {why}"),
+        }
+    }
 }
 
 #[derive(Default)]

@@ -1,21 +1,18 @@
-//! How replicas begin and end on a node that runs, as a node's shell does it (R8): begun ones are in the flushed engine before the
-//! log hears of them, removed ones never come back.
+//! How replicas are created and removed on a running node, for the controller or because the node missed them (R8).
 
-use stator_consensus::group::FIRST_MARK;
-use stator_consensus::{Event, GroupId};
-use stator_storage::engine::Engine as _;
-use stator_storage::machine::AppliedMark;
-use stator_storage::mutation::{Mutation, planted};
+use stator_consensus::{GroupId, Recovered};
+use stator_replicas::ApplyEvent;
+use stator_replicas::applier::is_engine_failure;
+use stator_replicas::lifecycle::{begin_deletions, create, first_mark};
+use stator_storage::Error;
 use stator_storage::partition::spec::list_specs;
-use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, ReplicaState, initialise};
+use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, ReplicaState};
 
 use super::carry::OrderOf;
 use super::orders::Done;
-use crate::apply::is_engines;
 use crate::invariants::Holds;
 use crate::invariants::tables::settled;
-use crate::node::Work;
-use crate::snapshots::forget_all;
+use crate::node::PendingRemoval;
 use crate::time::{MS, US};
 use crate::world::{Step, World};
 
@@ -31,47 +28,43 @@ impl World {
         spec: PartitionSpec,
         fresh: bool,
     ) {
-        let state = &mut self.nodes[node];
-        let engine = state.engine();
-        let Some(process) = &mut state.process else { return };
-        let group = spec.group;
-        if process.replicas.contains_key(&group) {
-            return self.errand_done(of, Done::Ready);
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let is_lost = process.lost.contains_key(&spec.group);
+        match process.lifecycle.is_missing(spec.group, is_lost) {
+            Ok(false) => self.errand_done(of, Done::Ready),
+            Err(why) => self.errand_done(of, Done::Failed(why)),
+            Ok(true) if process.is_creating => {
+                self.errand_done(of, Done::Failed("one at a time".to_owned()));
+            }
+            Ok(true) => {
+                process.is_creating = true;
+                let delay = self.rng.between(100 * US, 20 * MS);
+                self.after(delay, node, Step::Create(of, Box::new(spec), fresh));
+            }
         }
-        let was_here =
-            process.removed.contains_key(&group) || process.log.access.core().mark(group).is_some();
-        if was_here && !planted(Mutation::RemovedMadeAgain) {
-            return self.errand_done(of, Done::Failed("it was removed, or is lost".to_owned()));
-        }
-        if process.is_making {
-            return self.errand_done(of, Done::Failed("one at a time".to_owned()));
-        }
-        let (index, term) = FIRST_MARK;
-        let mark = AppliedMark { index, term, voters: spec.replicas() };
-        if let Err(error) = initialise(engine.as_ref(), &spec, Some(&mark)) {
-            return self.errand_done(of, Done::Failed(error.to_string()));
-        }
-        process.is_making = true;
-        let delay = self.rng.between(100 * US, 20 * MS);
-        self.after(delay, node, Step::Made(of, Box::new(spec), fresh));
     }
 
-    /// The replica is in the engine: it begins.
-    pub(crate) fn replica_made(
+    pub(crate) fn create_replica(
         &mut self,
         node: usize,
         of: OrderOf,
         spec: &PartitionSpec,
         fresh: bool,
     ) {
-        let state = &mut self.nodes[node];
-        let Some(process) = &mut state.process else { return };
-        process.is_making = false;
-        if let Err(error) = state.engine.flush() {
+        let Some(process) = &mut self.nodes[node].process else { return };
+        process.is_creating = false;
+        if process.lost.contains_key(&spec.group) {
+            let restored = self.restore_replica(node, spec);
+            return self.errand_done(of, restored.map_or_else(Done::Failed, |()| Done::Ready));
+        }
+        let replica = (spec.clone(), Some(first_mark(spec)));
+        if let Err(error) = create(process.lifecycle.engine.as_ref(), &[replica]) {
+            self.report_engine_failure(node, &error);
             return self.errand_done(of, Done::Failed(error.to_string()));
         }
-        match self.start_replica(node, spec.clone(), None, fresh) {
+        match process.lifecycle.start(spec.clone(), Recovered::fresh(), fresh, false) {
             Ok(()) => {
+                self.groups.insert(spec.group);
                 let holds = self.invariants.tables.made(node, spec.group);
                 self.check("tables", holds);
                 self.reached.one("replicas made");
@@ -84,75 +77,79 @@ impl World {
     /// A node is to be rid of a replica, whether it runs, or was never made.
     pub(crate) fn remove_replica(&mut self, node: usize, of: OrderOf, group: GroupId) {
         let Some(process) = &mut self.nodes[node].process else { return };
-        if process.removed.get(&group) == Some(&true) {
+        if process.lifecycle.replicas.is_gone(group) {
             return self.errand_done(of, Done::Ready);
         }
-        if process.is_making {
+        if process.is_creating {
             return self.errand_done(of, Done::Failed("one at a time".to_owned()));
         }
-        process.removed.entry(group).or_insert(false);
-        self.tell(node, Event::Remove { group });
-        self.give_work(node, Work::Remove(group, of));
-    }
-
-    /// Continues the removals that wait until the log has synced the replica's tombstone.
-    pub(crate) fn removal_synced(&mut self, node: usize, group: GroupId) {
-        let Some(process) = &mut self.nodes[node].process else { return };
-        process.tombstones.insert(group);
-        for (removed, of) in std::mem::take(&mut process.removing) {
-            if removed == group {
-                self.give_work(node, Work::Remove(group, of));
-            } else if let Some(process) = &mut self.nodes[node].process {
-                process.removing.push((removed, of));
-            }
-        }
-    }
-
-    /// The apply thread lets go of a replica, and its data are deleted: the first step says that they are worth nothing. Not before
-    /// the log has its tombstone: one that knows a replica which the engine has lost keeps its entries for ever.
-    pub(crate) fn remove_applied(&mut self, node: usize, group: GroupId, of: OrderOf) {
-        let state = &mut self.nodes[node];
-        let engine = state.engine();
-        let Some(process) = &mut state.process else { return };
-        process.replicas.remove(&group);
-        if !process.tombstones.contains(&group) && !planted(Mutation::DeletedBeforeTombstone) {
-            process.removing.push((group, of));
-            return;
-        }
+        let removal = process.lifecycle.remove(group);
         process.sending.remove(&group);
-        forget_all(&state.snapshots, group);
-        let deleted = list_specs(engine.as_ref()).and_then(|held| {
-            let Some(spec) = held.iter().find(|spec| spec.group == group) else { return Ok(None) };
-            let mut deletion = Deletion::new(&held, spec.clone());
-            let is_done = deletion.step(engine.as_ref(), DELETE_STEP)?;
-            engine.flush()?;
-            Ok((!is_done).then_some(deletion))
+        process.removals.push(PendingRemoval {
+            group,
+            removal,
+            of,
+            has_stopped: false,
+            is_logged: false,
         });
-        match deleted {
+        self.after(MS, node, Step::Remove);
+    }
+
+    /// Continues the removals whose replicas have stopped, and whose tombstones are in the log.
+    pub(crate) fn continue_removals(&mut self, node: usize) {
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let ready = process.removals.extract_if(.., |pending| {
+            pending.has_stopped |= pending.removal.stopped.try_recv().is_ok();
+            pending.is_logged |= pending.removal.logged.try_recv().is_ok();
+            pending.has_stopped && pending.is_logged
+        });
+        let ready: Vec<_> = ready.map(|pending| (pending.group, pending.of)).collect();
+        let is_waiting = !process.removals.is_empty();
+        for (group, of) in ready {
+            self.delete_replica(node, of, group);
+        }
+        if is_waiting {
+            self.after(MS, node, Step::Remove);
+        }
+    }
+
+    fn delete_replica(&mut self, node: usize, of: OrderOf, group: GroupId) {
+        let Some(process) = &mut self.nodes[node].process else { return };
+        process.snapshots.forget(group);
+        match begin_deletions(process.lifecycle.engine.as_ref(), &[group]) {
             Ok(left) => {
-                process.removed.insert(group, true);
-                if let Some(left) = left {
-                    self.give_work(node, Work::Delete(Box::new(left)));
+                process.lifecycle.replicas.note_gone(group);
+                for deletion in left {
+                    self.after(MS, node, Step::Delete(Box::new(deletion)));
                 }
                 self.invariants.tables.removed(node, group);
                 self.reached.one("replicas removed");
                 self.errand_done(of, Done::Ready);
             }
-            Err(error) => self.errand_done(of, Done::Failed(error.to_string())),
+            Err(error) => {
+                self.report_engine_failure(node, &error);
+                self.errand_done(of, Done::Failed(error.to_string()));
+            }
         }
     }
 
     /// Deletes some of what is left of a removed replica.
-    pub(crate) fn delete_on(&mut self, node: usize, mut deletion: Box<Deletion>) {
-        let engine = self.nodes[node].engine();
-        match deletion.step(engine.as_ref(), DELETE_STEP) {
-            Ok(true) => {}
-            Ok(false) => self.give_work(node, Work::Delete(deletion)),
-            Err(error) if is_engines(&error) => {
-                self.give_work(node, Work::Delete(deletion));
-                self.reopen(node);
+    pub(crate) fn delete_some(&mut self, node: usize, mut deletion: Box<Deletion>) {
+        let Some(process) = &self.nodes[node].process else { return };
+        let delay = match deletion.step(process.lifecycle.engine.as_ref(), DELETE_STEP) {
+            Ok(true) => return,
+            Ok(false) => MS,
+            Err(error) => {
+                self.report_engine_failure(node, &error);
+                100 * MS
             }
-            Err(error) => self.fail(format!("node {node} cannot delete: {error}")),
+        };
+        self.after(delay, node, Step::Delete(deletion));
+    }
+
+    fn report_engine_failure(&mut self, node: usize, error: &Error) {
+        if is_engine_failure(error) {
+            self.tell_applier(node, ApplyEvent::EngineFailed { reopened: None });
         }
     }
 
@@ -173,6 +170,3 @@ impl World {
         Ok(())
     }
 }
-
-/// What a process remembers of the replicas that were removed from its node: true once a crash does not bring them back.
-pub(crate) type Removed = std::collections::BTreeMap<GroupId, bool>;

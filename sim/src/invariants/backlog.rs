@@ -1,29 +1,47 @@
-//! What waits for an apply thread is bounded, however long the engine stalls (R11): no job is handed out while more waits.
+//! What waits for an applier is bounded, however long the engine stalls (R11): no job is handed out while more than that waits.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 
-use stator_consensus::GroupId;
+use stator_consensus::{ApplyJob, GroupId, InstallJob};
+use stator_storage::machine::Committed;
 
 use super::Holds;
-use crate::node::Work;
 
-/// A job of a group is handed to an apply thread that has this to do.
-pub(crate) fn bounded(group: GroupId, work: &VecDeque<Work>, bytes_max: usize) -> Holds {
-    // What waits before a snapshot is void, and the host has forgotten it.
-    let behind = work
-        .iter()
-        .rev()
-        .take_while(|work| !matches!(work, Work::Install(install) if install.group == group));
-    let bytes: usize = behind
-        .map(|work| match work {
-            Work::Apply(job) if job.group == group => {
-                job.entries.iter().map(|entry| entry.data.len()).sum()
+/// The bytes of entries that were handed out and are not applied, by group.
+#[derive(Default)]
+pub(crate) struct Backlog(BTreeMap<GroupId, usize>);
+
+fn bytes_of(entries: &[Committed]) -> usize {
+    entries.iter().map(|entry| entry.data.len()).sum()
+}
+
+impl Backlog {
+    /// Jobs are handed out. What waited before a snapshot is void.
+    pub(crate) fn hand_out(
+        &mut self,
+        install: &[InstallJob],
+        apply: &[ApplyJob],
+        bytes_max: usize,
+    ) -> Holds {
+        for job in install {
+            self.0.remove(&job.group);
+        }
+        for job in apply {
+            let waiting = self.0.entry(job.group).or_default();
+            if *waiting > bytes_max {
+                return Err(format!(
+                    "{waiting} bytes of group {} wait to be applied, and more is handed out",
+                    job.group.0
+                ));
             }
-            _ => 0,
-        })
-        .sum();
-    if bytes <= bytes_max {
-        return Ok(());
+            *waiting += bytes_of(&job.entries);
+        }
+        Ok(())
     }
-    Err(format!("{bytes} bytes of group {} wait to be applied, and more is handed out", group.0))
+
+    pub(crate) fn applied(&mut self, group: GroupId, entries: &[Committed]) {
+        if let Some(waiting) = self.0.get_mut(&group) {
+            *waiting = waiting.saturating_sub(bytes_of(entries));
+        }
+    }
 }

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
-use stator_storage::partition::{AppliedRecord, PartitionChecksum};
+use stator_storage::partition::{AppliedRecord, Counters, PartitionChecksum};
 
 use super::Holds;
 
 /// What the first replica had at an index.
 #[derive(Default)]
-pub(crate) struct Replicas(BTreeMap<(GroupId, u64), Image>);
+pub(crate) struct Replicas {
+    images: BTreeMap<(GroupId, u64), Image>,
+    /// Sums as of entries that asked for them.
+    sums: BTreeMap<(GroupId, u64), (u64, Counters)>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Image {
@@ -36,11 +40,29 @@ impl Replicas {
             item_count: found.counted.item_count,
             size_bytes: found.counted.size_bytes,
         };
-        match self.0.insert((group, found.index), image) {
+        match self.images.insert((group, found.index), image) {
             None => Ok(false),
             Some(first) if first == image => Ok(true),
             Some(first) => Err(format!(
                 "node {node} holds {image:?} of group {} at index {}, another held {first:?}",
+                group.0, found.index
+            )),
+        }
+    }
+
+    /// A replica has summed up what it had at an entry. Returns whether another had done so before.
+    pub(crate) fn compare_sums(
+        &mut self,
+        group: GroupId,
+        node: usize,
+        found: &PartitionChecksum,
+    ) -> Result<bool, String> {
+        let sum = (found.sum, found.counted);
+        match self.sums.insert((group, found.index), sum) {
+            None => Ok(false),
+            Some(first) if first == sum => Ok(true),
+            Some(first) => Err(format!(
+                "node {node} sums up group {} at entry {} to {sum:?}, another to {first:?}",
                 group.0, found.index
             )),
         }

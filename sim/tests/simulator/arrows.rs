@@ -20,7 +20,7 @@ const KEPT: [(&[&str], &[&str]); 5] = [
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
-    (&["tokio", "tokio-stream"], &["replicas", "client", "server", "root"]),
+    (&["tokio", "tokio-stream"], &["replicas", "sim", "client", "server", "root"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];
 

@@ -132,6 +132,8 @@ mutations! {
     an_item_at_two_places_of_an_index => FormerPlaceStays,
     an_item_that_lives_on_unqueued => LivesForEver,
     items_known_from_a_former_leadership => KnownForEver,
+    a_snapshot_that_waits_for_a_full_log => SnapshotBlocked,
+    an_engine_that_cannot_be_flushed => FlushFailureIgnored,
     an_answer_before_the_commit => AnswerAtOnce,
     an_uncertain_write_said_to_be_undone => UncertainAsFailed,
 }

@@ -47,6 +47,8 @@ struct State {
     /// One entry for each batch since the last flush, the newest last.
     undo: Vec<Undo>,
     fault: Option<Fault>,
+    /// Why flushes fail, and what is lost with the next reopening.
+    flush_fault: Option<(Error, u64)>,
 }
 
 #[derive(Debug)]
@@ -106,6 +108,12 @@ impl MemoryEngine {
         self.write_state().fault = Some(Fault { error, draw, struck: false });
     }
 
+    /// Makes flushes fail with `error` until the engine is reopened, while writes go on: as an engine does whose disk is full. Reopening loses batches as
+    /// [`MemoryEngine::crash`] does with `draw`.
+    pub fn fail_flushes(&self, error: Error, draw: u64) {
+        self.write_state().flush_fault = Some((error, draw));
+    }
+
     // Only a failed allocation can panic under the lock, so the state is valid even if the lock is poisoned.
     fn read_state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
@@ -154,7 +162,7 @@ impl State {
         }
         // Everything that survived the crash was on the disk.
         self.undo.clear();
-        self.fault = None;
+        (self.fault, self.flush_fault) = (None, None);
         lost
     }
 
@@ -195,6 +203,9 @@ impl Engine for MemoryEngine {
     fn flush(&self) -> Result<()> {
         let mut state = self.write_state();
         state.check()?;
+        if let Some((error, _)) = &state.flush_fault {
+            return Err(error.clone());
+        }
         state.undo.clear();
         Ok(())
     }
@@ -216,7 +227,9 @@ impl Engine for MemoryEngine {
 
     fn reopen(&self) -> Result<()> {
         let mut state = self.write_state();
-        if let Some(Fault { draw, struck: true, .. }) = state.fault {
+        let struck = state.fault.as_ref().filter(|fault| fault.struck).map(|fault| fault.draw);
+        let draw = struck.or(state.flush_fault.as_ref().map(|(_, draw)| *draw));
+        if let Some(draw) = draw {
             state.crash(draw);
         }
         Ok(())

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::log::{LogCore, Record};
 use crate::machine::GroupId;
+use crate::mutation::{Mutation, planted};
 
 /// Turns whose records the log has not accepted yet, in order.
 #[derive(Debug, Default)]
@@ -79,7 +80,14 @@ impl LogQueue {
             bytes <= bytes_max
         };
         let waiting = self.pieces.iter().flat_map(|piece| &piece.records);
-        waiting.filter(|record| releases(record)).take_while(fits).cloned().collect()
+        let waits = |record: &Record| {
+            planted(Mutation::SnapshotBlocked) && matches!(record, Record::Reset { .. })
+        };
+        waiting
+            .filter(|record| releases(record) && !waits(record))
+            .take_while(fits)
+            .cloned()
+            .collect()
     }
 
     /// Call this when the log has accepted records from [`LogQueue::releasing`] ahead of all others. Removes these

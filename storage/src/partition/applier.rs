@@ -22,9 +22,9 @@ use super::generation::{DataGeneration, GenerationTicket};
 use super::install::Installation;
 use super::record::{AppliedRecord, ReplicaState};
 use super::spec::PartitionSpec;
-use crate::engine::{Batch, Engine};
+use crate::engine::{Batch, Change, Engine};
 use crate::error::{Error, Result};
-use crate::key::hex;
+use crate::key::{EngineKey, hex};
 use crate::machine::{AppliedMark, Applier, Committed};
 use crate::mutation::{Mutation, planted};
 
@@ -44,6 +44,22 @@ pub struct PartitionApplier {
     /// The highest index that was ever in the engine, or may have been. It is above the record's index after the engine
     /// has lost batches.
     pub(super) index_ever: u64,
+}
+
+/// Writes a batch that was filled by [`PartitionApplier::stage`]: the data and the applied index together (R12).
+///
+/// # Errors
+/// Those of the engine.
+pub fn write_entries(engine: &dyn Engine, batch: &Batch) -> Result<()> {
+    if planted(Mutation::AppliedApart) {
+        let is_record = |change: &Change| {
+            matches!(EngineKey::decode(change.key()), Ok(EngineKey::Applied { .. }))
+        };
+        let (records, data) = batch.changes.iter().cloned().partition(is_record);
+        engine.write(&Batch { changes: records })?;
+        return engine.write(&Batch { changes: data });
+    }
+    engine.write(batch)
 }
 
 impl PartitionApplier {
@@ -232,7 +248,7 @@ impl Applier for PartitionApplier {
         }
         let mut batch = Batch::default();
         let staged = self.stage(entries, &mut batch)?;
-        self.engine.write(&batch)?;
+        write_entries(self.engine.as_ref(), &batch)?;
         self.written(staged);
         Ok(())
     }

@@ -56,7 +56,7 @@ pub mod spec;
 pub mod stream;
 pub mod tombstone;
 
-pub use applier::{PartitionApplier, Staged};
+pub use applier::{PartitionApplier, Staged, write_entries};
 pub use change::{ChangePosition, ItemChange};
 pub use change_log::{ChangeLog, Changes, Trim};
 pub use checksum::{PartitionChecksum, PartitionView, Summing, checksum};

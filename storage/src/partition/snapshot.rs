@@ -35,6 +35,7 @@ use super::spec::{MEMBERS_MAX, PartitionSpec};
 use crate::error::{Error, Result};
 use crate::key::partition_ranges;
 use crate::machine::{AppliedMark, GroupId};
+use crate::mutation::{Mutation, planted};
 
 pub use reader::SnapshotReader;
 pub use writer::SnapshotWriter;
@@ -213,7 +214,9 @@ impl SnapshotFooter {
         if cursor.u8()? != FOOTER {
             return None;
         }
-        Some(Self { chunks: cursor.u32()?, pairs: cursor.u64()?, end_index: cursor.u64()? })
+        let footer = Self { chunks: cursor.u32()?, pairs: cursor.u64()?, end_index: cursor.u64()? };
+        let is_early = planted(Mutation::SnapshotServedEarly);
+        Some(if is_early { Self { end_index: 0, ..footer } } else { footer })
     }
 }
 

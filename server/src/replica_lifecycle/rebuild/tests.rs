@@ -3,6 +3,8 @@ use std::sync::mpsc;
 use stator_storage::log::{HardState, LogEntry, Mark, Record};
 use stator_storage::partition::{Member, PartitionSpec};
 
+use stator_consensus::group::FIRST_MARK;
+
 use super::*;
 use crate::catalog::records::CATALOG_GROUP;
 use crate::node::Node;

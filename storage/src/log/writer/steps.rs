@@ -29,6 +29,8 @@ pub enum WriterStep {
         /// Whether more batches were staged during the write.
         has_more: bool,
     },
+    /// A write has failed, and with it the log.
+    Failed,
     /// There is nothing to write.
     Idle,
     /// The log is closed, and everything is written.
@@ -118,7 +120,7 @@ impl LogWriter {
     /// Ends the write in progress, and runs the completions of its batches.
     fn end(&mut self, result: Result<()>) -> WriterStep {
         let Some((write, _)) = self.write.take() else { return WriterStep::Idle };
-        let number = write.number();
+        let (number, is_failed) = (write.number(), result.is_err());
         let mut state = self.shared.state();
         let done = state.finish(write, result);
         // Check this before the callbacks run. Otherwise, a single caller that sends its next batch from there would be delayed.
@@ -127,7 +129,7 @@ impl LogWriter {
             self.shared.wake_filling.notify_one();
         }
         drop(self.shared.complete(state, done));
-        WriterStep::Written { number, has_more }
+        if is_failed { WriterStep::Failed } else { WriterStep::Written { number, has_more } }
     }
 
     /// The loop of the writer's thread.
