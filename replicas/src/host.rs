@@ -118,9 +118,9 @@ pub struct HostLoop {
     host: Host<PartitionEvaluator, Token>,
     /// Turns that the log has not accepted yet.
     waiting: LogQueue,
-    /// Whether turns are waiting, as last reported to the registry.
+    /// Whether turns wait for the log, or it is full, as last reported to the registry.
     is_stalled: bool,
-    /// Whether turns are waiting because the log is full, and not because it is busy.
+    /// Whether the log is full, and accepts only small records and those that release segments.
     is_full: bool,
     next_tick_ns: Option<u64>,
     next_states_ns: u64,
@@ -155,9 +155,7 @@ impl Component for HostLoop {
             self.next_states_ns = now_ns + STATES_EVERY_NS;
             self.links.replicas.set_states(self.host.statuses());
         }
-        if !self.waiting.is_empty() {
-            self.write_log();
-        }
+        self.write_log();
         self.host.set_accepted(self.accepted());
         self.host.set_log_full(self.is_full);
         if !events.is_empty() {
@@ -265,16 +263,17 @@ impl HostLoop {
 
     /// Writes the queued batches, in order. If the log cannot accept a turn, the turn waits. It is not refused, because its requests are already evaluated (R7).
     fn write_log(&mut self) {
-        let was_full = self.is_full;
+        let mut is_refused = false;
         while let Some((turn, records)) = self.waiting.front() {
             match self.append(turn, records) {
                 Ok(()) => self.waiting.pop(),
                 Err(Error::LogBusy(_)) => break,
                 Err(Error::LogFull(why)) => {
-                    if !std::mem::replace(&mut self.is_full, true) {
+                    if !self.is_full {
                         tracing::warn!(why, "the log is full: writes wait until it is truncated");
                     }
                     self.release_segments();
+                    is_refused = true;
                     break;
                 }
                 Err(error) => {
@@ -283,11 +282,12 @@ impl HostLoop {
                 }
             }
         }
-        let is_stalled = !self.waiting.is_empty();
-        self.is_full &= is_stalled;
-        if self.is_full != was_full {
-            self.links.disk_space.note_log_full(self.is_full);
+        let is_full = is_refused && !self.waiting.is_empty() || !self.links.log.accepts_entries();
+        if is_full != self.is_full {
+            self.is_full = is_full;
+            self.links.disk_space.note_log_full(is_full);
         }
+        let is_stalled = is_full || !self.waiting.is_empty();
         if is_stalled != self.is_stalled {
             self.is_stalled = is_stalled;
             self.links.replicas.note_log_stalled(is_stalled);

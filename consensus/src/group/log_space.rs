@@ -94,7 +94,14 @@ impl<E: Evaluator, T> Group<E, T> {
         }
         raft.pending_request_snapshot = raft::INVALID_INDEX;
         // Fails if the log has no entry of the leader's term yet.
-        let is_asked = self.node.request_snapshot().is_ok();
+        let mut is_asked = self.node.request_snapshot().is_ok();
+        if !is_asked && cx.log_full_since.is_some() {
+            // A full log will not accept such an entry. The next message of the leader is answered with the request. It is for a snapshot that contains all
+            // entries of this log, because this replica may have acknowledged them.
+            let raft = &mut self.node.raft;
+            raft.pending_request_snapshot = raft.raft_log.last_index();
+            is_asked = true;
+        }
         self.request_tick = cx.tick + if is_asked { REQUEST_TICKS } else { 1 };
     }
 

@@ -1,6 +1,6 @@
 //! Truncated logs, and followers that need truncated entries.
 
-use stator_consensus::{Class, Config, Event, GroupId, PeerMessage, ReplicaId};
+use stator_consensus::{AcceptedEntries, Class, Config, Event, GroupId, PeerMessage, ReplicaId};
 
 use crate::history::End;
 use crate::node::Job;
@@ -209,6 +209,33 @@ fn a_leader_that_lost_its_data_transfers_its_leadership() {
     });
     put_done(&mut world, 2);
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
+    finish(&mut world);
+}
+
+/// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log accepts none.
+#[test]
+fn a_full_log_does_not_block_the_request_for_a_snapshot() {
+    let mut world = World::with_group(3, 84, small());
+    put_done(&mut world, 1);
+    world.run(SECOND / 5);
+    let leader = world.await_leader(GROUP);
+    let full = (1..=3).find(|id| *id != leader).expect("a follower");
+    let host = world.node(full).host.as_mut().expect("up");
+    host.set_accepted(AcceptedEntries::None);
+    host.set_log_full(true);
+    let to = (1..=3).find(|id| *id != leader && *id != full).expect("another follower");
+    world.crash(leader);
+    world.boot(leader);
+    world.run_until("a new term", |world| {
+        let term = |id| world.status(id, GROUP).map(|status| status.term);
+        world.leader(GROUP).is_some() && term(to) > Some(1) && term(to) == term(full)
+    });
+    put_done(&mut world, 2);
+    world.tell(full, Event::SnapshotLost { group: GROUP });
+    world.run_until("its snapshot", |world| world.counts.snapshots == 1);
+    let host = world.node(full).host.as_mut().expect("up");
+    host.set_accepted(AcceptedEntries::All);
+    host.set_log_full(false);
     finish(&mut world);
 }
 

@@ -204,7 +204,8 @@ fn others_are_told_of_a_full_log_until_there_is_room_again() {
     let truncation = Record::Truncate { group: GroupId(7), mark: mark(last - 2) };
     host.waiting.push(last + 1, vec![truncation], BYTES_MAX);
     let deadline = Instant::now() + Duration::from_secs(30);
-    while !host.waiting.is_empty() {
+    // The log releases its segments a moment after it has accepted the truncation.
+    while !host.waiting.is_empty() || host.is_full {
         assert!(Instant::now() < deadline, "there is room again");
         host.write_log();
         std::thread::sleep(Duration::from_millis(1));

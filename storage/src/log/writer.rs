@@ -182,6 +182,12 @@ impl Log {
         self.shared.state().core.releases(record)
     }
 
+    /// Whether a host may accept more entries: see [`LogCore::accepts_entries`].
+    #[must_use]
+    pub fn accepts_entries(&self) -> bool {
+        self.shared.state().core.accepts_entries()
+    }
+
     /// Statistics of the log.
     #[must_use]
     pub fn stats(&self) -> LogStats {

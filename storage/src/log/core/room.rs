@@ -102,6 +102,18 @@ impl LogCore {
         }
     }
 
+    /// Whether a host may accept more entries. It must stop before the log refuses one. Otherwise, this entry would block all later records, even votes of other
+    /// groups and requests for snapshots, and these may be what the log needs to be truncated.
+    pub fn accepts_entries(&mut self) -> bool {
+        if !self.is_short() || self.may_grow() || self.is_filling {
+            return true;
+        }
+        let kept = self.index.live.small_bytes() + self.stranded_bytes();
+        let accepts = kept + self.options.capacity() / 4 * 3 <= self.room(SMALL_RECORD_BYTES);
+        self.is_full |= !accepts;
+        accepts
+    }
+
     /// Checks whether a batch can be staged now.
     pub(super) fn admit(&mut self, batch: &[Record]) -> Result<()> {
         let (bytes, largest) = self.measure(batch)?;

@@ -212,6 +212,24 @@ fn a_log_that_can_grow_is_busy_and_not_full() {
     node.core.stage(&[big(index)]).expect("it has been made");
 }
 
+/// A host that stops to accept entries in time never has one that blocks its other records.
+#[test]
+fn a_log_stops_accepting_entries_before_it_refuses_them() {
+    let (mut node, _) = Node::open(&CrashDisk::new(), &small()).unwrap();
+    let mut last = 0;
+    while node.core.accepts_entries() {
+        last += 1;
+        node.core.stage(&[entry(1, last, 1, vec![1; 2500])]).expect("it accepts entries");
+        node.flush().unwrap();
+    }
+    assert!(last > 10, "full after {last}");
+    node.core.stage(&[entry(1, last + 1, 1, vec![1; 2500])]).expect("one more, accepted before");
+    node.flush().unwrap();
+    node.core.stage(&[truncate(1, last, 1)]).unwrap();
+    node.flush().unwrap();
+    assert!(node.core.accepts_entries());
+}
+
 /// A full log still accepts hard states and empty entries for a while, and truncations after that, even if it was opened again. Its files
 /// stay within the size limit. After a truncation, it accepts entries.
 #[test]
