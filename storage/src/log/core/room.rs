@@ -21,6 +21,7 @@ use crate::log::core::{LogCore, Pressure};
 use crate::log::format::{HEAD_BYTES, HEADER_BYTES, record_bytes, seed};
 use crate::log::scrub::Sealed;
 use crate::log::{LogOptions, LogStats, Record};
+use crate::mutation::{Mutation, planted};
 
 /// Entries in a segment count as few if they take at most this fraction (1/64) of it.
 const FEW: u64 = 64;
@@ -105,7 +106,11 @@ impl LogCore {
     /// Whether a host may accept more entries. It must stop before the log refuses one. Otherwise, this entry would block all later records, even votes of other
     /// groups and requests for snapshots, and these may be what the log needs to be truncated.
     pub fn accepts_entries(&mut self) -> bool {
-        if !self.is_short() || self.may_grow() || self.is_filling {
+        if !self.is_short()
+            || self.may_grow()
+            || self.is_filling
+            || planted(Mutation::SnapshotBlocked)
+        {
             return true;
         }
         let kept = self.index.live.small_bytes() + self.stranded_bytes();
