@@ -1,7 +1,5 @@
 //! Random numbers for jitter and request ids. They need not be secret.
 
-use std::collections::hash_map::RandomState;
-use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,9 +10,9 @@ pub(crate) struct Entropy {
 }
 
 impl Entropy {
-    /// Seeds the generator from the standard library's hash maps.
+    /// Seeds the generator from the machine.
     pub(crate) fn new() -> Self {
-        Self { state: AtomicU64::new(RandomState::new().hash_one(0u64)) }
+        Self { state: AtomicU64::new(stator_machine::random()) }
     }
 
     /// Returns a random number.

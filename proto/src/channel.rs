@@ -4,14 +4,18 @@
 //! thousand small frames that nobody reads. On a node, these are requests that were given up while the node was paused. On a client, they are
 //! answers that came too late, over the whole life of the connection. So a [`Channel`] reconnects before there are that many.
 
+use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
+use hyper_util::rt::TokioIo;
+use stator_machine::net::SimulatedSocket;
+use stator_machine::{Machine, MachineFuture};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::{Request, Response};
+use tonic::codegen::http::{Request, Response, Uri};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint, Error};
 
@@ -47,16 +51,19 @@ impl Channel {
     /// # Errors
     /// The endpoint cannot be reached.
     pub async fn connect(endpoint: Endpoint) -> Result<Self, Error> {
-        let endpoint = without_reset_limit(endpoint);
-        let channel = endpoint.connect().await?;
+        let endpoint = with_limits(endpoint);
+        let channel = match stator_machine::simulated() {
+            None => endpoint.connect().await?,
+            Some(machine) => endpoint.connect_with_connector(SimulatedConnector(machine)).await?,
+        };
         Ok(Self::new(endpoint, channel))
     }
 
     /// Connects to an endpoint with the first request.
     #[must_use]
     pub fn connect_lazy(endpoint: Endpoint) -> Self {
-        let endpoint = without_reset_limit(endpoint);
-        let channel = endpoint.connect_lazy();
+        let endpoint = with_limits(endpoint);
+        let channel = connect_lazy(&endpoint);
         Self::new(endpoint, channel)
     }
 
@@ -76,9 +83,41 @@ impl Clone for Channel {
     }
 }
 
-/// Late answers are also counted as errors of the node, 1024 of which close the connection by default.
-fn without_reset_limit(endpoint: Endpoint) -> Endpoint {
-    endpoint.http2_max_local_error_reset_streams(None)
+fn with_limits(endpoint: Endpoint) -> Endpoint {
+    // Late answers are also counted as errors of the node, 1024 of which close the connection by default.
+    let endpoint = endpoint.http2_max_local_error_reset_streams(None);
+    match stator_machine::simulated() {
+        None => endpoint,
+        // By default, h2 remembers for a second which requests were given up. It takes the time from the system's clock.
+        Some(_) => endpoint.http2_max_concurrent_reset_streams(0),
+    }
+}
+
+fn connect_lazy(endpoint: &Endpoint) -> transport::Channel {
+    match stator_machine::simulated() {
+        None => endpoint.connect_lazy(),
+        Some(machine) => endpoint.connect_with_connector_lazy(SimulatedConnector(machine)),
+    }
+}
+
+/// Connects through the network of a simulated machine.
+#[derive(Clone)]
+struct SimulatedConnector(Arc<dyn Machine>);
+
+impl Service<Uri> for SimulatedConnector {
+    type Response = TokioIo<Box<dyn SimulatedSocket>>;
+    type Error = io::Error;
+    type Future = MachineFuture<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+        let connecting = self.0.connect(address);
+        Box::pin(async move { connecting.await.map(TokioIo::new) })
+    }
 }
 
 impl Connection {
@@ -95,7 +134,7 @@ impl Latest {
     fn connection(&self) -> Connection {
         let mut latest = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         if latest.is_worn() {
-            *latest = Connection::new(self.endpoint.connect_lazy());
+            *latest = Connection::new(connect_lazy(&self.endpoint));
         }
         latest.clone()
     }

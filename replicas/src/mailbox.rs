@@ -17,6 +17,7 @@
 //! the consumer falls asleep between them.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 #[cfg(test)]
@@ -28,7 +29,7 @@ const ROOM_KEPT: usize = 8_192;
 /// Creates a mailbox that refuses requests once `waiting_max` events wait.
 #[must_use]
 pub fn mailbox<T>(waiting_max: usize) -> (Mailbox<T>, Inbox<T>) {
-    let state = State { waiting: Vec::new(), asleep: false, closed: false };
+    let state = State { waiting: Vec::new(), asleep: false, closed: false, waker: None };
     let shared = Arc::new(Shared { state: Mutex::new(state), bell: Condvar::new(), waiting_max });
     (Mailbox { shared: Arc::clone(&shared) }, Inbox { shared })
 }
@@ -38,6 +39,18 @@ struct State<T> {
     /// Whether the consumer sleeps and no producer has woken it yet.
     asleep: bool,
     closed: bool,
+    /// Wakes the consumer, if it is a task that waits.
+    waker: Option<Waker>,
+}
+
+impl<T> State<T> {
+    /// Wakes a consumer that is a task. Returns whether to ring the bell, for one that is a thread.
+    fn wake(&mut self) -> bool {
+        if let Some(waker) = self.waker.take() {
+            waker.wake();
+        }
+        std::mem::take(&mut self.asleep)
+    }
 }
 
 struct Shared<T> {
@@ -61,7 +74,7 @@ impl<T> Shared<T> {
     /// Adds an event and releases the lock. Then wakes the consumer, if it sleeps.
     fn add(&self, mut state: MutexGuard<'_, State<T>>, value: T) {
         state.waiting.push(value);
-        let ring = std::mem::take(&mut state.asleep);
+        let ring = state.wake();
         drop(state);
         if ring {
             self.bell.notify_one();
@@ -71,7 +84,7 @@ impl<T> Shared<T> {
     fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
-        state.asleep = false;
+        state.wake();
         drop(state);
         self.bell.notify_one();
     }
@@ -117,7 +130,7 @@ impl<T> Mailbox<T> {
     /// Wakes the consumer, if it sleeps and events are waiting.
     pub fn ring(&self) {
         let mut state = self.shared.lock();
-        if !state.waiting.is_empty() && std::mem::take(&mut state.asleep) {
+        if !state.waiting.is_empty() && state.wake() {
             drop(state);
             self.shared.bell.notify_one();
         }
@@ -204,6 +217,22 @@ impl<T> Inbox<T> {
         }
         std::mem::swap(&mut state.waiting, events);
         Drained::Events
+    }
+
+    /// Takes all waiting events like [`Inbox::drain`]. If there are none, wakes the task when the next event arrives.
+    pub fn poll_drain(&mut self, cx: &Context<'_>, events: &mut Vec<T>) -> Poll<Drained> {
+        events.clear();
+        events.shrink_to(ROOM_KEPT);
+        let mut state = self.shared.lock();
+        if !state.waiting.is_empty() {
+            std::mem::swap(&mut state.waiting, events);
+            return Poll::Ready(Drained::Events);
+        }
+        if state.closed {
+            return Poll::Ready(Drained::Closed);
+        }
+        state.waker = Some(cx.waker().clone());
+        Poll::Pending
     }
 
     /// Takes the waiting events that `is_wanted` selects, in order, and leaves the others.

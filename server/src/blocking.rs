@@ -1,6 +1,6 @@
 //! Runs work that may block, such as reads of the disk, on threads of its own.
 //!
-//! All such work of a node starts here, so that a simulation could run it in place.
+//! All such work of a node starts here, because a simulation has only one thread.
 
 use std::fmt;
 
@@ -20,5 +20,15 @@ impl fmt::Display for WorkFailed {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, WorkFailed> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| WorkFailed)
+    let running = match stator_machine::simulated() {
+        None => tokio::task::spawn_blocking(work),
+        // Other tasks run before and after it, as they would beside a thread.
+        Some(machine) => tokio::spawn(async move {
+            machine.pause().await;
+            let result = work();
+            machine.pause().await;
+            result
+        }),
+    };
+    running.await.map_err(|_| WorkFailed)
 }

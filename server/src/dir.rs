@@ -75,7 +75,7 @@ impl DataDir {
                 found
             }
             None => {
-                let identity = Identity::new(engine, mode, random_u64()?);
+                let identity = Identity::new(engine, mode, stator_machine::random());
                 store(path, &identity)?;
                 identity
             }
@@ -284,14 +284,4 @@ pub(crate) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), DirE
     };
     write().map_err(DirError::io("write", &dir.join(name)))?;
     sync_directory(dir)
-}
-
-/// Returns a random number.
-fn random_u64() -> Result<u64, DirError> {
-    let source = Path::new("/dev/urandom");
-    let mut bytes = [0; 8];
-    File::open(source)
-        .and_then(|mut file| file.read_exact(&mut bytes))
-        .map_err(DirError::io("read", source))?;
-    Ok(u64::from_le_bytes(bytes))
 }

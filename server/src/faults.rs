@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::clock::{Clock, RealClock};
+use crate::clock::{Clock, RealClock, of_machine};
 use crate::config::NodeConfig;
 use stator_replicas::Fatal;
 
@@ -80,7 +80,7 @@ impl Faults {
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
         match &self.0 {
             Some(suffered) => Arc::new(WrongClock(suffered.clone())),
-            None => Arc::new(RealClock),
+            None => of_machine(),
         }
     }
 

@@ -18,6 +18,8 @@
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
+//! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `blocking` and
+//!   `node::loops`, and each `select!` polls its branches in order.
 //! - Only `listener`, `peers::grpc`, `feeds::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
 //! - `context`, `admission` and `routing` do not know the node: they get the parts that they need.
 #![cfg_attr(
@@ -49,6 +51,7 @@ mod membership;
 pub mod metrics;
 pub mod node;
 mod peers;
+mod planted;
 mod replica_lifecycle;
 mod routing;
 mod serve;
@@ -71,7 +74,9 @@ pub const MADE_FOR_TESTS: bool = cfg!(feature = "faults");
 pub use dynamodb::fuzz_request;
 #[cfg(feature = "grpc")]
 pub use listener::FuzzService;
-pub use node::{Node, ReplicaChecksum, Sockets, StartError};
+pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage};
+#[cfg(feature = "faults")]
+pub use planted::{PlantedBug, plant};
 #[cfg(feature = "server")]
 pub use signature::fuzz_signature;
 pub use stator_replicas::mailbox;

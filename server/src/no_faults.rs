@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::clock::{Clock, RealClock};
+use crate::clock::{Clock, of_machine};
 use crate::config::NodeConfig;
 use stator_replicas::Fatal;
 
@@ -23,7 +23,7 @@ impl Faults {
     }
 
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
-        Arc::new(RealClock)
+        of_machine()
     }
 
     pub(crate) const fn before_create(&self) -> io::Result<()> {

@@ -7,10 +7,11 @@ use std::fmt::Write as _;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_model::Request;
 use stator_model::limits::TABLE_NAME_BYTES_MAX;
+use tokio::time::Instant;
 
 #[cfg(feature = "cli")]
 use crate::config::{ConfigError, LogFormat};

@@ -5,11 +5,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
 
 use stator_sim::history::{Input, Output};
 use stator_sim::requests::{self, last_after};
 use stator_sim::rng::Rng;
+use tokio::time::Instant;
 
 use crate::record::Record;
 

@@ -8,13 +8,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator::api::{BatchGetItem, BatchWriteItem, GetItem, KeysAndAttributes, Query, WriteRequest};
 use stator::{AttributeValue, Client, EncodedItem, Error, GrpcTransport, Item, KeyType};
 use stator_sim::history::{Input, Output};
 use stator_sim::requests::{self, Write, content_of, id_of, output_of};
 use stator_sim::rng::Rng;
+use tokio::time::Instant;
 
 use crate::call_log::{Call, CallLog, ITEMS, Part, PartResult};
 use stator_test_support::process::PATIENCE;
@@ -36,13 +37,18 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    /// Starts the clients.
-    pub(crate) fn start(endpoints: &[String], seed: u64, book: &Arc<CallLog>) -> Self {
+    /// Starts the clients. Each pauses for up to `pause` between its calls.
+    pub(crate) fn start(
+        endpoints: &[String],
+        seed: u64,
+        pause: Duration,
+        book: &Arc<CallLog>,
+    ) -> Self {
         let mut rng = Rng::new(seed);
         let task = |number| {
             let timeout = Duration::from_millis(rng.between(700, 4_000));
             let caller = Caller::new(number, endpoints, timeout, book);
-            tokio::spawn(caller.work(rng.fork()))
+            tokio::spawn(caller.work(rng.fork(), pause))
         };
         Self { book: book.clone(), tasks: (0..CALLERS).map(task).collect() }
     }
@@ -98,12 +104,13 @@ impl Caller {
         Self { number, client, book: book.clone() }
     }
 
-    async fn work(self, mut rng: Rng) {
+    async fn work(self, mut rng: Rng, pause: Duration) {
+        let pause_us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
         while !self.book.is_stopped() {
             let (call, parts) = self.book.draw(&mut rng);
             let pad = if rng.chance(100) { rng.between(3_000, 9_000) } else { rng.below(120) };
             self.call(call, &parts, pad as usize).await;
-            tokio::time::sleep(Duration::from_micros(rng.below(20_000))).await;
+            tokio::time::sleep(Duration::from_micros(rng.below(pause_us))).await;
         }
     }
 

@@ -161,7 +161,7 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
     let endpoints = cluster.endpoints();
     callers::create(&endpoints, PARTITIONS).await;
     let book = CallLog::new();
-    let callers = Callers::start(&endpoints, seed, &book);
+    let callers = Callers::start(&endpoints, seed, Duration::from_millis(20), &book);
     let stood = match nemesis::carry_out(&mut cluster, &plan, &book, dir).await {
         Ok(()) => callers.are_served().await,
         Err(why) => Err(why),

@@ -4,7 +4,9 @@
 //! the observer's own clock. So no clocks of different machines are compared.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The lease of a shard, as stored in its item.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Stores the leases in a table, one item for each shard. Every change of a lease has a condition on its previous state, so that a worker
 //! that has lost a shard cannot change it.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use stator_model::schema::KeyType;
@@ -82,7 +82,7 @@ impl Leases {
         put = put.item(KEY, self.consumer.as_str()).item(SHARD, to.shard_id.as_str());
         put = put.item("count", number(to.count)).item("is_over", to.is_over);
         if to.is_over {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now = Duration::from_millis(stator_machine::wall_ms());
             put = put.item(EXPIRES, number((now + FINISHED_LEASE_KEPT).as_secs()));
         }
         let texts = [("owner", &to.owner), ("wanted_by", &to.wanted_by), ("next", &to.next)];

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_model::error::ErrorKind;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Consumer;
 use super::leases::{Lease, LeaseObserver, Step};
@@ -145,6 +145,7 @@ where
                 Err(error) => return Err(error),
             }
             tokio::select! {
+                biased;
                 () = sleep(self.consumer.lease / 4) => {}
                 _ = stop.changed() => {}
                 Some(ended) = tasks.join_next() => {
@@ -287,6 +288,7 @@ where
         let mut stop = self.stop.clone();
         let pause_or_stop = async {
             tokio::select! {
+                biased;
                 () = sleep(pause) => {}
                 _ = stop.changed() => {}
             }
@@ -304,6 +306,7 @@ where
         loop {
             let due = (self.consumer.lease / 3).saturating_sub(own.renewed.elapsed());
             tokio::select! {
+                biased;
                 done = &mut done => return Some(done),
                 // If the lease cannot be renewed, wait before the next attempt.
                 () = sleep(due.max(PAUSE_MIN)) => self.write(own).await,

@@ -13,13 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use stator_machine::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use stator_model::Request;
 use stator_model::error::Result;
 use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, HELLO, Kind, Next, Reply};
 use stator_proto::operation::Effect;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
@@ -225,7 +224,7 @@ impl Lane {
     /// # Errors
     /// There is no connection, or the server does not support lanes.
     pub(super) async fn open(host: &str, port: u16) -> io::Result<Self> {
-        let mut stream = TcpStream::connect((host, port)).await?;
+        let mut stream = TcpStream::connect(host, port).await?;
         stream.set_nodelay(true)?;
         let started = Instant::now();
         stream.write_all(&HELLO).await?;
@@ -242,6 +241,7 @@ impl Lane {
         tokio::spawn(async move {
             let shared = &close_on_drop.0;
             let said_goodbye = tokio::select! {
+                biased;
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
                 _ = send(shared, write) => false,
             };

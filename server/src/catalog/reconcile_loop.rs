@@ -5,9 +5,10 @@
 //! checks again after a pause. Every step can be repeated, and two nodes may do the same step at once while the catalog gets a new leader.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_model::Result;
+use tokio::time::Instant;
 
 use super::records::CATALOG_GROUP;
 use crate::node::Inner;
@@ -67,6 +68,7 @@ pub(crate) async fn run<T: ReconcileTask>(node: Arc<Inner>, mut task: T) {
             task.reset();
         }
         tokio::select! {
+            biased;
             () = tokio::time::sleep(pause) => {}
             () = node.catalog.changed.notified(), if T::IS_URGENT => busy = T::BUSY_INTERVAL,
         }

@@ -1,6 +1,7 @@
 use std::fs;
 use std::sync::mpsc::channel;
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 use super::*;
 

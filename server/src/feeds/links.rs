@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use prost::Message as _;
 use stator_model::error::{Applied, ErrorCode};
@@ -17,6 +17,7 @@ use stator_proto::status::{from_status, never_served};
 use stator_proto::v1;
 use stator_proto::v1::region_client::RegionClient;
 use stator_proto::v1::stator_client::StatorClient;
+use tokio::time::Instant;
 use tonic::codec::CompressionEncoding;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status};

@@ -5,7 +5,7 @@
 //! delete the table once it was removed from the list. Each step can be repeated.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -15,6 +15,7 @@ use stator_model::schema::{KeySchema, ReplicaStatus, TableStatus};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::v1;
 use stator_storage::partition::regions::OTHERS_MAX;
+use tokio::time::Instant;
 
 use super::links::RemoteNode;
 use crate::catalog::operations::create_table_with;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use stator_machine::random;
 use stator_model::api::ReplicaUpdate;
 use stator_model::error::ErrorCode;
 use stator_model::limits::REGIONS_MAX;
@@ -15,7 +16,7 @@ use crate::catalog::operations::FORMAT_WITH_FEEDS;
 use crate::catalog::records::TableRecord;
 use crate::catalog::regions::{RegionRecord, RegionsRecord};
 use crate::context::CallContext;
-use crate::node::{Inner, entropy};
+use crate::node::Inner;
 
 const REGION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -36,7 +37,7 @@ pub(crate) async fn update_replicas(
         ));
     }
     let regions = table.settings.regions.clone().filter(|regions| regions.here().is_some());
-    let regions = regions.unwrap_or_else(|| RegionsRecord::only(&own, entropy()));
+    let regions = regions.unwrap_or_else(|| RegionsRecord::only(&own, random()));
     let is_there = regions.others().any(|(region, _)| region == name);
     match update {
         ReplicaUpdate::Create(_) if is_there => Err(exists(&table.name)),

@@ -30,6 +30,7 @@ use super::lock;
 use crate::catalog::indexes::{ENTRIES, entries_of};
 use crate::context::Freshness;
 use crate::node::Inner;
+use crate::planted::{PlantedBug, planted};
 use crate::routing::Attempt;
 use stator_replicas::Replica;
 
@@ -248,6 +249,9 @@ impl Feeder {
         mut versions: Vec<Version>,
     ) -> Result<Source> {
         let mut source = Source { deliveries: known.deliveries + 1, ..source };
+        if versions.len() > 1 && planted(PlantedBug::VersionNotDelivered) {
+            versions.pop();
+        }
         loop {
             let (now, taken) = self.deliver(target, source.clone(), versions.clone()).await?;
             // An index counts each part of a delivery that it takes.

@@ -20,6 +20,7 @@ use tonic::server::NamedService;
 use super::answers::{self, Outgoing};
 use super::budget::{ConnectionBudget, RequestBudget, counted, refusal};
 use super::connections::ConnectionState;
+use super::date::add_simulated_date;
 use crate::admission::Limit;
 use crate::node::Inner;
 use crate::peers::introduction::{CallerIdentity, Rejection};
@@ -72,7 +73,11 @@ where
                 let outgoing = call.extensions_mut().remove();
                 Either::Right(AdmittedCall { answered: self.service.call(call), outgoing })
             }
-            Err(status) => Either::Left(ready(Ok(status.into_http()))),
+            Err(status) => {
+                let mut response = status.into_http();
+                add_simulated_date(&mut response);
+                Either::Left(ready(Ok(response)))
+            }
         }
     }
 }
@@ -93,6 +98,7 @@ impl<F: Future<Output = Answered> + Unpin> Future for AdmittedCall<F> {
             if let Some(outgoing) = self.outgoing.take() {
                 response.extensions_mut().insert(outgoing);
             }
+            add_simulated_date(&mut response);
             answers::counted(response)
         })
     }

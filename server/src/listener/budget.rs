@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
@@ -22,7 +22,7 @@ use http_body::Frame;
 use stator_model::{Error, ErrorKind};
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::status::{DETAIL_BYTES_DEFAULT, to_status};
-use tokio::time::Sleep;
+use tokio::time::{Instant, Sleep};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::Request;

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use tokio::net::TcpListener;
+use stator_machine::net::TcpListener;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
@@ -33,7 +33,7 @@ impl FuzzService {
         let node = &node.inner;
         let (routes, _) = routes(node).await?;
         let shared = shared(node);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).await;
         let listener = listener.map_err(|error| error.to_string())?;
         let lanes = listener.local_addr().map_err(|error| error.to_string())?;
         // This listener serves lanes only.

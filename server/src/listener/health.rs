@@ -26,6 +26,7 @@ pub(super) async fn report(node: Arc<Inner>, health: HealthReporter) {
             set(&health, serves).await;
         }
         tokio::select! {
+            biased;
             () = tokio::time::sleep(POLL_INTERVAL) => {}
             () = node.state.stopping() => break,
         }

@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use stator_machine::net::{TcpListener, TcpStream};
 use stator_proto::lane::{HELLO, PEER_HELLO};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_stream::Stream;
@@ -90,13 +90,14 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
         let mut conns = JoinSet::new();
         loop {
             let accepted = tokio::select! {
-                accepted = listener.accept() => accepted,
+                biased;
+                () = node.state.stopping() => break,
                 _ = sweep.tick() => {
                     shared.limits.sweep();
                     while conns.try_join_next().is_some() {}
                     continue;
                 }
-                () = node.state.stopping() => break,
+                accepted = listener.accept() => accepted,
             };
             match accepted {
                 Ok((stream, _)) => {
@@ -159,6 +160,7 @@ async fn receive(
     taken: mpsc::Sender<io::Result<Connection>>,
 ) {
     let protocol = tokio::select! {
+        biased;
         protocol = protocol(&mut stream) => protocol,
         () = poll_fn(|cx| conn.poll_cut(cx)) => return,
         () = node.state.stopping() => return,
@@ -209,6 +211,7 @@ impl Connection {
             return true;
         }
         tokio::select! {
+            biased;
             read = async { self.stream.peek(&mut [0]).await } => read.is_ok_and(|bytes| bytes > 0),
             () = poll_fn(|cx| self.conn.poll_cut(cx)) => false,
         }

@@ -19,12 +19,12 @@ use bytes::{Buf, BytesMut};
 use futures::StreamExt;
 use futures::future::{FutureExt, poll_fn};
 use futures::stream::FuturesUnordered;
+use stator_machine::net::TcpStream;
 use stator_model::{Answer, Error, ErrorKind, Result};
 use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, HELLO, Kind, Next};
 use stator_proto::operation::{Effect, decode_request};
 use stator_proto::peer::v1::Operation;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
 use super::answers::Reservation;
@@ -55,6 +55,7 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
     }
     let mut lane_conn = LaneConnection::new(stream, conn);
     let ended = tokio::select! {
+        biased;
         ended = answer_all(&node, &mut lane_conn) => ended,
         () = async { node.state.stopping().await; sleep(STOPPING_MAX).await } => {
             Err(io::ErrorKind::TimedOut.into())

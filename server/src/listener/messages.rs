@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message as _;
 use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
+use stator_machine::net::TcpStream;
 use stator_proto::lane::{Next, PEER_HELLO, next_within};
 use stator_proto::peer::v1 as wire;
 use stator_storage::partition::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::connections::ConnectionState;
@@ -78,6 +78,7 @@ impl MessageReceiver {
 pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
     let ticket = tokio::select! {
+        biased;
         ticket = stream.read_u64_le() => ticket,
         () = tokio::time::sleep(TICKET_TIMEOUT) => return,
         () = node.state.stopping() => return,
@@ -91,6 +92,7 @@ pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<Con
     let (from, incarnation) = (taken.from, taken.incarnation);
     let receiver = MessageReceiver { node: node.clone(), peers, from, incarnation, pinged_ns: 0 };
     tokio::select! {
+        biased;
         // An error ends the lane like any other end.
         _ = listen(receiver, stream) => {}
         () = std::future::poll_fn(|cx| conn.poll_cut(cx)) => {}

@@ -8,6 +8,7 @@ mod answers;
 mod budget;
 mod client;
 mod connections;
+mod date;
 mod fuzz;
 mod health;
 #[cfg(feature = "server")]
@@ -21,12 +22,12 @@ mod region;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_machine::net::TcpListener;
 use stator_proto::FILE_DESCRIPTOR_SET;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::peer::v1::peer_server::PeerServer;
 use stator_proto::v1::region_server::RegionServer;
 use stator_proto::v1::stator_server::StatorServer;
-use tokio::net::TcpListener;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::transport::Server;
@@ -92,6 +93,7 @@ pub(crate) async fn serve(node: Arc<Inner>, listener: TcpListener, http: Option<
         result
     };
     tokio::select! {
+        biased;
         result = all_served => {
             if let Err(error) = result {
                 node.state.fail(&format!("the server for clients and nodes failed: {error}"));

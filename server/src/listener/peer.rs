@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_consensus::GroupId;
 use stator_model::api::ReturnConsumedCapacity;
@@ -13,6 +13,7 @@ use stator_proto::metadata::PEER_LANE;
 use stator_proto::operation::{Effect, decode_request, encode_answer};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::peer_server::Peer;
+use tokio::time::Instant;
 use tokio_stream::Stream;
 use tonic::{Response, Status, Streaming};
 
@@ -85,9 +86,10 @@ impl Peer for PeerService {
             let node = receiver.node.clone();
             loop {
                 let frame = tokio::select! {
-                    frame = frames.message() => frame,
+                    biased;
                     () = ticket.stream.over.notified() => break,
                     () = node.state.stopping() => break,
+                    frame = frames.message() => frame,
                 };
                 let Ok(Some(frame)) = frame else { break };
                 let Some(wire::peer_frame::Frame::Batch(batch)) = frame.frame else { break };

@@ -7,17 +7,18 @@
 //! Before the replica is created, `node.toml` stores the data directories of the other founders and the lengths of elections and leases. The next start is
 //! checked against them. Directories of older versions do not contain them: they are added from the catalog.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_consensus::NodeId;
+use stator_machine::random;
 use stator_model::{AttributeValue, Error, Item, Number, Result};
+use tokio::time::Instant;
 
 use crate::catalog::format;
 use crate::catalog::records::{CATALOG_GROUP, record_key};
 use crate::context::CallContext;
 use crate::dir::{DirError, Lengths};
 use crate::node::Inner;
-use crate::node::entropy;
 use crate::peers::Peers;
 use crate::status::replica_statuses;
 
@@ -146,7 +147,7 @@ pub(super) async fn agree_on_cluster(node: &Inner, cx: &CallContext) -> Result<(
         let mut new = key.clone();
         new.insert(
             "cluster_id".into(),
-            format!("{:016x}", entropy() ^ node.record.incarnation).into(),
+            format!("{:016x}", random() ^ node.record.incarnation).into(),
         );
         new.insert("format_version".into(), AttributeValue::N(Number::from(format::FIRST)));
         new.extend(as_attributes(Lengths::of(&node.config.consensus()).named()));

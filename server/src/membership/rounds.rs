@@ -4,12 +4,13 @@
 //! replicas that were assigned to it while it was down.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_model::api::{Query, QueryAnswer};
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_storage::partition::query;
+use tokio::time::Instant;
 
 use super::founding;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
@@ -64,6 +65,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
         };
         tokio::time::sleep(pause.min(UNKNOWN_CALLER_PAUSE)).await;
         tokio::select! {
+            biased;
             () = tokio::time::sleep(pause.saturating_sub(UNKNOWN_CALLER_PAUSE)) => {}
             () = unknown_caller(&node) => {}
         }

@@ -219,7 +219,7 @@ fn the_number_of_series_is_fixed_and_small() {
 fn counting_costs() {
     const EACH: u32 = 2_000_000;
     let metrics = new();
-    let begun = std::time::Instant::now();
+    let begun = tokio::time::Instant::now();
     for _ in 0..EACH {
         metrics.request(RequestKind::GetItem).end(Outcome::Ok, Duration::ZERO);
     }

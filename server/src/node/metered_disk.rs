@@ -2,25 +2,26 @@
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_storage::disk::{Disk, DiskFile};
+use tokio::time::Instant;
 
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::upkeep::disk_pace::Syncs;
 
 /// Passes everything on, and counts the bytes and the time of each sync with the writes before it.
-pub(super) struct MeteredDisk<D> {
-    disk: D,
+pub(super) struct MeteredDisk {
+    disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,
     syncs: Arc<Syncs>,
     faults: Faults,
 }
 
-impl<D: Disk> MeteredDisk<D> {
+impl MeteredDisk {
     pub(super) const fn new(
-        disk: D,
+        disk: Arc<dyn Disk>,
         metrics: Arc<Metrics>,
         syncs: Arc<Syncs>,
         faults: Faults,
@@ -35,7 +36,7 @@ impl<D: Disk> MeteredDisk<D> {
     }
 }
 
-impl<D: Disk> Disk for MeteredDisk<D> {
+impl Disk for MeteredDisk {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
         self.faults.before_create()?;
         self.disk.create(name, len).map(|file| self.metered(file))

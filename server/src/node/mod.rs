@@ -12,12 +12,14 @@
 //! A node has no global state, so that several can run in one process.
 
 mod checksums;
+mod loops;
 mod metered_disk;
 mod open;
 mod shutdown;
 mod sockets;
 pub(crate) mod start;
 pub(crate) mod state;
+mod storage;
 mod stored_replicas;
 mod tasks;
 mod threads;
@@ -25,7 +27,6 @@ mod threads;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use stator_consensus::NodeId;
@@ -39,7 +40,6 @@ use stator_storage::engine::Engine;
 use stator_storage::log::Log;
 use tokio::sync::Notify;
 
-pub(crate) use self::start::entropy;
 use crate::admission::{Admission, request_bytes};
 use crate::catalog::records::NodeRecord;
 use crate::catalog::state::Catalog;
@@ -62,8 +62,10 @@ use crate::upkeep::disk_pace::DiskPace;
 use crate::verify::Verify;
 
 pub use self::checksums::ReplicaChecksum;
+use self::loops::RunningLoop;
 pub use self::sockets::Sockets;
 pub use self::start::StartError;
+pub use self::storage::{FileStorage, Storage};
 
 /// The parts of a node. Each part owns its state.
 pub(crate) struct Inner {
@@ -106,7 +108,7 @@ pub(crate) struct Inner {
 /// A running node.
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
-    threads: Vec<JoinHandle<()>>,
+    threads: Vec<RunningLoop>,
     /// Closing it ends the flusher.
     flusher: Mailbox<Infallible>,
     tasks: Vec<tokio::task::JoinHandle<()>>,

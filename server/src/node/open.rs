@@ -2,25 +2,24 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
+use stator_replicas::disk_space::make_room_to_open;
 use stator_replicas::inventory::Inventory;
-use stator_storage::disk::RealDisk;
-use stator_storage::engine::{
-    Engine, EngineKind, EngineOptions, Opened, inspect, open as open_engine,
-};
+use stator_replicas::snapshots::files::SnapshotFiles;
+use stator_storage::engine::{Engine, EngineKind, EngineOptions, Opened};
 use stator_storage::log::{Log, LogOptions, Recovery};
 use stator_storage::{Error, Result};
+use tokio::time::Instant;
 
+use super::loops::open_log;
 use super::metered_disk::MeteredDisk;
+use super::storage::Storage;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::dir::{DataDir, free_bytes};
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::upkeep::disk_pace::Syncs;
-use stator_replicas::disk_space::make_room_to_open;
-use stator_replicas::snapshots::files::SnapshotFiles;
 
 /// The log and the engine of a node.
 pub(crate) struct Stores {
@@ -37,23 +36,30 @@ pub(crate) struct Stores {
     pub(crate) scratch: Option<tempfile::TempDir>,
 }
 
+/// What [`open`] needs of the node.
+pub(super) struct OpenContext {
+    pub(super) storage: Arc<dyn Storage>,
+    /// Seeds the checksums of the log.
+    pub(super) salt: u64,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) faults: Faults,
+    pub(super) clock: Arc<dyn Clock>,
+}
+
 /// Opens the log and the engine of a data directory. The log is first, because it never changes files that it refuses. The log of a database in memory is in a temporary
 /// directory. If the engine `is_rebuilt`, the existing one is moved aside once.
-pub(crate) fn open(
+pub(super) fn open(
     config: &NodeConfig,
     dir: Option<&DataDir>,
     is_rebuilt: bool,
-    salt: u64,
-    metrics: &Arc<Metrics>,
-    faults: &Faults,
-    clock: &Arc<dyn Clock>,
+    cx: &OpenContext,
 ) -> Result<Stores> {
     let plan = config.memory_plan();
     let options = LogOptions {
         segment_bytes: config.log_segment.bytes(),
         budget_bytes: config.log_budget.bytes(),
         pending_bytes: plan.log_buffers,
-        salt,
+        salt: cx.salt,
         ..LogOptions::default()
     };
     let (log_dir, engine_dir, kind, scratch) = match dir {
@@ -65,29 +71,28 @@ pub(crate) fn open(
         }
     };
     if !is_rebuilt {
-        inspect(&engine_dir, kind)?;
+        cx.storage.inspect_engine(&engine_dir, kind)?;
     }
     if dir.is_some() {
         make_room_to_open(&config.data_dir, config.min_free.bytes());
     }
     let begun = Instant::now();
     let opening = |error| Error::io(format!("opening {}", log_dir.display()), &error);
-    let disk = RealDisk::open(&log_dir).map_err(opening)?;
+    let disk = cx.storage.open_disk(&log_dir).map_err(opening)?;
     let syncs = Arc::new(Syncs::default());
-    let disk = MeteredDisk::new(disk, metrics.clone(), syncs.clone(), faults.clone());
+    let disk = MeteredDisk::new(disk, cx.metrics.clone(), syncs.clone(), cx.faults.clone());
     let (log, recovery) =
-        Log::open(Arc::new(disk), &options).map_err(|error| with_path(error, &log_dir))?;
+        open_log(Arc::new(disk), &options).map_err(|error| with_path(error, &log_dir))?;
     let log_ms = begun.elapsed().as_millis();
     let rebuilt = dir.filter(|_| is_rebuilt);
     let old_engine = rebuilt.map(set_aside).transpose()?.flatten();
-    let opened = open_engine(&engine_dir, kind, &engine_options(&plan));
+    let opened = cx.storage.open_engine(&engine_dir, kind, &engine_options(&plan));
     let opened =
         opened.inspect_err(|_| tracing::error!("the engine cannot be opened: {WAY_OUT}"))?;
     let engine = trusted(opened)?;
     let engine_ms = begun.elapsed().as_millis() - log_ms;
     tracing::info!(log_ms, engine_ms, "log and engine are open");
-    let snapshots =
-        dir.map(|dir| open_snapshots(dir, config.min_free.bytes(), clock.clone())).transpose()?;
+    let snapshots = dir.map(|dir| open_snapshots(dir, config.min_free.bytes(), cx)).transpose()?;
     Ok(Stores { log: Arc::new(log), syncs, recovery, engine, old_engine, snapshots, scratch })
 }
 
@@ -105,14 +110,14 @@ fn with_path(error: Error, dir: &Path) -> Error {
     }
 }
 
-fn open_snapshots(dir: &DataDir, min_free: u64, clock: Arc<dyn Clock>) -> Result<SnapshotFiles> {
+fn open_snapshots(dir: &DataDir, min_free: u64, cx: &OpenContext) -> Result<SnapshotFiles> {
     let path = dir.snapshots();
     let opening = |error| Error::io(format!("opening {}", path.display()), &error);
-    let disk = RealDisk::open(&path).map_err(opening)?;
+    let disk = cx.storage.open_disk(&path).map_err(opening)?;
     let of = path.clone();
     // If the free space is unknown, try to write.
     let has_room = move || free_bytes(&of).map_or(true, |free| free >= min_free);
-    SnapshotFiles::open(Arc::new(disk), Box::new(has_room), clock).map_err(opening)
+    SnapshotFiles::open(disk, Box::new(has_room), cx.clock.clone()).map_err(opening)
 }
 
 fn engine_options(plan: &crate::config::MemoryPlan) -> EngineOptions {

@@ -1,11 +1,11 @@
 //! Stops a node: in order, or at once.
 
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use stator_consensus::Event;
 
 use super::Node;
+use super::loops::{self, RunningLoop};
 use crate::blocking::run_blocking;
 
 /// How long a node tries to hand over its leaderships before it stops.
@@ -31,12 +31,8 @@ impl Node {
             }
         }
         let engine = self.inner.engine.clone();
-        let threads = self.close_mailboxes();
-        let flushed = run_blocking(move || {
-            join(threads);
-            engine.flush()
-        });
-        let flushed = flushed.await;
+        loops::join(self.close_mailboxes()).await;
+        let flushed = run_blocking(move || engine.flush()).await;
         if let Ok(Err(error)) = flushed {
             tracing::error!(%error, "cannot flush the engine at shutdown");
         }
@@ -57,8 +53,8 @@ impl Node {
         }
     }
 
-    /// Makes the threads end after their remaining work.
-    fn close_mailboxes(&mut self) -> Vec<JoinHandle<()>> {
+    /// Makes the loops end after their remaining work.
+    fn close_mailboxes(&mut self) -> Vec<RunningLoop> {
         self.flusher.close();
         for host in &self.inner.lifecycle.hosts {
             host.close();
@@ -70,14 +66,6 @@ impl Node {
     }
 }
 
-fn join(threads: Vec<JoinHandle<()>>) {
-    for thread in threads {
-        if thread.join().is_err() {
-            tracing::error!("a thread of the node panicked");
-        }
-    }
-}
-
 impl Drop for Node {
     /// Stops the node at once, like a crash. This blocks until its threads have ended. After [`Node::shutdown`], they have.
     fn drop(&mut self) {
@@ -85,6 +73,6 @@ impl Drop for Node {
         for task in &self.tasks {
             task.abort();
         }
-        join(self.close_mailboxes());
+        loops::stop(self.close_mailboxes());
     }
 }

@@ -4,10 +4,9 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpListener;
-
 use super::start::{StartError, refused};
 use crate::config::NodeConfig;
+use stator_machine::net::TcpListener;
 
 /// How often to try an address again that is in use, and the pause between the attempts.
 const BIND_ATTEMPTS: usize = 10;
@@ -30,7 +29,7 @@ async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 pub struct Sockets {
     pub(super) listener: TcpListener,
     #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "it is refused"))]
-    pub(super) admin: Option<TcpListener>,
+    pub(super) admin: Option<tokio::net::TcpListener>,
     pub(super) http: Option<TcpListener>,
 }
 
@@ -67,6 +66,8 @@ impl Sockets {
             None => Ok(None),
         };
         let admin = bind_http(config.admin_listen, "admin_listen").await?;
+        // Simulated nodes have no operators.
+        let admin = admin.and_then(TcpListener::into_real);
         let http = bind_http(config.http_listen, "http_listen").await?;
         Ok(Self { listener, admin, http })
     }

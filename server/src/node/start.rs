@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use stator_consensus::{Event, NodeId};
+#[cfg(feature = "grpc")]
+use stator_machine::net::TcpListener;
+use stator_machine::random;
 use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::host::NoPeers;
@@ -16,13 +19,12 @@ use stator_replicas::views::Views;
 use stator_storage::Error;
 use stator_storage::engine::{Engine, noted_damage};
 use stator_storage::partition::KnownItems;
-#[cfg(feature = "grpc")]
-use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
-use super::open::{open, refuse_losses};
+use super::open::{OpenContext, open, refuse_losses};
 use super::sockets::Sockets;
 use super::state::NodeState;
+use super::storage::{FileStorage, Storage};
 use super::stored_replicas::resume;
 use super::threads::Parts;
 use super::{Inner, Node};
@@ -87,13 +89,26 @@ impl Node {
     /// # Errors
     /// Why it cannot start, in one line. The data directory is not changed then, except after a disk error.
     pub async fn serve(config: NodeConfig, sockets: Sockets) -> Result<Self, StartError> {
+        Self::serve_on(Arc::new(FileStorage), config, sockets).await
+    }
+
+    /// Starts a node like [`Node::serve`], with other disks and another engine than those of the data directory.
+    ///
+    /// # Errors
+    /// Those of [`Node::serve`].
+    pub async fn serve_on(
+        storage: Arc<dyn Storage>,
+        config: NodeConfig,
+        sockets: Sockets,
+    ) -> Result<Self, StartError> {
         config.validate().map_err(refused)?;
         let listening = sockets.address()?;
         let address = config.advertised(listening);
         let dir = DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
         let is_rebuilt = rebuild::is_needed(&config, &dir).await?;
         let identity = identity::determine(&config, &dir, &address).await?;
-        Self::start(config, Some(dir), is_rebuilt, identity, address, Some(sockets)).await
+        let data = (storage, Some(dir));
+        Self::start(config, data, is_rebuilt, identity, address, Some(sockets)).await
     }
 
     /// Opens an embedded database: a single node without sockets. With `in_memory`, it stores nothing on disk.
@@ -120,12 +135,13 @@ impl Node {
                 incarnation: None,
             }],
         };
-        Self::start(config, dir, false, identity, "embedded".to_owned(), None).await
+        let data: (Arc<dyn Storage>, _) = (Arc::new(FileStorage), dir);
+        Self::start(config, data, false, identity, "embedded".to_owned(), None).await
     }
 
     async fn start(
         config: NodeConfig,
-        dir: Option<DataDir>,
+        (storage, dir): (Arc<dyn Storage>, Option<DataDir>),
         is_rebuilt: bool,
         identity: NodeIdentity,
         address: String,
@@ -137,14 +153,18 @@ impl Node {
         let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();
         let time = ClusterClock::new(faults.clock(), identity.own, catalog.clone(), steady);
         let clock: Arc<dyn Clock> = time.clone();
-        let incarnation = dir.as_ref().map_or_else(entropy, |dir| dir.identity().incarnation);
+        let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
         let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
-        let (counted, suffered, timed) = (metrics.clone(), faults.clone(), clock.clone());
+        let opening = OpenContext {
+            storage,
+            salt: incarnation,
+            metrics: metrics.clone(),
+            faults: faults.clone(),
+            clock: clock.clone(),
+        };
         let have_others_data = catalog.len() > 1;
         let (stores, found, config, dir) = run_blocking(move || {
-            let stores =
-                open(&config, dir.as_ref(), is_rebuilt, incarnation, &counted, &suffered, &timed)
-                    .map_err(refused)?;
+            let stores = open(&config, dir.as_ref(), is_rebuilt, &opening).map_err(refused)?;
             let found = Inventory::take(stores.engine.as_ref(), &stores.recovery)
                 .map_err(|error| damaged(error, stores.engine.as_ref(), have_others_data))?;
             if !is_rebuilt {
@@ -211,7 +231,7 @@ impl Node {
         let threads = parts.spawn().map_err(refused)?;
 
         let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
-        let known_items = Arc::new(KnownItems::new(known_bytes, [entropy(), entropy()]));
+        let known_items = Arc::new(KnownItems::new(known_bytes, [random(), random()]));
         let groups = Lifecycle {
             engine: stores.engine.clone(),
             log: stores.log.clone(),
@@ -295,7 +315,7 @@ impl Node {
             replicas,
             lifecycle,
             metrics,
-            request_ids: RequestIds::new(incarnation, entropy()),
+            request_ids: RequestIds::new(incarnation, random()),
             slow_log: SlowLog::new(own.0, config.slow_request),
             background_requests: AtomicU64::new(0),
             peers,
@@ -369,13 +389,6 @@ fn log_protection(config: &NodeConfig, listening: SocketAddr) {
             "the access keys protect DynamoDB's API only: programs that can reach {listening} can use all data over gRPC without a key"
         );
     }
-}
-
-/// Returns a random number.
-pub(crate) fn entropy() -> u64 {
-    use std::hash::{BuildHasher, Hasher};
-    // The standard library seeds each of these from the operating system.
-    std::collections::hash_map::RandomState::new().build_hasher().finish()
 }
 
 #[cfg(test)]

@@ -67,6 +67,7 @@ impl Node {
         let inner = self.inner.clone();
         self.tasks.push(tokio::spawn(fatal_on_panic(inner.state.fatal(), what, async move {
             tokio::select! {
+                biased;
                 () = task => {}
                 () = inner.state.stopping() => {}
             }

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use stator_replicas::applier::{ApplyLinks, ApplyLoop, ApplyMailbox};
@@ -17,6 +16,7 @@ use stator_replicas::{Fatal, HostMailbox, Replicas};
 use stator_storage::engine::{Engine, noted_damage};
 use stator_storage::log::Log;
 
+use super::loops::{RunningLoop, start};
 use crate::catalog::records::CATALOG_GROUP;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
@@ -33,7 +33,7 @@ pub(super) struct Threads {
     pub(super) appliers: Vec<ApplyMailbox>,
     /// Closing this mailbox stops the flusher. It receives no messages.
     pub(super) flusher: Mailbox<Infallible>,
-    pub(super) running: Vec<JoinHandle<()>>,
+    pub(super) running: Vec<RunningLoop>,
     pub(super) damage: Arc<Inspector>,
 }
 
@@ -106,10 +106,11 @@ impl Parts<'_> {
             disk_space: self.disk_space.clone(),
         });
         self.replicas.set_hosts(vec![host.clone()]);
+        let clock = || self.clock.clone();
         let running = vec![
-            host_loop.spawn(host_inbox, self.clock.clone())?,
-            apply_loop.spawn(apply_inbox, self.clock.clone())?,
-            flush_loop.spawn(flusher_inbox, self.clock.clone(), self.fatal)?,
+            start("stator-host-0", host_loop, host_inbox, clock(), self.fatal.clone())?,
+            start("stator-apply-0", apply_loop, apply_inbox, clock(), self.fatal.clone())?,
+            start("stator-flush", flush_loop, flusher_inbox, clock(), self.fatal)?,
         ];
         Ok(Threads { hosts: vec![host], appliers: vec![applier], flusher, running, damage })
     }

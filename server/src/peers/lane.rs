@@ -7,10 +7,10 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use bytes::{Buf, BytesMut};
+use stator_machine::net::TcpStream;
 use stator_proto::lane::{PEER_HELLO, put_batch};
 use stator_proto::peer::v1::MessageBatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::CONNECT_TIMEOUT;
 
@@ -28,7 +28,7 @@ impl Lane {
     /// Opens a lane with its ticket.
     pub(super) async fn open(address: &str, ticket: u64) -> io::Result<Self> {
         let opening = async {
-            let mut connection = TcpStream::connect(address).await?;
+            let mut connection = TcpStream::connect_to(address).await?;
             connection.set_nodelay(true)?;
             connection.write_all(&PEER_HELLO).await?;
             connection.write_u64_le(ticket).await?;

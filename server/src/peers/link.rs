@@ -108,6 +108,7 @@ impl Link {
         queue.open();
         loop {
             tokio::select! {
+                biased;
                 () = queue.wait() => {
                     let next = || {
                         let peers = self.peers.upgrade()?;
@@ -115,6 +116,7 @@ impl Link {
                     };
                     // When the stream ends, the lane ends too, even if batches are still to be written.
                     let sent = tokio::select! {
+                        biased;
                         sent = way.send(next) => sent,
                         () = incoming.end() => false,
                     };

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use stator_consensus::NodeId;
+use stator_machine::random;
 use tokio::sync::Notify;
-
-use crate::node::entropy;
 
 /// The valid tickets, by their numbers.
 #[derive(Debug, Default)]
@@ -40,7 +39,7 @@ impl Tickets {
         let (over, left) = Default::default();
         let stream = Arc::new(Stream { from, incarnation, over, left });
         // Random, so that a node cannot use the ticket of another one by mistake.
-        let name = entropy();
+        let name = random();
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         held.insert(name, stream.clone());
         Ticket { name, stream, tickets: self.0.clone() }

@@ -98,6 +98,7 @@ impl ReplicaLifecycle {
         // If the node stops, the next start continues the deletion.
         tokio::spawn(fatal_on_panic(self.state.fatal(), "the deletion of a replica", async move {
             tokio::select! {
+                biased;
                 () = deleting => {}
                 () = state.stopping() => {}
             }

@@ -24,6 +24,7 @@ use super::attempts::Candidate;
 use crate::catalog::records::PartitionRecord;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::peers::{CallFailure, Peers};
+use crate::planted::{PlantedBug, planted};
 use crate::routing::{Attempt, Router};
 
 /// How long another node may take to answer a GetItem before the next one is tried.
@@ -105,9 +106,13 @@ impl Router {
         let answer = match effect {
             Effect::Read => sent.await,
             Effect::Write => tokio::select! {
+                biased;
                 answer = sent => answer,
                 () = self.leader_replaced(to, partition.group) => {
                     self.state.leaders.set(partition.group, None);
+                    if planted(PlantedBug::WriteOfReplacedLeaderSentAgain) {
+                        return Attempt::NotHere(None);
+                    }
                     let what = "The partition's leader did not answer and was replaced: the request may have been applied";
                     return Attempt::Done(Err(Error::uncertain(what)));
                 }
@@ -122,6 +127,9 @@ impl Router {
                 Effect::Read => Attempt::NoAnswer(to),
                 Effect::Write => {
                     self.state.leaders.set(partition.group, None);
+                    if planted(PlantedBug::LostWriteSentAgain) {
+                        return Attempt::NotHere(None);
+                    }
                     Attempt::Done(Err(failed.error))
                 }
             },

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use stator_consensus::{Event, GroupId, NodeId, PeerMessage, ReplicaId};
+use stator_machine::random;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
 use tokio::sync::{mpsc, oneshot};
@@ -24,7 +25,6 @@ use super::turns::{Turn, Turns};
 use super::{FORMAT, Name};
 use crate::metrics::SnapshotStep;
 use crate::node::Inner;
-use crate::node::entropy;
 use crate::peers::Failed;
 use crate::peers::grpc::{Client, connect};
 
@@ -88,6 +88,7 @@ pub(crate) async fn run(node: Arc<Inner>, mut orders: mpsc::UnboundedReceiver<Or
     let mut tasks = JoinSet::new();
     loop {
         let order = tokio::select! {
+            biased;
             order = orders.recv() => order,
             Some(_) = tasks.join_next() => continue,
             () = node.state.stopping() => None,
@@ -194,7 +195,7 @@ impl Transfer {
         }
         let mut turn = turns.turn();
         turn.take(TURN_TIMEOUT).await?;
-        let id = entropy();
+        let id = random();
         let mut source =
             Source::begin(self.node.lifecycle.applier_of(self.group), self.group, id).await?;
         let header = &source.header;
@@ -308,6 +309,7 @@ impl Transfer {
         let feed = self.feed(source, turn, frames, header, from);
         tokio::pin!(call, feed);
         let fed = tokio::select! {
+            biased;
             // The receiver has answered before it got all frames.
             answered = &mut call => return receipt(Ok(answered)),
             fed = &mut feed => fed,

@@ -2,7 +2,7 @@
 //!
 //! A snapshot begins, resumes and ends on the apply thread, where no batch is being written. Its chunks are read on other threads.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use stator_consensus::GroupId;
@@ -12,6 +12,7 @@ use stator_storage::partition::{
 };
 
 use stator_replicas::applier::ApplyMailbox;
+use tokio::time::Instant;
 
 use crate::blocking::run_blocking;
 

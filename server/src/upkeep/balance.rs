@@ -34,6 +34,7 @@ const LAG_MAX: u64 = 64;
 pub(crate) async fn run(node: Arc<Inner>) {
     loop {
         tokio::select! {
+            biased;
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
             () = node.disk_pace.slowed() => {}
         }

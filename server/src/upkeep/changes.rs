@@ -1,7 +1,7 @@
 //! Maintains the change logs of the partitions that this node leads: applies the settings of tables, and deletes changes that no reader needs any more.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use stator_consensus::GroupId;
@@ -11,6 +11,7 @@ use stator_storage::partition::{
 };
 
 use stator_replicas::Replica;
+use tokio::time::Instant;
 
 use crate::blocking::run_blocking;
 use crate::node::Inner;

@@ -18,11 +18,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
 use stator_consensus::NodeId;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::node::Inner;
 use crate::status::replica_statuses;

@@ -6,9 +6,10 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_storage::{Error, Result};
+use tokio::time::Instant;
 
 use crate::blocking::run_blocking;
 use crate::dir::ASIDE;

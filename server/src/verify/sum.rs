@@ -1,6 +1,6 @@
 //! Computes the checksum of a replica at an entry.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use stator_consensus::GroupId;
 use stator_proto::peer::v1 as wire;
@@ -13,6 +13,7 @@ use crate::blocking::run_blocking;
 use crate::node::Inner;
 use stator_replicas::Replica;
 use stator_replicas::views::VIEW_LIFETIME;
+use tokio::time::Instant;
 
 /// How many bytes a comparison in the background reads before it checks the rate limit again.
 const SLOW_STEP: usize = 64 << 10;

@@ -119,6 +119,14 @@ pub struct Opened {
     pub cut_bytes: u64,
 }
 
+impl Opened {
+    /// An engine that contains everything that it has flushed.
+    #[must_use]
+    pub fn complete(engine: Arc<dyn Engine>) -> Self {
+        Self { engine, trusted: true, cut_bytes: 0 }
+    }
+}
+
 impl fmt::Debug for Opened {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Opened")
@@ -138,8 +146,7 @@ impl fmt::Debug for Opened {
 /// - an error of the engine.
 pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Opened> {
     if kind == EngineKind::Memory {
-        let engine = Arc::new(MemoryEngine::volatile());
-        return Ok(Opened { engine, trusted: true, cut_bytes: 0 });
+        return Ok(Opened::complete(Arc::new(MemoryEngine::volatile())));
     }
     if !EngineKind::BUILT.contains(&kind) {
         let message = format!(

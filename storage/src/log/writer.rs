@@ -96,7 +96,13 @@ impl Log {
         read_again: Duration,
     ) -> Result<(Self, LogWriter, SegmentFiller, Recovery)> {
         let (core, files, recovery) = recover(disk, options)?;
-        let state = State { core, waiting: VecDeque::new(), is_closing: false, is_idle: false };
+        let state = State {
+            core,
+            waiting: VecDeque::new(),
+            is_closing: false,
+            is_idle: false,
+            waker: None,
+        };
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
             wake: Condvar::new(),
@@ -205,8 +211,10 @@ impl Log {
     }
 
     fn end(&mut self) {
-        self.shared.state().is_closing = true;
-        self.shared.wake.notify_one();
+        let mut state = self.shared.state();
+        state.is_closing = true;
+        self.shared.wake(&mut state);
+        drop(state);
         self.shared.wake_filling.notify_one();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
@@ -227,9 +235,12 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wake(&self, state: &State) {
+    fn wake(&self, state: &mut State) {
         if state.is_idle {
             self.wake.notify_one();
+        }
+        if let Some(waker) = state.waker.take() {
+            waker.wake();
         }
     }
 
@@ -253,7 +264,7 @@ impl Shared {
             let number = state.core.staging();
             state.waiting.push_back((number, done));
         }
-        self.wake(&state);
+        self.wake(&mut state);
         staged
     }
 

@@ -3,7 +3,7 @@
 use stator_model::Answer;
 use stator_model::api::{GetItem, GetItemAnswer, PutItem};
 use stator_proto::lane::Call;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 

@@ -56,6 +56,7 @@ pub(in crate::listener) async fn serve(node: Arc<Inner>, mut connection: Connect
 /// Waits for the next request. Returns false if the connection has ended.
 async fn has_request(node: &Inner, connection: &mut Connection) -> bool {
     tokio::select! {
+        biased;
         has_bytes = connection.has_bytes() => has_bytes,
         () = node.state.stopping() => false,
         () = sleep(IDLE_MAX) => false,

@@ -1,6 +1,7 @@
 //! The state that the log's threads share: the core, and the callbacks of staged batches.
 
 use std::collections::VecDeque;
+use std::task::Waker;
 
 use crate::error::Result;
 use crate::log::LogCore;
@@ -14,6 +15,8 @@ pub(in crate::log) struct State {
     pub(super) is_closing: bool,
     /// Whether the writer's thread is asleep.
     pub(super) is_idle: bool,
+    /// Wakes the task of a writer that is idle and has no thread.
+    pub(super) waker: Option<Waker>,
 }
 
 impl State {

@@ -1,6 +1,7 @@
 //! The steps of the log's writer and of its filler, and the loops of their threads.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::state::State;
@@ -61,6 +62,22 @@ impl LogWriter {
             Some((write, done)) => Some((write, *done)),
             None => None,
         }
+    }
+
+    /// Whether the next operation is a sync.
+    #[must_use]
+    pub fn is_before_sync(&self) -> bool {
+        let next = self.write.as_ref().and_then(|(write, done)| write.ops.get(*done));
+        matches!(next, Some(DiskOp::Sync { .. }))
+    }
+
+    /// Does the next step like [`LogWriter::step`], but instead of returning `Idle`, wakes the task when there is work again.
+    pub fn poll_step(&mut self, cx: &Context<'_>) -> Poll<WriterStep> {
+        let step = match &self.write {
+            Some(_) => self.step(),
+            None => self.begin(|_, mut state, _| state.waker = Some(cx.waker().clone())),
+        };
+        if step == WriterStep::Idle { Poll::Pending } else { Poll::Ready(step) }
     }
 
     /// Does the next step.

@@ -1,0 +1,316 @@
+//! TCP sockets, real or simulated. The functions are those of [`tokio::net`].
+
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::BufMut;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, WriteHalf};
+use tokio::net::{TcpListener as RealListener, TcpStream as RealStream, tcp};
+
+use crate::simulated;
+
+/// A connection of a simulated machine.
+pub trait SimulatedSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
+    /// Waits for bytes to read, or for the end of the connection.
+    fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Reads the bytes that have arrived, without waiting. They stay unread if this `is_peek`.
+    ///
+    /// # Errors
+    /// `WouldBlock` if no bytes have arrived.
+    fn try_read(&self, buf: &mut [u8], is_peek: bool) -> io::Result<usize>;
+
+    /// Waits until the connection accepts bytes.
+    fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
+
+    /// Writes bytes without waiting.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the connection accepts none.
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
+}
+
+/// A listener of a simulated machine.
+pub trait SimulatedListener: Send + Sync {
+    /// The address of the listener.
+    fn local_addr(&self) -> SocketAddr;
+
+    /// Waits for a connection, and returns it with the address of the client.
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedSocket>, SocketAddr)>;
+}
+
+/// A connection.
+pub struct TcpStream(Stream);
+
+enum Stream {
+    Real(RealStream),
+    Simulated(Box<dyn SimulatedSocket>),
+}
+
+impl TcpStream {
+    /// Connects to a host and port.
+    ///
+    /// # Errors
+    /// There is no connection.
+    pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
+        let stream = match simulated() {
+            None => Stream::Real(RealStream::connect((host, port)).await?),
+            Some(machine) => Stream::Simulated(machine.connect(format!("{host}:{port}")).await?),
+        };
+        Ok(Self(stream))
+    }
+
+    /// Connects to an address of the form `HOST:PORT`.
+    ///
+    /// # Errors
+    /// There is no connection.
+    pub async fn connect_to(address: &str) -> io::Result<Self> {
+        let stream = match simulated() {
+            None => Stream::Real(RealStream::connect(address).await?),
+            Some(machine) => Stream::Simulated(machine.connect(address.to_owned()).await?),
+        };
+        Ok(Self(stream))
+    }
+
+    /// Whether small writes are sent at once.
+    ///
+    /// # Errors
+    /// The connection is closed.
+    pub fn set_nodelay(&self, nodelay: bool) -> io::Result<()> {
+        match &self.0 {
+            Stream::Real(stream) => stream.set_nodelay(nodelay),
+            Stream::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Waits for bytes, and reads them without removing them.
+    ///
+    /// # Errors
+    /// The connection broke.
+    pub async fn peek(&self, buf: &mut [u8]) -> io::Result<usize> {
+        match &self.0 {
+            Stream::Real(stream) => stream.peek(buf).await,
+            Stream::Simulated(socket) => {
+                std::future::poll_fn(|cx| socket.poll_read_ready(cx)).await?;
+                socket.try_read(buf, true)
+            }
+        }
+    }
+
+    /// Waits for bytes to read.
+    pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &self.0 {
+            Stream::Real(stream) => stream.poll_read_ready(cx),
+            Stream::Simulated(socket) => socket.poll_read_ready(cx),
+        }
+    }
+
+    /// Reads the bytes that have arrived, without waiting.
+    ///
+    /// # Errors
+    /// `WouldBlock` if no bytes have arrived.
+    pub fn try_read_buf(&self, buf: &mut impl BufMut) -> io::Result<usize> {
+        match &self.0 {
+            Stream::Real(stream) => stream.try_read_buf(buf),
+            Stream::Simulated(socket) => {
+                let mut bytes = [0; 16 << 10];
+                let wanted = buf.remaining_mut().min(bytes.len());
+                let read = socket.try_read(&mut bytes[..wanted], false)?;
+                buf.put_slice(&bytes[..read]);
+                Ok(read)
+            }
+        }
+    }
+
+    /// Waits until the connection accepts bytes.
+    ///
+    /// # Errors
+    /// The connection broke.
+    pub async fn writable(&self) -> io::Result<()> {
+        match &self.0 {
+            Stream::Real(stream) => stream.writable().await,
+            Stream::Simulated(socket) => {
+                std::future::poll_fn(|cx| socket.poll_write_ready(cx)).await
+            }
+        }
+    }
+
+    /// Writes bytes without waiting.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the connection accepts none.
+    pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match &self.0 {
+            Stream::Real(stream) => stream.try_write(bytes),
+            Stream::Simulated(socket) => socket.try_write(bytes),
+        }
+    }
+
+    /// Splits the connection into its two directions.
+    #[must_use]
+    pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
+        match self.0 {
+            Stream::Real(stream) => {
+                let (read, write) = stream.into_split();
+                (OwnedReadHalf(Reader::Real(read)), OwnedWriteHalf(Writer::Real(write)))
+            }
+            Stream::Simulated(socket) => {
+                let (read, write) = tokio::io::split(socket);
+                (OwnedReadHalf(Reader::Simulated(read)), OwnedWriteHalf(Writer::Simulated(write)))
+            }
+        }
+    }
+}
+
+/// The direction of a connection that is read.
+pub struct OwnedReadHalf(Reader);
+
+enum Reader {
+    Real(tcp::OwnedReadHalf),
+    Simulated(ReadHalf<Box<dyn SimulatedSocket>>),
+}
+
+/// The direction of a connection that is written.
+pub struct OwnedWriteHalf(Writer);
+
+enum Writer {
+    Real(tcp::OwnedWriteHalf),
+    Simulated(WriteHalf<Box<dyn SimulatedSocket>>),
+}
+
+/// Passes the calls of `AsyncRead` on.
+macro_rules! read {
+    ($type:ty, $inner:ident) => {
+        impl AsyncRead for $type {
+            fn poll_read(
+                mut self: Pin<&mut Self>,
+                cx: &mut Context<'_>,
+                buf: &mut ReadBuf<'_>,
+            ) -> Poll<io::Result<()>> {
+                match &mut self.0 {
+                    $inner::Real(it) => Pin::new(it).poll_read(cx, buf),
+                    $inner::Simulated(it) => Pin::new(it).poll_read(cx, buf),
+                }
+            }
+        }
+    };
+}
+
+/// Passes the calls of `AsyncWrite` on.
+macro_rules! write {
+    ($type:ty, $inner:ident) => {
+        impl AsyncWrite for $type {
+            fn poll_write(
+                mut self: Pin<&mut Self>,
+                cx: &mut Context<'_>,
+                bytes: &[u8],
+            ) -> Poll<io::Result<usize>> {
+                match &mut self.0 {
+                    $inner::Real(it) => Pin::new(it).poll_write(cx, bytes),
+                    $inner::Simulated(it) => Pin::new(it).poll_write(cx, bytes),
+                }
+            }
+
+            fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+                match &mut self.0 {
+                    $inner::Real(it) => Pin::new(it).poll_flush(cx),
+                    $inner::Simulated(it) => Pin::new(it).poll_flush(cx),
+                }
+            }
+
+            fn poll_shutdown(
+                mut self: Pin<&mut Self>,
+                cx: &mut Context<'_>,
+            ) -> Poll<io::Result<()>> {
+                match &mut self.0 {
+                    $inner::Real(it) => Pin::new(it).poll_shutdown(cx),
+                    $inner::Simulated(it) => Pin::new(it).poll_shutdown(cx),
+                }
+            }
+
+            fn poll_write_vectored(
+                mut self: Pin<&mut Self>,
+                cx: &mut Context<'_>,
+                bufs: &[IoSlice<'_>],
+            ) -> Poll<io::Result<usize>> {
+                match &mut self.0 {
+                    $inner::Real(it) => Pin::new(it).poll_write_vectored(cx, bufs),
+                    $inner::Simulated(it) => Pin::new(it).poll_write_vectored(cx, bufs),
+                }
+            }
+
+            fn is_write_vectored(&self) -> bool {
+                match &self.0 {
+                    $inner::Real(it) => it.is_write_vectored(),
+                    $inner::Simulated(it) => it.is_write_vectored(),
+                }
+            }
+        }
+    };
+}
+
+read!(TcpStream, Stream);
+write!(TcpStream, Stream);
+read!(OwnedReadHalf, Reader);
+write!(OwnedWriteHalf, Writer);
+
+/// A socket that accepts connections.
+pub struct TcpListener(Listener);
+
+enum Listener {
+    Real(RealListener),
+    Simulated(Box<dyn SimulatedListener>),
+}
+
+impl TcpListener {
+    /// Listens on an address.
+    ///
+    /// # Errors
+    /// The address is in use, or does not belong to this machine.
+    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
+        let listener = match simulated() {
+            None => Listener::Real(RealListener::bind(address).await?),
+            Some(machine) => Listener::Simulated(machine.listen(address)?),
+        };
+        Ok(Self(listener))
+    }
+
+    /// The address of the listener.
+    ///
+    /// # Errors
+    /// The error of the operating system.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            Listener::Real(listener) => listener.local_addr(),
+            Listener::Simulated(listener) => Ok(listener.local_addr()),
+        }
+    }
+
+    /// The socket of the operating system. `None` on a simulated machine.
+    #[must_use]
+    pub fn into_real(self) -> Option<RealListener> {
+        match self.0 {
+            Listener::Real(listener) => Some(listener),
+            Listener::Simulated(_) => None,
+        }
+    }
+
+    /// Waits for a connection, and returns it with the address of the client.
+    ///
+    /// # Errors
+    /// The operating system cannot accept it, for example because too many files are open.
+    pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        match &self.0 {
+            Listener::Real(listener) => {
+                let (stream, address) = listener.accept().await?;
+                Ok((TcpStream(Stream::Real(stream)), address))
+            }
+            Listener::Simulated(listener) => {
+                let (socket, address) = std::future::poll_fn(|cx| listener.poll_accept(cx)).await;
+                Ok((TcpStream(Stream::Simulated(socket)), address))
+            }
+        }
+    }
+}

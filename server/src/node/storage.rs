@@ -1,0 +1,57 @@
+//! Where a node keeps its log, its engine and the snapshots that it receives.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use stator_storage::disk::{Disk, RealDisk};
+use stator_storage::engine::{EngineKind, EngineOptions, Opened, inspect, open};
+
+/// Opens the disks and the engine of a node.
+pub trait Storage: Send + Sync + 'static {
+    /// Opens the disk for the files of one directory: those of the log, or of snapshots.
+    ///
+    /// # Errors
+    /// The directory cannot be used.
+    fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>>;
+
+    /// Checks the engine, without changing anything.
+    ///
+    /// # Errors
+    /// This build cannot open it.
+    fn inspect_engine(&self, dir: &Path, kind: EngineKind) -> stator_storage::Result<()>;
+
+    /// Opens the engine.
+    ///
+    /// # Errors
+    /// It is damaged, or cannot be read.
+    fn open_engine(
+        &self,
+        dir: &Path,
+        kind: EngineKind,
+        options: &EngineOptions,
+    ) -> stator_storage::Result<Opened>;
+}
+
+/// The files of the data directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileStorage;
+
+impl Storage for FileStorage {
+    fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
+        Ok(Arc::new(RealDisk::open(dir)?))
+    }
+
+    fn inspect_engine(&self, dir: &Path, kind: EngineKind) -> stator_storage::Result<()> {
+        inspect(dir, kind)
+    }
+
+    fn open_engine(
+        &self,
+        dir: &Path,
+        kind: EngineKind,
+        options: &EngineOptions,
+    ) -> stator_storage::Result<Opened> {
+        open(dir, kind, options)
+    }
+}

@@ -1,0 +1,44 @@
+//! Bugs that can be planted in a node, one at a time, to show that the simulation of whole nodes finds them.
+//!
+//! Only builds with the feature `faults` can plant them. In all others, [`planted`] is always false, and nothing of a bug is left in the code.
+
+/// A bug that can be planted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlantedBug {
+    /// Routing: a write is sent again after its answer was lost.
+    LostWriteSentAgain,
+    /// Forwarding: a write is sent again after its leader was replaced.
+    WriteOfReplacedLeaderSentAgain,
+    /// Feeds: a global index or another region does not receive the last version of a delivery.
+    VersionNotDelivered,
+}
+
+impl PlantedBug {
+    /// All of them.
+    pub const ALL: [Self; 3] =
+        [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain, Self::VersionNotDelivered];
+}
+
+#[cfg(feature = "faults")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
+}
+
+/// Plants a bug in all nodes that run on this thread, or none.
+#[cfg(feature = "faults")]
+pub fn plant(bug: Option<PlantedBug>) {
+    PLANTED.set(bug);
+}
+
+/// Whether this bug is planted in this thread.
+#[cfg(feature = "faults")]
+pub(crate) fn planted(bug: PlantedBug) -> bool {
+    PLANTED.get() == Some(bug)
+}
+
+/// Whether this bug is planted in this thread: never, in this build.
+#[cfg(not(feature = "faults"))]
+#[inline(always)]
+pub(crate) const fn planted(_: PlantedBug) -> bool {
+    false
+}

@@ -1,0 +1,219 @@
+//! Virtual time: all hosts run in one thread, each in a tokio runtime of its own whose clock is paused.
+//!
+//! The hosts take turns. Each runs until the next millisecond, and then waits for the others. So they can share wakers and sockets, and a seed always gives the same order.
+
+use std::hash::{DefaultHasher, Hasher as _};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use stator_machine::net::{SimulatedListener, SimulatedSocket};
+use stator_machine::{Machine, MachineFuture, enter};
+use stator_sim::rng::Rng;
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Instant, advance, sleep, sleep_until};
+
+use crate::network::Network;
+
+/// How long a host runs before the others do.
+const TICK: Duration = Duration::from_millis(1);
+const TICK_NS: u64 = 1_000_000;
+/// The wall clock at the beginning.
+const BEGIN_MS: u64 = 1_700_000_000_000;
+
+/// What the hosts share.
+pub(crate) struct World {
+    now_ns: AtomicU64,
+    rng: Mutex<Rng>,
+    trace: Mutex<Trace>,
+    pub(crate) network: Network,
+}
+
+/// Everything that happened, as a hash. The lines are only kept if somebody wants to read them.
+#[derive(Default)]
+struct Trace {
+    hash: DefaultHasher,
+    lines: Option<Vec<String>>,
+    is_over: bool,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl World {
+    pub(crate) fn new(seed: u64, keeps_trace: bool) -> Arc<Self> {
+        let trace = Trace { lines: keeps_trace.then(Vec::new), ..Trace::default() };
+        Arc::new(Self {
+            now_ns: AtomicU64::new(1_000_000_000),
+            rng: Mutex::new(Rng::new(seed)),
+            trace: Mutex::new(trace),
+            network: Network::default(),
+        })
+    }
+
+    /// The time at which the current tick began.
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.now_ns.load(Relaxed)
+    }
+
+    /// Returns a random number below this limit.
+    pub(crate) fn below(&self, limit: u64) -> u64 {
+        lock(&self.rng).below(limit)
+    }
+
+    /// Adds an event to the trace.
+    pub(crate) fn note(&self, event: &str) {
+        let now_us = self.now_ns() / 1000;
+        let mut trace = lock(&self.trace);
+        if trace.is_over {
+            return;
+        }
+        trace.hash.write_u64(now_us);
+        trace.hash.write(event.as_bytes());
+        if let Some(lines) = &mut trace.lines {
+            lines.push(format!("{now_us} {event}"));
+        }
+    }
+
+    /// Leaves later events out of the trace, because their order is random. That is so once a [`tokio::sync::watch`] channel wakes several tasks.
+    pub(crate) fn end_trace(&self) {
+        lock(&self.trace).is_over = true;
+    }
+
+    /// The hash of the trace, and its lines if they are kept.
+    pub(crate) fn trace(&self) -> (u64, Vec<String>) {
+        let mut trace = lock(&self.trace);
+        (trace.hash.finish(), trace.lines.take().unwrap_or_default())
+    }
+
+    /// Runs all hosts until the next tick. Paused hosts are left out.
+    pub(crate) fn tick<'a>(&self, hosts: impl IntoIterator<Item = &'a mut Host>) {
+        hosts.into_iter().for_each(Host::tick);
+        self.now_ns.fetch_add(TICK_NS, Relaxed);
+    }
+}
+
+/// A machine with one process.
+pub(crate) struct Host {
+    runtime: Runtime,
+    machine: Arc<HostMachine>,
+    is_paused: bool,
+    /// How many ticks the process has missed while it was paused.
+    missed: u32,
+    until: Instant,
+}
+
+struct HostMachine {
+    number: u8,
+    world: Arc<World>,
+    rng: Mutex<Rng>,
+    /// The time by the world's clock and by that of the runtime, at one moment.
+    begin: (u64, Instant),
+    /// The runtime has no clock of its own while it does not run.
+    is_running: AtomicBool,
+    wall_offset_ms: AtomicI64,
+}
+
+impl Host {
+    /// Starts a process, whose wall clock is wrong by this time.
+    pub(crate) fn start(
+        world: &Arc<World>,
+        number: u8,
+        wall_offset_ms: i64,
+        process: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime = runtime.expect("a runtime");
+        let until = runtime.block_on(async { Instant::now() });
+        let machine = Arc::new(HostMachine {
+            number,
+            world: world.clone(),
+            rng: Mutex::new(lock(&world.rng).fork()),
+            begin: (world.now_ns(), until),
+            is_running: AtomicBool::new(false),
+            wall_offset_ms: AtomicI64::new(wall_offset_ms),
+        });
+        runtime.spawn(process);
+        Self { runtime, machine, is_paused: false, missed: 0, until }
+    }
+
+    fn tick(&mut self) {
+        self.until += TICK;
+        if self.is_paused {
+            self.missed += 1;
+            return;
+        }
+        let (missed, until) = (std::mem::take(&mut self.missed), self.until);
+        self.machine.is_running.store(true, Relaxed);
+        let entered = enter(self.machine.clone());
+        self.runtime.block_on(async {
+            if missed > 0 {
+                // All timers of that time are due at once.
+                advance(TICK * missed).await;
+            }
+            sleep_until(until).await;
+        });
+        drop(entered);
+        self.machine.is_running.store(false, Relaxed);
+    }
+
+    /// Stops the process for a while, or lets it continue.
+    pub(crate) fn pause(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    /// Changes the wall clock.
+    pub(crate) fn set_wall_offset_ms(&self, offset_ms: i64) {
+        self.machine.wall_offset_ms.store(offset_ms, Relaxed);
+    }
+
+    /// Ends all tasks of the process wherever they are.
+    pub(crate) fn kill(self) {
+        self.machine.world.network.close_all(self.machine.number);
+        let _entered = enter(self.machine);
+        drop(self.runtime);
+    }
+}
+
+impl Machine for HostMachine {
+    fn monotonic_ns(&self) -> u64 {
+        if !self.is_running.load(Relaxed) {
+            return self.world.now_ns();
+        }
+        let (begin_ns, begin) = self.begin;
+        begin_ns + u64::try_from(begin.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    fn wall_ms(&self) -> u64 {
+        let offset_ms = self.wall_offset_ms.load(Relaxed);
+        (BEGIN_MS + self.monotonic_ns() / 1_000_000).saturating_add_signed(offset_ms)
+    }
+
+    fn random(&self) -> u64 {
+        lock(&self.rng).below(u64::MAX)
+    }
+
+    fn pause(&self) -> MachineFuture<()> {
+        // Most work is quick, and some of it slow.
+        let ms = match self.random() % 64 {
+            0 => 20,
+            draw => draw % 2,
+        };
+        Box::pin(async move {
+            if ms > 0 {
+                sleep(Duration::from_millis(ms)).await;
+            }
+        })
+    }
+
+    fn connect(&self, address: String) -> MachineFuture<io::Result<Box<dyn SimulatedSocket>>> {
+        Box::pin(Network::connect(self.world.clone(), self.number, address))
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn SimulatedListener>> {
+        Network::listen(&self.world, address)
+    }
+}

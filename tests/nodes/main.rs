@@ -1,0 +1,196 @@
+//! Whole nodes and real clients in virtual time, from one seed.
+//!
+//! ```text
+//!  seed ──▶ hosts that take turns in one thread: ──▶ checks, and a hash of everything that happened
+//!           three nodes, one of another region,
+//!           and a host with clients
+//!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks
+//! ```
+//!
+//! The simulator in `sim/` runs the cores of nodes, and looks between any two operations on the disk. This one runs everything else, too: routing,
+//! forwarding, the catalog's controllers, feeds, expiry, gRPC and lanes.
+//!
+//! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to find [planted bugs](mutations):
+//! ```text
+//! cargo test --workspace --profile sim --test nodes -- seeds 100 1100
+//! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
+//! cargo test --workspace --profile sim --test nodes -- mutations
+//! ```
+//! The profile `sim` optimizes the code, and keeps its assertions.
+//!
+//! # Map
+//! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
+//! checked. The callers and their histories are those of the chaos tests.
+
+#![allow(clippy::print_stdout)]
+
+#[allow(dead_code)]
+#[path = "../chaos/call_log.rs"]
+mod call_log;
+#[allow(dead_code)]
+#[path = "../chaos/callers.rs"]
+mod callers;
+mod cluster;
+#[path = "../chaos/keys.rs"]
+mod keys;
+mod machine;
+mod mutations;
+mod network;
+#[allow(dead_code)]
+#[path = "../chaos/record.rs"]
+mod record;
+mod round;
+mod storage;
+
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use crate::cluster::{CLIENTS, Cluster};
+use crate::machine::{Host, World, lock};
+use crate::round::Progress;
+
+/// The seeds of `cargo test`, which also runs the next one twice.
+const SEEDS: Range<u64> = 0..2;
+/// How long faults come, in virtual time.
+const FAULTS_MS: u64 = 12_000;
+/// The longest round, in virtual time.
+const ROUND_MS: u64 = 300_000;
+
+/// What a seed has done.
+pub(crate) struct Outcome {
+    pub(crate) result: Result<usize, String>,
+    hash: u64,
+    trace: Vec<String>,
+    ms: u64,
+    faults: [u32; 5],
+}
+
+/// Runs a seed.
+pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
+    let dir = tempfile::tempdir().expect("a directory");
+    let world = World::new(seed, keeps_trace);
+    let mut cluster = Cluster::start(&world, dir.path());
+    let progress = Arc::new(Mutex::new(Progress::default()));
+    let mut clients =
+        Host::start(&world, CLIENTS, 0, round::run(seed, world.clone(), progress.clone()));
+    let (mut ms, mut until_ms) = (0, None);
+    let result = loop {
+        world.tick(cluster.hosts().chain([&mut clients]));
+        ms += 1;
+        if let Some(why) = cluster.failure() {
+            break Err(why);
+        }
+        let mut progress = lock(&progress);
+        if let Some(result) = progress.result.take() {
+            break result;
+        }
+        if ms > ROUND_MS {
+            break Err("the round does not end".to_owned());
+        }
+        if progress.has_begun && !progress.is_repaired {
+            let until_ms = *until_ms.get_or_insert(ms + FAULTS_MS);
+            cluster.suffer(ms, ms > until_ms);
+            progress.is_repaired = ms > until_ms;
+        }
+    };
+    let faults = cluster.faults;
+    let (hash, trace) = world.trace();
+    clients.kill();
+    cluster.stop();
+    Outcome { result, hash, trace, ms, faults }
+}
+
+/// Does something for each of these values, on as many threads as there are processors. Each thread has its own simulations.
+pub(crate) fn on_all_processors<T: Send>(
+    values: impl Iterator<Item = T> + Send,
+    run: impl Fn(T) + Sync,
+) {
+    let values = Mutex::new(values);
+    let next = || lock(&values).next();
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                while let Some(value) = next() {
+                    run(value);
+                }
+            });
+        }
+    });
+}
+
+/// Runs a seed and prints its result. Returns whether it passed.
+fn check(seed: u64) -> bool {
+    let begun = Instant::now();
+    let Outcome { result, hash, ms, faults, .. } = run(seed, false);
+    let (s, took) = (ms / 1000, begun.elapsed().as_secs_f64());
+    match &result {
+        Ok(calls) => println!(
+            "seed {seed}: {calls} calls in {s} s, faults {faults:?}, hash {hash:016x}, took {took:.1} s"
+        ),
+        Err(why) => println!(
+            "seed {seed} FAILED after {s} s: {why}\n  cargo test --workspace --profile sim --test nodes -- trace {seed} FILE"
+        ),
+    }
+    result.is_ok()
+}
+
+/// Runs seeds, and returns whether all passed.
+fn run_seeds(seeds: Range<u64>) -> bool {
+    let failed = AtomicUsize::new(0);
+    on_all_processors(seeds.clone(), |seed| {
+        failed.fetch_add(usize::from(!check(seed)), Relaxed);
+    });
+    let failed = failed.into_inner();
+    println!("{} seeds, {failed} failed", seeds.count());
+    failed == 0
+}
+
+/// Checks that a seed passes, and always does the same.
+fn replay(seed: u64) -> bool {
+    let outcomes = Mutex::new(Vec::new());
+    on_all_processors(0..2, |_| {
+        let outcome = run(seed, true);
+        lock(&outcomes).push(outcome);
+    });
+    let outcomes = lock(&outcomes);
+    let [first, second] = &outcomes[..] else { return false };
+    if first.hash == second.hash {
+        println!(
+            "seed {seed} did the same twice: {} events, {:?}",
+            first.trace.len(),
+            first.result
+        );
+        return first.result.is_ok();
+    }
+    let at = first.trace.iter().zip(&second.trace).take_while(|(one, other)| one == other).count();
+    let [one, other] = [first, second].map(|it| it.trace.get(at));
+    println!("seed {seed} did something else the second time, at event {at}: {one:?}, {other:?}");
+    false
+}
+
+fn main() -> ExitCode {
+    // `cargo test` passes options to all test programs.
+    let arguments: Vec<String> =
+        std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
+    let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    let number = |text: &str| text.parse().expect("a seed is a number");
+    let is_good = match words[..] {
+        [] => run_seeds(SEEDS) & replay(SEEDS.end),
+        ["seeds", from, to] => run_seeds(number(from)..number(to)),
+        ["replay", seed] => replay(number(seed)),
+        ["trace", seed, file] => {
+            let outcome = run(number(seed), true);
+            std::fs::write(file, outcome.trace.join("\n")).expect("the file is written");
+            println!("{:?}", outcome.result);
+            outcome.result.is_ok()
+        }
+        ["mutations"] => mutations::find_all(),
+        // The name of a test in another program.
+        _ => true,
+    };
+    if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}

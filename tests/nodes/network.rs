@@ -1,0 +1,339 @@
+//! TCP between hosts. Bytes arrive in order, after a delay. A link that is cut keeps them until it works again, because TCP sends them again.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{DefaultHasher, Hasher as _};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use stator_machine::net::{SimulatedListener, SimulatedSocket};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+use crate::machine::{World, lock};
+
+/// How many bytes can be on their way in one direction of a connection.
+const CAPACITY: usize = 1 << 20;
+/// How long a connection can take to open. Then the client gives up.
+const CONNECT_MAX: Duration = Duration::from_secs(20);
+
+/// The number of the sending host, and that of the receiving one.
+type Link = (u8, u8);
+
+#[derive(Default)]
+pub(crate) struct Network(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    listeners: BTreeMap<SocketAddr, Arc<Mutex<Queue>>>,
+    cut: BTreeSet<Link>,
+    pipes: Vec<Weak<Pipe>>,
+}
+
+/// Connections that wait to be accepted.
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Socket>,
+    acceptor: Option<Waker>,
+}
+
+impl Network {
+    /// Cuts a link in one direction, or repairs it.
+    pub(crate) fn cut(&self, link: Link, is_cut: bool) {
+        let mut state = lock(&self.0);
+        if is_cut {
+            state.cut.insert(link)
+        } else {
+            state.cut.remove(&link)
+        };
+        state.pipes.retain(|pipe| pipe.strong_count() > 0);
+        let pipes = state.pipes.clone();
+        drop(state);
+        let of_link = pipes.iter().filter_map(Weak::upgrade).filter(|pipe| pipe.link == link);
+        of_link.for_each(|pipe| wake(&mut lock(&pipe.state).reader));
+    }
+
+    /// Closes all connections of a host whose process ends, the oldest first. Its runtime drops them in another order every time.
+    pub(crate) fn close_all(&self, host: u8) {
+        let pipes = lock(&self.0).pipes.clone();
+        for pipe in pipes.iter().filter_map(Weak::upgrade) {
+            if pipe.link.0 == host {
+                pipe.end();
+            }
+            if pipe.link.1 == host {
+                pipe.lose_reader();
+            }
+        }
+    }
+
+    fn is_cut(&self, link: Link) -> bool {
+        lock(&self.0).cut.contains(&link)
+    }
+
+    /// Connects a host to an address. The last number of an address is that of its host.
+    pub(crate) async fn connect(
+        world: Arc<World>,
+        own: u8,
+        address: String,
+    ) -> io::Result<Box<dyn SimulatedSocket>> {
+        let address: SocketAddr =
+            address.parse().map_err(|_| io::Error::from(ErrorKind::InvalidInput))?;
+        let SocketAddr::V4(v4) = address else { return Err(ErrorKind::AddrNotAvailable.into()) };
+        let other = v4.ip().octets()[3];
+        sleep(Duration::from_millis(1)).await;
+        let is_cut = || [(own, other), (other, own)].iter().any(|link| world.network.is_cut(*link));
+        let mut waited = Duration::ZERO;
+        while is_cut() {
+            let pause = Duration::from_millis(50);
+            waited += pause;
+            if waited > CONNECT_MAX {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            sleep(pause).await;
+        }
+        let mut state = lock(&world.network.0);
+        let Some(queue) = state.listeners.get(&address).cloned() else {
+            return Err(ErrorKind::ConnectionRefused.into());
+        };
+        let pipe = |link| Arc::new(Pipe { link, world: world.clone(), state: Mutex::default() });
+        let (to, back) = (pipe((own, other)), pipe((other, own)));
+        state.pipes.extend([Arc::downgrade(&to), Arc::downgrade(&back)]);
+        drop(state);
+        let mut queue = lock(&queue);
+        queue.waiting.push_back(Socket::new(to.clone(), back.clone()));
+        wake(&mut queue.acceptor);
+        Ok(Box::new(Socket::new(back, to)))
+    }
+
+    pub(crate) fn listen(
+        world: &Arc<World>,
+        address: SocketAddr,
+    ) -> io::Result<Box<dyn SimulatedListener>> {
+        let queue = Arc::new(Mutex::new(Queue::default()));
+        let mut state = lock(&world.network.0);
+        if state.listeners.contains_key(&address) {
+            return Err(ErrorKind::AddrInUse.into());
+        }
+        state.listeners.insert(address, queue.clone());
+        drop(state);
+        Ok(Box::new(Listener { address, world: world.clone(), queue }))
+    }
+}
+
+fn wake(waker: &mut Option<Waker>) {
+    if let Some(waker) = waker.take() {
+        waker.wake();
+    }
+}
+
+struct Listener {
+    address: SocketAddr,
+    world: Arc<World>,
+    queue: Arc<Mutex<Queue>>,
+}
+
+impl SimulatedListener for Listener {
+    fn local_addr(&self) -> SocketAddr {
+        self.address
+    }
+
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedSocket>, SocketAddr)> {
+        let mut queue = lock(&self.queue);
+        match queue.waiting.pop_front() {
+            Some(socket) => Poll::Ready((Box::new(socket), self.address)),
+            None => {
+                queue.acceptor = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        lock(&self.world.network.0).listeners.remove(&self.address);
+    }
+}
+
+/// One direction of a connection.
+struct Pipe {
+    link: Link,
+    world: Arc<World>,
+    state: Mutex<PipeState>,
+}
+
+#[derive(Default)]
+struct PipeState {
+    /// Bytes on their way, with the time of their arrival. An empty chunk is the end.
+    chunks: VecDeque<(u64, Bytes)>,
+    bytes: usize,
+    last_due_ns: u64,
+    has_ended: bool,
+    is_reader_gone: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+impl Pipe {
+    fn send(&self, bytes: &[u8]) {
+        let world = &self.world;
+        let due_ns = now_ns() + (1 + world.below(3)) * 1_000_000;
+        let mut state = lock(&self.state);
+        state.last_due_ns = state.last_due_ns.max(due_ns);
+        let due_ns = state.last_due_ns;
+        state.bytes += bytes.len();
+        state.chunks.push_back((due_ns, Bytes::copy_from_slice(bytes)));
+        wake(&mut state.reader);
+        drop(state);
+        let mut hash = DefaultHasher::new();
+        hash.write(bytes);
+        let (from, to) = self.link;
+        world.note(&format!("{from}>{to} {} {:x}", bytes.len(), hash.finish()));
+    }
+
+    fn end(&self) {
+        if !std::mem::replace(&mut lock(&self.state).has_ended, true) {
+            self.send(&[]);
+        }
+    }
+
+    fn lose_reader(&self) {
+        let mut state = lock(&self.state);
+        state.is_reader_gone = true;
+        wake(&mut state.writer);
+    }
+}
+
+/// One end of a connection.
+struct Socket {
+    input: Arc<Pipe>,
+    output: Arc<Pipe>,
+    /// Ends when the next bytes arrive.
+    arrival: Mutex<Option<Pin<Box<Sleep>>>>,
+}
+
+impl Socket {
+    fn new(input: Arc<Pipe>, output: Arc<Pipe>) -> Self {
+        Self { input, output, arrival: Mutex::new(None) }
+    }
+}
+
+fn now_ns() -> u64 {
+    stator_machine::simulated().map_or(0, |machine| machine.monotonic_ns())
+}
+
+impl SimulatedSocket for Socket {
+    fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let is_cut = self.input.world.network.is_cut(self.input.link);
+        let mut state = lock(&self.input.state);
+        let now_ns = now_ns();
+        match state.chunks.front() {
+            Some((due_ns, _)) if !is_cut && *due_ns <= now_ns => Poll::Ready(Ok(())),
+            Some((due_ns, _)) if !is_cut => {
+                let mut arrival = Box::pin(sleep(Duration::from_nanos(due_ns - now_ns)));
+                drop(state);
+                let is_ready = arrival.as_mut().poll(cx);
+                *lock(&self.arrival) = Some(arrival);
+                is_ready.map(Ok)
+            }
+            _ => {
+                state.reader = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+
+    fn try_read(&self, buf: &mut [u8], is_peek: bool) -> io::Result<usize> {
+        let is_cut = self.input.world.network.is_cut(self.input.link);
+        let mut state = lock(&self.input.state);
+        let now_ns = now_ns();
+        let Some((due_ns, chunk)) = state.chunks.front_mut() else {
+            return Err(ErrorKind::WouldBlock.into());
+        };
+        if is_cut || *due_ns > now_ns {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        let read = chunk.len().min(buf.len());
+        buf[..read].copy_from_slice(&chunk[..read]);
+        if is_peek {
+            return Ok(read);
+        }
+        chunk.advance(read);
+        // The end stays.
+        if read > 0 && chunk.is_empty() {
+            state.chunks.pop_front();
+        }
+        state.bytes -= read;
+        wake(&mut state.writer);
+        Ok(read)
+    }
+
+    fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut state = lock(&self.output.state);
+        if state.is_reader_gone {
+            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+        }
+        if state.bytes < CAPACITY {
+            return Poll::Ready(Ok(()));
+        }
+        state.writer = Some(cx.waker().clone());
+        Poll::Pending
+    }
+
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        match self.poll_write_ready(&mut Context::from_waker(Waker::noop())) {
+            Poll::Pending => Err(ErrorKind::WouldBlock.into()),
+            Poll::Ready(ready) => {
+                ready?;
+                if !bytes.is_empty() {
+                    self.output.send(bytes);
+                }
+                Ok(bytes.len())
+            }
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(self.poll_read_ready(cx))?;
+        let read = self.try_read(buf.initialize_unfilled(), false)?;
+        buf.advance(read);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_write_ready(cx))?;
+        Poll::Ready(self.try_write(bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.output.end();
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.output.end();
+        self.input.lose_reader();
+    }
+}

@@ -1,0 +1,231 @@
+//! A round: real clients use a cluster that suffers faults, and then everything is checked.
+//!
+//! - All items are linearizable, by what the callers of the chaos tests saw.
+//! - Every partition serves again soon after the last fault.
+//! - The global index has the same items as the table. So have the table in the other region, and a consumer of the changes.
+//! - Items have expired, and deleted tables are gone.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use stator::consumer::Consumer;
+use stator::{Client, GlobalIndex, GrpcTransport, Item, KeyType, StreamView};
+use stator_sim::rng::Rng;
+use stator_test_support::process::PATIENCE;
+use tokio::time::{Instant, sleep};
+
+use crate::call_log::CallLog;
+use crate::callers::{Caller, Callers, TABLE};
+use crate::cluster::{NODE_OF_OTHER_REGION, NODES, OTHER_REGION, address};
+use crate::keys::key_per_partition;
+use crate::machine::{World, lock};
+use crate::record;
+
+const INDEX: &str = "by_last";
+const PARTITIONS: u32 = 3;
+const EXPIRING: u64 = 20;
+const CALLERS_PAUSE: Duration = Duration::from_millis(60);
+
+/// What the clients have done, and whether the cluster still suffers faults.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The clients have begun, so faults may come.
+    pub(crate) has_begun: bool,
+    /// All faults are repaired.
+    pub(crate) is_repaired: bool,
+    /// How many calls were answered, or what is wrong.
+    pub(crate) result: Option<Result<usize, String>>,
+}
+
+type Shared = Arc<Mutex<Progress>>;
+/// The items that a consumer has seen last, by key.
+type Seen = Arc<Mutex<BTreeMap<String, Item>>>;
+
+/// Runs the clients of a round.
+pub(crate) async fn run(seed: u64, world: Arc<World>, progress: Shared) {
+    let result = clients(seed, &world, &progress).await;
+    lock(&progress).result = Some(result);
+}
+
+async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, String> {
+    let endpoints: Vec<String> = (1..=NODES).map(address).collect();
+    let (transport, client) = connect(&endpoints)?;
+    let (_, other_region) = connect(&[address(NODE_OF_OTHER_REGION)])?;
+    within("the table is created", || create(&client)).await?;
+    within("the table is in both regions", || replicate(&transport, &client, &other_region))
+        .await?;
+    lock(progress).has_begun = true;
+
+    let seen = Seen::default();
+    let consumer = Consumer::new(&client, TABLE, "simulation").lease(Duration::from_secs(2));
+    let (stopper, seeing) = (consumer.stopper(), seen.clone());
+    let consuming = tokio::spawn(consumer.run(move |changes| {
+        let mut seen = lock(&seeing);
+        for change in changes {
+            let key = format!("{:?}", change.keys);
+            match change.new_image {
+                Some(item) => _ = seen.insert(key, item),
+                None => _ = seen.remove(&key),
+            }
+        }
+        std::future::ready(Ok::<(), ()>(()))
+    }));
+    let is_over = Arc::new(Mutex::new(false));
+    let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
+    let book = CallLog::new();
+    let callers = Callers::start(&endpoints, Rng::new(seed).below(u64::MAX), CALLERS_PAUSE, &book);
+    for item in 0..EXPIRING {
+        let ends = stator_machine::wall_ms() / 1000 + 2;
+        let client = if item % 2 == 0 { &client } else { &other_region };
+        let put = client.put_item().table_name(TABLE).item("id", format!("ends-{item}"));
+        // Some of them fail, because faults have begun.
+        _ = put.item("part", "x").item("last", item).item("ends", ends).send().await;
+    }
+    while !lock(progress).is_repaired {
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    callers.are_served().await?;
+    callers.stop().await;
+    *lock(&is_over) = true;
+    changing.await.map_err(|error| error.to_string())??;
+    let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &book);
+    caller.finish(&key_per_partition(PARTITIONS)).await?;
+    within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
+    world.end_trace();
+    stopper.stop();
+    consuming.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let (records, wrong) = book.close();
+    if let Some(wrong) = wrong.into_iter().next() {
+        return Err(wrong);
+    }
+    record::check(&records)?;
+    Ok(records.iter().filter(|record| record.returned_ns.is_some()).count())
+}
+
+/// Tries something again until it succeeds.
+async fn within<F: Future<Output = Result<(), String>>>(
+    what: &str,
+    mut attempt: impl FnMut() -> F,
+) -> Result<(), String> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let Err(why) = attempt().await else { return Ok(()) };
+        if Instant::now() > deadline {
+            return Err(format!("{what}: not in time: {why}"));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn connect(endpoints: &[String]) -> Result<(GrpcTransport, Client), String> {
+    let transport = GrpcTransport::builder().endpoints(endpoints.to_vec()).build();
+    let transport = transport.map_err(|error| error.to_string())?;
+    let client = Client::builder(transport.clone()).timeout(Duration::from_secs(3)).build();
+    Ok((transport, client))
+}
+
+async fn create(client: &Client) -> Result<(), String> {
+    let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
+    let create = create.sort_key("part", KeyType::S).partitions(PARTITIONS);
+    let create = create.global_index(GlobalIndex::new(INDEX, "last", KeyType::N));
+    match create.stream(StreamView::NewImage).send().await {
+        Ok(_) => {}
+        Err(error) if error.to_string().contains("ResourceInUse") => {}
+        Err(error) => return Err(error.to_string()),
+    }
+    client.wait_until_active(TABLE).await.map_err(|error| error.to_string())?;
+    let expiry = client.update_time_to_live().table_name(TABLE).attribute_name("ends");
+    expiry.send().await.map(drop).map_err(|error| error.to_string())
+}
+
+/// Adds the table to the other region.
+async fn replicate(
+    transport: &GrpcTransport,
+    client: &Client,
+    other_region: &Client,
+) -> Result<(), String> {
+    let text = |error: stator::Error| error.to_string();
+    let endpoint = format!("http://{}", address(NODE_OF_OTHER_REGION));
+    let added = transport.add_region(OTHER_REGION, &[endpoint]).await;
+    added.map_err(|error| error.to_string())?;
+    match client.update_table().table_name(TABLE).add_region(OTHER_REGION).send().await {
+        Err(error) if !error.to_string().contains("already") => return Err(text(error)),
+        _ => {}
+    }
+    other_region.wait_until_active(TABLE).await.map_err(text)
+}
+
+/// Creates tables and deletes them, until this is over.
+async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), String> {
+    let text = |error: stator::Error| error.to_string();
+    for number in 0.. {
+        if *lock(&is_over) {
+            break;
+        }
+        let name = format!("short-{number}");
+        within("a table is created", async || {
+            let create = client.create_table().table_name(&name).partition_key("id", KeyType::N);
+            match create.send().await {
+                Err(error) if !error.to_string().contains("ResourceInUse") => Err(text(error)),
+                _ => client.wait_until_active(&name).await.map_err(text),
+            }
+        })
+        .await?;
+        within("a new table serves", async || {
+            let put = client.put_item().table_name(&name).item("id", number);
+            put.send().await.map(drop).map_err(text)
+        })
+        .await?;
+        within("a table is deleted", async || {
+            match client.delete_table().table_name(&name).send().await {
+                Err(error) if !error.to_string().contains("ResourceNotFound") => Err(text(error)),
+                _ => client.wait_until_deleted(&name).await.map_err(text),
+            }
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// Compares the table with its copies, and looks for items that should have expired.
+async fn compare(client: &Client, other_region: &Client, seen: &Seen) -> Result<(), String> {
+    let table = items(client, None).await?;
+    if let Some(late) = table.iter().find(|item| item.contains("\"ends\"")) {
+        return Err(format!("{late} has not expired"));
+    }
+    let mut consumed: Vec<String> = lock(seen).values().map(|item| format!("{item:?}")).collect();
+    consumed.sort_unstable();
+    let copies = [
+        ("the index", items(client, Some(INDEX)).await?),
+        ("the other region", items(other_region, None).await?),
+        ("the consumer", consumed),
+    ];
+    for (name, copy) in copies {
+        if copy != table {
+            let (has, has_not) = (differing(&copy, &table), differing(&table, &copy));
+            return Err(format!("{name} has {has:?} instead of {has_not:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Reads all items of the table, or of its index, as sorted texts.
+async fn items(client: &Client, index: Option<&str>) -> Result<Vec<String>, String> {
+    let mut scan = client.scan().table_name(TABLE);
+    if let Some(index) = index {
+        scan = scan.index_name(index);
+    }
+    let items = scan.into_paginator().items().send().try_collect().await;
+    let items: Vec<Item> = items.map_err(|error| error.to_string())?;
+    let mut texts: Vec<String> = items.iter().map(|item| format!("{item:?}")).collect();
+    texts.sort_unstable();
+    Ok(texts)
+}
+
+/// The first items of one list that are not in the other.
+fn differing<'a>(items: &'a [String], others: &[String]) -> Vec<&'a String> {
+    items.iter().filter(|item| !others.contains(item)).take(3).collect()
+}
