@@ -9,7 +9,8 @@
 //! - *The log does not know turns* (R13). Each batch contains the position that was known to be synced when the batch was written.
 //!
 //! # A full log
-//! Turns wait in a [`LogQueue`] until the log accepts them. Meanwhile the host refuses requests, and drops entries from other leaders, which send them again later.
+//! Shortly before the log refuses entries, the host refuses requests, and drops entries from other leaders, which send them again later. Turns that the log
+//! refuses nevertheless wait in a [`LogQueue`].
 //! Records that release segments are written before all queued records, so the log can always be truncated. Each group can produce such a record:
 //! - A group that serves truncates the entries that the engine has flushed. Applying and flushing need no space in the log.
 //! - A group that waits for a snapshot truncates committed entries, and is reset when the snapshot arrives.
@@ -37,7 +38,7 @@ use crate::mailbox::{Inbox, Mailbox};
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 
-/// Pause before a batch is written again if the log was busy or full, in nanoseconds.
+/// Pause before the host checks a busy or full log again, in nanoseconds.
 const LOG_RETRY_NS: u64 = 2_000_000;
 /// How often a host publishes the states of its groups, in nanoseconds.
 const STATES_EVERY_NS: u64 = 500_000_000;
@@ -145,6 +146,10 @@ impl Component for HostLoop {
     fn step(&mut self, events: &mut Vec<HostEvent>, now: Now) -> Option<u64> {
         let now_ns = now.monotonic_ns;
         let tick_ns = u64::try_from(self.links.config.tick.as_nanos()).unwrap_or(u64::MAX);
+        // The log is checked after each append. It can also be full at the start, or be filled by another host.
+        if self.is_stalled || self.next_tick_ns.is_none_or(|due_ns| now_ns >= due_ns) {
+            self.write_log();
+        }
         let next_tick_ns = *self.next_tick_ns.get_or_insert(now_ns + tick_ns);
         if now_ns >= next_tick_ns {
             // Skip missed ticks: a process that was paused must not blame its peers for the silence.
@@ -155,14 +160,13 @@ impl Component for HostLoop {
             self.next_states_ns = now_ns + STATES_EVERY_NS;
             self.links.replicas.set_states(self.host.statuses());
         }
-        self.write_log();
         self.host.set_accepted(self.accepted());
         self.host.set_log_full(self.is_full);
         if !events.is_empty() {
             let effects = self.host.turn(now_ns, now.wall_ms, events.drain(..));
             self.carry_out(effects);
         }
-        let retry_ns = (!self.waiting.is_empty()).then_some(now_ns + LOG_RETRY_NS);
+        let retry_ns = self.is_stalled.then_some(now_ns + LOG_RETRY_NS);
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
     }
 }
@@ -263,17 +267,14 @@ impl HostLoop {
 
     /// Writes the queued batches, in order. If the log cannot accept a turn, the turn waits. It is not refused, because its requests are already evaluated (R7).
     fn write_log(&mut self) {
-        let mut is_refused = false;
+        let mut refusal = None;
         while let Some((turn, records)) = self.waiting.front() {
             match self.append(turn, records) {
                 Ok(()) => self.waiting.pop(),
                 Err(Error::LogBusy(_)) => break,
                 Err(Error::LogFull(why)) => {
-                    if !self.is_full {
-                        tracing::warn!(why, "the log is full: writes wait until it is truncated");
-                    }
                     self.release_segments();
-                    is_refused = true;
+                    refusal = Some(why);
                     break;
                 }
                 Err(error) => {
@@ -282,8 +283,12 @@ impl HostLoop {
                 }
             }
         }
-        let is_full = is_refused && !self.waiting.is_empty() || !self.links.log.accepts_entries();
+        let is_full = refusal.is_some() || !self.links.log.accepts_entries();
         if is_full != self.is_full {
+            if is_full {
+                let why = refusal.as_deref().unwrap_or("it cannot add a segment");
+                tracing::warn!(why, "the log is full: writes wait until it is truncated");
+            }
             self.is_full = is_full;
             self.links.disk_space.note_log_full(is_full);
         }

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use stator_consensus::{
     AcceptedEntries, Class, Config, Event, Host, NodeId, PeerMessage, ReplicaId,
 };
-use stator_storage::disk::{Crash, CrashDisk};
+use stator_storage::disk::{Crash, CrashDisk, Fault, FaultOp};
 use stator_storage::log::{HardState, Log, LogCore, LogEntry, LogOptions, Mark, Record, recover};
 use stator_storage::machine::GroupId;
 
-use super::{HostEvent, HostLinks, HostLoop, LogAccess, Outbound};
+use super::{HostEvent, HostLinks, HostLoop, LOG_RETRY_NS, LogAccess, Outbound};
 use crate::applier::ApplyMailbox;
-use crate::clock::RealClock;
+use crate::clock::{Now, RealClock};
+use crate::component::Component;
 use crate::disk_space::{DiskSpace, Full};
 use crate::mailbox::{Drained, Inbox, mailbox};
 use crate::recorder::NoRecorder;
@@ -144,7 +145,11 @@ const BYTES_MAX: u64 = 32 << 10;
 
 /// Creates a host with such a log, and its mailbox. Only messages to one node are accepted.
 fn host(options: &LogOptions) -> (HostLoop, Inbox<HostEvent>) {
-    let (log, _) = Log::open(Arc::new(CrashDisk::new()), options).expect("opens");
+    host_on(&CrashDisk::new(), options)
+}
+
+fn host_on(disk: &CrashDisk, options: &LogOptions) -> (HostLoop, Inbox<HostEvent>) {
+    let (log, _) = Log::open(Arc::new(disk.clone()), options).expect("opens");
     let (host, inbox) = mailbox(1000);
     let links = HostLinks {
         config: Config::default(),
@@ -211,6 +216,30 @@ fn others_are_told_of_a_full_log_until_there_is_room_again() {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert!(host.links.disk_space.full().is_none() && !host.links.replicas.log_stalled());
+    assert_eq!(host.accepted(), AcceptedEntries::All);
+}
+
+/// No turn waits and no event arrives, so the host must poll the log.
+#[test]
+fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
+    let disk = CrashDisk::new();
+    let kind = std::io::ErrorKind::StorageFull;
+    disk.fail(Fault { op: FaultOp::Create, after: 1, times: u64::MAX, kind });
+    let (mut host, _inbox) = host_on(&disk, &smallest());
+    host.links.log.append(&[entry(1, 10 << 10), entry(2, 10 << 10)], drop).expect("append");
+    let step = |host: &mut HostLoop| {
+        std::thread::sleep(Duration::from_millis(1));
+        host.step(&mut Vec::new(), Now { monotonic_ns: 0, wall_ms: 0 })
+    };
+    for _ in 0..20 {
+        assert_eq!(step(&mut host), Some(LOG_RETRY_NS));
+        assert_eq!(host.accepted(), AcceptedEntries::None);
+    }
+    disk.heal();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while step(&mut host) == Some(LOG_RETRY_NS) {
+        assert!(Instant::now() < deadline, "the log stays full");
+    }
     assert_eq!(host.accepted(), AcceptedEntries::All);
 }
 

@@ -44,6 +44,7 @@ mod room;
 mod write;
 
 pub use self::ahead::Fill;
+use self::room::Shortage;
 use self::write::Part;
 pub use self::write::{DiskOp, SegmentFile, Write};
 
@@ -108,8 +109,9 @@ pub struct LogCore {
     moved: BTreeMap<(u64, u32), Place>,
     /// Why the last attempt to create a spare segment failed.
     no_room: Option<String>,
-    /// Whether a batch was refused because the log is full, and no segment has been released since.
-    is_full: bool,
+    /// Whether to try again to create a spare segment, although the last attempt failed.
+    retries_spare: bool,
+    shortage: Shortage,
     stats: LogStats,
 }
 
@@ -145,7 +147,8 @@ impl LogCore {
             failed: None,
             moved: BTreeMap::new(),
             no_room: None,
-            is_full: false,
+            retries_spare: false,
+            shortage: Shortage::None,
             stats: LogStats::default(),
         };
         let active = *core.active();

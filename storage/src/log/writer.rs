@@ -170,10 +170,11 @@ impl Log {
         self.shared.state().core.last_index(group)
     }
 
-    /// The groups to truncate, and how far: see [`LogCore::pressure`](super::LogCore::pressure).
+    /// The groups to truncate, and how far: see [`LogCore::request_truncation`](super::LogCore::request_truncation). If the log stays full, the next call
+    /// asks for more.
     #[must_use]
     pub fn pressure(&self) -> Vec<Pressure> {
-        self.shared.state().core.pressure()
+        self.shared.state().core.request_truncation()
     }
 
     /// The number of the write that will contain what is staged now. Numbers start from one.
@@ -188,10 +189,16 @@ impl Log {
         self.shared.state().core.releases(record)
     }
 
-    /// Whether a host may accept more entries: see [`LogCore::accepts_entries`].
+    /// Whether a host may accept more entries: see [`LogCore::accepts_entries`](super::LogCore::accepts_entries).
     #[must_use]
     pub fn accepts_entries(&self) -> bool {
-        self.shared.state().core.accepts_entries()
+        let mut state = self.shared.state();
+        let accepts = state.core.accepts_entries();
+        if !accepts {
+            // The writer may have to create a segment, and no batch will wake it.
+            self.shared.wake(&mut state);
+        }
+        accepts
     }
 
     /// Statistics of the log.

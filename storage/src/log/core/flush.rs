@@ -3,7 +3,7 @@
 use std::mem;
 
 use crate::error::Error;
-use crate::log::core::room::SMALL_RECORD_BYTES;
+use crate::log::core::room::{SMALL_RECORD_BYTES, Shortage};
 use crate::log::core::write::WriteKind;
 use crate::log::core::{DiskOp, LogCore, SegmentFile, Spare, Write};
 use crate::log::format::{Head, PAGE_BYTES, record_bytes, seed};
@@ -36,15 +36,20 @@ impl LogCore {
     /// Like [`LogCore::flush`], but always writes a head, which records that everything before it is synced. `None`
     /// also if there is no room for it.
     pub fn flush_mark(&mut self) -> Option<Write> {
+        self.stage_head();
+        self.flush()
+    }
+
+    /// Stages a head without records, if the log is idle and has space for it.
+    fn stage_head(&mut self) {
         if !self.in_flight && self.pending.is_empty() && self.active().left(true) > 0 {
             self.begin_part(None);
         }
-        self.flush()
     }
 
     fn make_spare(&mut self) -> Option<Write> {
         let wanted = self.spare_count() < self.options.spare_segments;
-        if !wanted || self.no_room.is_some() || !self.may_grow() {
+        if !wanted || self.is_disk_full() && !self.retries_spare || !self.may_grow() {
             return None;
         }
         let file = SegmentFile(self.next_file);
@@ -57,6 +62,10 @@ impl LogCore {
 
     fn write_pending(&mut self) -> Option<Write> {
         self.rewrite_ahead();
+        if !self.unfit.is_empty() && self.is_short() {
+            // These files count against the size limit until a write removes them, and a full log may get no more batches.
+            self.stage_head();
+        }
         if self.pending.is_empty() {
             return None;
         }
@@ -186,6 +195,7 @@ impl LogCore {
             WriteKind::Spare(file) => {
                 self.next_file += 1;
                 self.spares.push(Spare { file, zeroed: 0 });
+                self.end_shortage();
             }
             WriteKind::Batches { number, end, records } => {
                 self.in_flight_bytes = 0;
@@ -209,11 +219,18 @@ impl LogCore {
     /// record depends on it, and it will be created again from the beginning.
     pub fn failed(&mut self, write: &Write, error: &Error) {
         self.in_flight = false;
+        self.retries_spare = false;
         let stops = match write.kind {
             WriteKind::Spare(_) => &mut self.no_room,
             _ => &mut self.failed,
         };
         *stops = Some(error.to_string());
+    }
+
+    /// Call this when a segment was created or released.
+    fn end_shortage(&mut self) {
+        self.no_room = None;
+        self.shortage = Shortage::None;
     }
 
     fn keep_buffer(&mut self, mut buffer: Vec<u8>) {
@@ -233,8 +250,7 @@ impl LogCore {
         {
             self.chain.pop_front();
             self.index.live.forget(oldest.incarnation);
-            self.no_room = None;
-            self.is_full = false;
+            self.end_shortage();
             // The segment that is reserved for opening the log may be in use, and is given back.
             let files_max = self.options.budget_bytes - self.options.segment_bytes;
             let is_reserve = self.file_bytes() + oldest.file_bytes > files_max;

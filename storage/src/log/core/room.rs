@@ -28,6 +28,15 @@ const FEW: u64 = 64;
 /// Size of the largest small record, in bytes.
 pub(super) const SMALL_RECORD_BYTES: u64 = 41;
 
+/// Whether the log has run out of space since it last created or released a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Shortage {
+    None,
+    Full,
+    /// The log is full, and has already asked its groups to truncate it to half.
+    StillFull,
+}
+
 impl LogOptions {
     /// Checks that the options are valid together.
     ///
@@ -105,18 +114,36 @@ impl LogCore {
 
     /// Whether a host may accept more entries. It must stop before the log refuses one. Otherwise, this entry would block all later records, even votes of other
     /// groups and requests for snapshots, and these may be what the log needs to be truncated.
+    ///
+    /// The margin is a quarter of a segment, so the log may still refuse a larger turn. Poll this while it returns false: each call makes the next flush try again
+    /// to create a missing segment.
     pub fn accepts_entries(&mut self) -> bool {
-        if !self.is_short()
-            || self.may_grow()
-            || self.is_filling
-            || planted(Mutation::SnapshotBlocked)
-        {
+        if !self.is_short() || self.is_filling || planted(Mutation::SnapshotBlocked) {
             return true;
         }
-        let kept = self.index.live.small_bytes() + self.stranded_bytes();
+        let kept = self.index.live.small_bytes() + self.rewrite_reservation();
         let accepts = kept + self.options.capacity() / 4 * 3 <= self.room(SMALL_RECORD_BYTES);
-        self.is_full |= !accepts;
+        if !accepts {
+            self.begin_shortage();
+        }
         accepts
+    }
+
+    fn begin_shortage(&mut self) {
+        self.shortage = self.shortage.max(Shortage::Full);
+        self.retries_spare = true;
+    }
+
+    /// Whether the last attempt to create a segment failed, usually because the disk is full.
+    pub(in crate::log) const fn is_disk_full(&self) -> bool {
+        self.no_room.is_some()
+    }
+
+    /// Bytes that new records must leave free for entries to rewrite. If these do not fit, they need the segment that is reserved for opening the log. It is
+    /// created only when no spare segment is left, so new records must be accepted until then.
+    fn rewrite_reservation(&self) -> u64 {
+        let bytes = self.stranded_bytes();
+        if self.spare_count() == 0 || self.fits_again(bytes) { bytes } else { 0 }
     }
 
     /// Checks whether a batch can be staged now.
@@ -137,7 +164,7 @@ impl LogCore {
             return Err(Error::LogBusy(format!("{waiting} bytes are waiting to be written")));
         }
         // Entries that are being moved get their space before new entries do.
-        let moving = if keep > 0 { self.stranded_bytes() } else { 0 };
+        let moving = if keep > 0 { self.rewrite_reservation() } else { 0 };
         let kept = self.index.live.small_bytes() + keep + moving;
         if bytes + kept > self.room(largest) {
             return Err(self.full());
@@ -159,15 +186,15 @@ impl LogCore {
 
     /// Why there is no space: only for now, or until something is released.
     fn full(&mut self) -> Error {
-        if let Some(message) = self.no_room.take() {
-            // The next flush tries to create a segment again.
+        if let Some(message) = self.no_room.clone() {
+            self.begin_shortage();
             return Error::LogFull(format!("cannot create a segment: {message}"));
         }
         let is_one_made = self.spare_count() < self.options.spare_segments && self.may_grow();
         if is_one_made || self.is_filling {
             return Error::LogBusy("a segment is being created".to_owned());
         }
-        self.is_full = true;
+        self.begin_shortage();
         let LogStats { file_bytes, live_bytes, .. } = self.stats();
         Error::LogFull(format!("{live_bytes} of its {file_bytes} bytes are still needed"))
     }
@@ -187,7 +214,7 @@ impl LogCore {
     /// Whether spare segments are missing and cannot be created.
     pub(super) fn is_short(&self) -> bool {
         self.spare_count() < self.options.spare_segments
-            && (!self.may_grow() || self.no_room.is_some())
+            && (!self.may_grow() || self.is_disk_full())
     }
 
     /// Whether the size limit allows another segment, besides the one that opening the log may need.
@@ -247,14 +274,21 @@ impl LogCore {
     }
 
     /// The groups to truncate, and how far, to reduce the log to half of its size limit. Empty if it is not larger.
-    /// Followers that need the entries do not matter: they get a snapshot. A full log is truncated as far as possible,
-    /// because its oldest segment may contain entries that nobody can truncate. They are rewritten once others are gone.
+    /// Followers that need the entries do not matter: they get a snapshot. If the log is full because the disk is, its current size is the limit.
+    ///
+    /// If the log is still full after [`LogCore::request_truncation`], it is truncated as far as possible. Its oldest segment may contain entries that
+    /// cannot be truncated, and they are rewritten only once much of the log is not needed.
     #[must_use]
     pub fn pressure(&self) -> Vec<Pressure> {
         let mut used: u64 = self.chain.iter().map(|segment| segment.file_bytes).sum();
-        let used_max = if self.is_full { 0 } else { self.options.budget_bytes / 2 };
+        let sealed = self.chain.len() - 1;
+        let (used_max, segments) = match self.shortage {
+            Shortage::StillFull => (0, sealed + 1),
+            Shortage::Full if self.is_disk_full() => (used / 2, sealed),
+            Shortage::Full | Shortage::None => (self.options.budget_bytes / 2, sealed),
+        };
         let mut through = None;
-        for segment in self.chain.iter().take(self.chain.len() - 1) {
+        for segment in self.chain.iter().take(segments) {
             if used <= used_max {
                 break;
             }
@@ -264,6 +298,15 @@ impl LogCore {
         let Some(through) = through else { return Vec::new() };
         let held = self.index.entries_through(through);
         held.map(|(group, truncate_to)| Pressure { group, truncate_to }).collect()
+    }
+
+    /// Returns [`LogCore::pressure`], and records that the groups are asked to truncate. Give them time for that before the next call.
+    pub fn request_truncation(&mut self) -> Vec<Pressure> {
+        let pressure = self.pressure();
+        if self.shortage == Shortage::Full {
+            self.shortage = Shortage::StillFull;
+        }
+        pressure
     }
 
     /// The first full and synced segment with this incarnation or a later one.

@@ -120,17 +120,15 @@ fn recovers_with(kept: u64) {
     let mut last = 0;
     for round in 0..40_u64 {
         let taken = fill(&mut node, |n| entry(2, last + n + 1, 1, vec![0; 1000]));
-        assert!(taken > 2, "{taken} in round {round} with {kept}");
+        assert!(taken > 5, "{taken} in round {round} with {kept}");
         assert!(node.core.stats().file_bytes <= options.budget_bytes);
         last += taken;
         if round % 5 == 4 {
             (node, _) = Node::open(&node.crash(Crash::LoseAll), &options).unwrap();
             last += fill(&mut node, |n| entry(2, last + n + 1, 1, vec![0; 1000]));
         }
-        let pressed = node.core.pressure().into_iter().find(|it| it.group == GroupId(2));
-        let pressed = pressed.expect("a full log has something to truncate");
-        node.core.stage(&[truncate(2, pressed.truncate_to, 1)]).expect("it makes room");
-        node.flush().unwrap();
+        truncate_as_requested(&mut node);
+        truncate_as_requested(&mut node);
     }
     let entries = node.entries(1, 1..kept + 1).unwrap();
     assert!(entries.iter().all(|it| *it.data == [it.index as u8; 1000]));
@@ -212,22 +210,104 @@ fn a_log_that_can_grow_is_busy_and_not_full() {
     node.core.stage(&[big(index)]).expect("it has been made");
 }
 
-/// A host that stops to accept entries in time never has one that blocks its other records.
+/// Writes the next entry of a group.
+fn append(node: &mut Node, group: u64, bytes: usize) {
+    let index = node.core.last_index(GroupId(group)).unwrap_or(0) + 1;
+    node.core.stage(&[entry(group, index, 1, vec![0; bytes])]).expect("the entry should fit");
+    node.flush().unwrap();
+}
+
+/// Writes entries of group 2 like a host, which checks the log before each turn.
+fn append_while_accepted(node: &mut Node, bytes: usize) {
+    while node.core.accepts_entries() {
+        append(node, 2, bytes);
+    }
+}
+
+/// Truncates group 2 as far as the log requests. Other groups cannot truncate.
+fn truncate_as_requested(node: &mut Node) {
+    for pressure in node.core.request_truncation() {
+        if pressure.group == GroupId(2) {
+            node.core.stage(&[truncate(2, pressure.truncate_to, 1)]).unwrap();
+        }
+    }
+    node.flush().unwrap();
+}
+
+/// Two empty logs that can grow to five segments. The budget limits the first, and the disk limits the second.
+fn limited_logs() -> [Node; 2] {
+    let disk = CrashDisk::new();
+    let kind = std::io::ErrorKind::StorageFull;
+    disk.fail(Fault { op: FaultOp::Create, after: 5, times: u64::MAX, kind });
+    let large = LogOptions { budget_bytes: 100 * small().segment_bytes, ..small() };
+    [Node::open(&CrashDisk::new(), &small()).unwrap().0, Node::open(&disk, &large).unwrap().0]
+}
+
+/// A refused entry would block the host's later records, such as votes and the empty entries of new leaders.
 #[test]
 fn a_log_stops_accepting_entries_before_it_refuses_them() {
-    let (mut node, _) = Node::open(&CrashDisk::new(), &small()).unwrap();
-    let mut last = 0;
-    while node.core.accepts_entries() {
-        last += 1;
-        node.core.stage(&[entry(1, last, 1, vec![1; 2500])]).expect("it accepts entries");
-        node.flush().unwrap();
+    for bytes in [100, 1000, 2500, 3000] {
+        for mut node in limited_logs() {
+            append_while_accepted(&mut node, bytes);
+            assert_eq!(node.core.stats().segments, 5);
+            node.core.stage(&[hard(1, 1, 1, 0), entry(1, 1, 1, vec![])]).unwrap();
+            assert!(!node.core.accepts_entries());
+        }
     }
-    assert!(last > 10, "full after {last}");
-    node.core.stage(&[entry(1, last + 1, 1, vec![1; 2500])]).expect("one more, accepted before");
-    node.flush().unwrap();
-    node.core.stage(&[truncate(1, last, 1)]).unwrap();
-    node.flush().unwrap();
-    assert!(node.core.accepts_entries());
+}
+
+/// Lagging followers would need snapshots for the newer entries.
+#[test]
+fn a_full_log_is_truncated_only_to_half_if_that_releases_segments() {
+    for (mut node, segments) in limited_logs().into_iter().zip([3, 2]) {
+        for _ in 0..3 {
+            append_while_accepted(&mut node, 1000);
+            truncate_as_requested(&mut node);
+            assert!(node.core.accepts_entries());
+            assert_eq!(node.core.stats().segments, segments);
+            assert_eq!(node.core.request_truncation(), []);
+        }
+    }
+}
+
+#[test]
+fn a_log_that_stays_full_is_truncated_as_far_as_possible() {
+    for mut node in limited_logs() {
+        append_while_accepted(&mut node, 1000);
+        let last = node.core.last_index(GroupId(2)).unwrap();
+        assert!(node.core.request_truncation()[0].truncate_to < last);
+        assert!(!node.core.accepts_entries());
+        assert_eq!(node.core.request_truncation()[0].truncate_to, last);
+    }
+}
+
+/// A host appends nothing but truncations to a full log, so these alone must free it, however full the current segment is.
+#[test]
+fn a_log_accepts_entries_again_although_one_group_cannot_truncate() {
+    for (segments, kept) in [(4, 1), (4, 5), (4, 8), (4, 11), (6, 5), (6, 9), (6, 11), (6, 20)] {
+        for truncate_every in (1..60).step_by(2) {
+            let options = LogOptions { budget_bytes: segments * small().segment_bytes, ..small() };
+            let (mut node, _) = Node::open(&CrashDisk::new(), &options).unwrap();
+            (0..kept).for_each(|_| append(&mut node, 1, 1000));
+            for index in 1..150 {
+                for _ in 0..3 {
+                    if !node.core.accepts_entries() {
+                        truncate_as_requested(&mut node);
+                    }
+                }
+                let stats = node.core.stats();
+                assert!(node.core.accepts_entries(), "{kept} {truncate_every} {index}: {stats:?}");
+                assert!(stats.file_bytes <= options.budget_bytes);
+                append(&mut node, 2, 1000);
+                if index % truncate_every == 0 {
+                    node.core.stage(&[truncate(2, index, 1)]).unwrap();
+                    node.flush().unwrap();
+                }
+            }
+            let (node, _) = Node::open(&node.crash(Crash::LoseAll), &options).unwrap();
+            assert_eq!(node.entries(1, 1..kept + 1).unwrap().len() as u64, kept);
+        }
+    }
 }
 
 /// A full log still accepts hard states and empty entries for a while, and truncations after that, even if it was opened again. Its files

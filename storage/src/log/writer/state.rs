@@ -26,7 +26,10 @@ impl State {
         match result {
             Ok(()) => self.core.completed(write),
             Err(error) => {
-                tracing::error!(%error, "cannot write to the log");
+                // Creating a segment is retried often, so only its first failure is logged.
+                if number.is_some() || !self.core.is_disk_full() {
+                    tracing::error!(%error, "cannot write to the log");
+                }
                 self.core.failed(&write, &error);
             }
         }
