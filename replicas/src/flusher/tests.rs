@@ -30,7 +30,7 @@ struct Flushes {
 impl Script for Flushes {
     fn flush(&self, memory: &MemoryEngine) -> Result<()> {
         if *self.fail.lock().expect("no panic") {
-            return Err(Error::Engine("as it was told".into()));
+            return Err(Error::Engine("injected failure".into()));
         }
         memory.flush()
     }
@@ -64,8 +64,8 @@ impl Lab {
             }));
             view
         });
-        let (log, _) =
-            Log::open(Arc::new(CrashDisk::new()), &LogOptions::default()).expect("opens");
+        let (log, _) = Log::open(Arc::new(CrashDisk::new()), &LogOptions::default())
+            .expect("the log should open");
         let (apply, apply_inbox) = mailbox(usize::MAX);
         let losses = Arc::<EngineLosses>::default();
         let script = Flushes::default();
@@ -84,15 +84,15 @@ impl Lab {
         Self { flusher, engine, views, losses, inbox, apply: apply_inbox, now_ns: 1 }
     }
 
-    fn step_until(&mut self, is_there: impl Fn(&Stage) -> bool) {
+    fn step_until(&mut self, is_reached: impl Fn(&Stage) -> bool) {
         for _ in 0..30 {
             let now = Now { monotonic_ns: self.now_ns, wall_ms: 0 };
             self.now_ns = self.flusher.step(&mut Vec::new(), now).expect("there is a next flush");
-            if is_there(&self.flusher.stage) {
+            if is_reached(&self.flusher.stage) {
                 return;
             }
         }
-        panic!("the flusher does not get on");
+        panic!("the flusher did not reach the stage");
     }
 
     fn begin_flush(&mut self) {
@@ -133,7 +133,7 @@ impl Lab {
 }
 
 #[test]
-fn what_is_applied_during_a_flush_is_durable_after_the_next() {
+fn entries_applied_during_a_flush_are_durable_after_the_next() {
     let mut lab = Lab::new();
     lab.begin_flush();
     lab.views[0].set_applied(2);
@@ -170,7 +170,7 @@ fn an_engine_that_cannot_be_flushed_is_reported_once_for_each_time_it_was_opened
     lab.fail(true);
     lab.views[0].set_applied(3);
     lab.flush();
-    assert_eq!(lab.reports(), [2], "it fails again later");
+    assert_eq!(lab.reports(), [2], "a later failure should be reported");
 }
 
 #[test]
@@ -179,12 +179,12 @@ fn an_engine_that_is_reopened_during_a_flush_makes_nothing_durable() {
     lab.begin_flush();
     lab.losses.begin([OTHER].into_iter(), 1);
     lab.losses.recovered(OTHER);
-    assert_eq!(lab.end_flush(), [], "a part of what was flushed may be lost");
+    assert_eq!(lab.end_flush(), [], "reopening may have lost flushed entries");
     assert_eq!(lab.flush().len(), 2);
 }
 
 #[test]
-fn what_a_replica_has_lost_is_not_durable() {
+fn entries_that_a_replica_has_lost_are_not_durable() {
     let mut lab = Lab::new();
     lab.losses.begin([OTHER].into_iter(), 1);
     assert_eq!(lab.flush(), [(GROUP, 1)]);

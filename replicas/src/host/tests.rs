@@ -25,7 +25,7 @@ fn entry(index: u64, bytes: usize) -> Record {
 }
 
 #[test]
-fn a_turn_is_cut_where_it_has_to_be_and_nothing_is_lost() {
+fn a_large_turn_is_split_into_batches_without_losing_records() {
     let sizes = [10, 900, 100, 2000, 10, 10, 990];
     let records: Vec<Record> =
         (11..).zip(sizes).map(|(index, bytes)| entry(index, bytes)).collect();
@@ -59,10 +59,10 @@ fn turn() -> Vec<Record> {
 
 /// Checks what a crash has left of the turn: a prefix of each group's entries, and no commit index ahead of them. Returns whether the turn is complete.
 fn check(image: CrashDisk, options: &LogOptions) -> bool {
-    let (_, _, found) = recover(Arc::new(image), options).expect("it opens");
+    let (_, _, found) = recover(Arc::new(image), options).expect("the log should open");
     let mut whole = true;
     for group in GROUPS {
-        let group = found.groups.get(&group).expect("the group was there before");
+        let group = found.groups.get(&group).expect("the group should survive the crash");
         let expected: Vec<u64> = (0..12).map(|at| 2 + at / 3).collect();
         assert!(expected.starts_with(&group.terms), "{:?}", group.terms);
         let HardState { term, commit, .. } = group.hard_state;
@@ -82,11 +82,12 @@ fn a_crash_between_the_pieces_of_a_turn_leaves_no_commit_ahead_of_its_entries() 
         ..LogOptions::default()
     };
     let disk = CrashDisk::new();
-    let (mut core, files, _) = recover(Arc::new(disk.clone()), &options).expect("made");
+    let (mut core, files, _) =
+        recover(Arc::new(disk.clone()), &options).expect("the log should open");
     let perform = |core: &mut LogCore, on_disk: &mut dyn FnMut()| {
         while let Some(write) = core.flush() {
             for op in &write.ops {
-                files.perform(op).expect("done");
+                files.perform(op).expect("the write should succeed");
                 on_disk();
             }
             core.completed(write);
@@ -97,24 +98,21 @@ fn a_crash_between_the_pieces_of_a_turn_leaves_no_commit_ahead_of_its_entries() 
         let mark = Mark { index: 10, term: 1 };
         [Record::Reset { group, mark }, Record::HardState { group, state }]
     });
-    core.stage(&before.collect::<Vec<_>>()).expect("taken");
+    core.stage(&before.collect::<Vec<_>>()).expect("the batch should fit");
     perform(&mut core, &mut || ());
 
     let pieces = LogCore::in_pieces(turn(), 4 << 10);
     assert!(pieces.len() > 4);
     let (last, mut images) = (pieces.len() - 1, 0);
     for (number, piece) in pieces.iter().enumerate() {
-        core.stage(piece).expect("taken");
+        core.stage(piece).expect("the batch should fit");
         perform(&mut core, &mut || {
             for seed in 0..8 {
                 for crash in
                     [Crash::LoseAll, Crash::KeepAll, Crash::Prefix(seed), Crash::Pages(seed)]
                 {
                     let whole = check(disk.crash(crash), &options);
-                    assert!(
-                        !whole || number == last,
-                        "the turn is not whole before its last piece"
-                    );
+                    assert!(!whole || number == last, "the turn is complete before its last batch");
                     images += 1;
                 }
             }
@@ -126,9 +124,9 @@ fn a_crash_between_the_pieces_of_a_turn_leaves_no_commit_ahead_of_its_entries() 
 }
 
 /// Accepts only messages to one node.
-struct OneTaken(NodeId);
+struct OnePeer(NodeId);
 
-impl Outbound for OneTaken {
+impl Outbound for OnePeer {
     fn send(&self, node: NodeId, _: PeerMessage) -> bool {
         node == self.0
     }
@@ -143,20 +141,20 @@ impl Outbound for OneTaken {
 /// The largest batch that the log accepts.
 const BYTES_MAX: u64 = 32 << 10;
 
-/// Creates a host with such a log, and its mailbox. Only messages to one node are accepted.
+/// Creates a host with a new log, and its mailbox. Only messages to one node are accepted.
 fn host(options: &LogOptions) -> (HostLoop, Inbox<HostEvent>) {
     host_on(&CrashDisk::new(), options)
 }
 
 fn host_on(disk: &CrashDisk, options: &LogOptions) -> (HostLoop, Inbox<HostEvent>) {
-    let (log, _) = Log::open(Arc::new(disk.clone()), options).expect("opens");
+    let (log, _) = Log::open(Arc::new(disk.clone()), options).expect("the log should open");
     let (host, inbox) = mailbox(1000);
     let links = HostLinks {
         config: Config::default(),
         mailbox: host,
         log: Arc::new(log),
         applier: ApplyMailbox(mailbox(1000).0),
-        outbound: Arc::new(OneTaken(NodeId(2))),
+        outbound: Arc::new(OnePeer(NodeId(2))),
         replicas: Arc::new(Replicas::default()),
         disk_space: Arc::new(DiskSpace::new(None, 0, Arc::new(RealClock))),
         recorder: Arc::new(NoRecorder),
@@ -191,7 +189,7 @@ fn write(host: &mut HostLoop) -> bool {
 }
 
 #[test]
-fn others_are_told_of_a_full_log_until_there_is_room_again() {
+fn a_full_log_is_reported_until_it_is_truncated() {
     let (mut host, _inbox) = host(&smallest());
     let mark = |index| Mark { index, term: 1 };
     host.waiting.push(1, vec![Record::Reset { group: GroupId(7), mark: mark(10) }], BYTES_MAX);
@@ -211,7 +209,7 @@ fn others_are_told_of_a_full_log_until_there_is_room_again() {
     let deadline = Instant::now() + Duration::from_secs(30);
     // The log releases its segments a moment after it has accepted the truncation.
     while !host.waiting.is_empty() || host.is_full {
-        assert!(Instant::now() < deadline, "there is room again");
+        assert!(Instant::now() < deadline, "the log stays full");
         host.write_log();
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -245,7 +243,7 @@ fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
 
 /// A group without data keeps the log full until its snapshot arrives. The reset to the snapshot waits behind the records of other groups.
 #[test]
-fn a_snapshot_gets_into_a_full_log_and_is_reported_in_its_turn() {
+fn a_full_log_accepts_a_snapshot_and_turns_are_reported_in_order() {
     let (mut host, mut inbox) = host(&smallest());
     let reset = |index, term| Record::Reset { group: GroupId(7), mark: Mark { index, term } };
     host.waiting.push(1, vec![reset(10, 1)], BYTES_MAX);
@@ -274,7 +272,7 @@ fn a_snapshot_gets_into_a_full_log_and_is_reported_in_its_turn() {
         assert_eq!(inbox.drain(&mut events, Some(Duration::from_secs(30))), Drained::Events);
         turns.extend(events.iter().map(|event| match event {
             Event::Persisted { turn } => *turn,
-            _ => panic!("something else was told"),
+            _ => panic!("expected only Persisted events"),
         }));
     }
     assert!(turns.is_sorted(), "{turns:?}");
@@ -282,13 +280,13 @@ fn a_snapshot_gets_into_a_full_log_and_is_reported_in_its_turn() {
 }
 
 #[test]
-fn a_log_that_is_slower_than_entries_come_takes_no_more_until_it_has_caught_up() {
+fn a_host_accepts_no_entries_while_more_than_one_batch_is_queued() {
     let (mut host, _inbox) = host(&LogOptions::default());
     let push = |host: &mut HostLoop, index| {
         host.waiting.push(index, vec![entry(index, 20 << 10)], BYTES_MAX);
     };
     push(&mut host, 1);
-    assert_eq!(host.accepted(), AcceptedEntries::All, "less waits than the log takes at once");
+    assert_eq!(host.accepted(), AcceptedEntries::All, "less than one batch is queued");
     push(&mut host, 2);
     assert_eq!(host.accepted(), AcceptedEntries::None);
     host.waiting.pop();
@@ -312,14 +310,14 @@ fn a_turn_of_many_groups_is_one_write_and_one_sync() {
     effects.log = records.collect();
     let this = effects.turn;
     host.carry_out(effects);
-    let mut told = Vec::new();
-    inbox.drain(&mut told, Some(Duration::from_secs(30)));
-    assert!(matches!(told[..], [Event::Persisted { turn }] if turn == this));
+    let mut events = Vec::new();
+    inbox.drain(&mut events, Some(Duration::from_secs(30)));
+    assert!(matches!(events[..], [Event::Persisted { turn }] if turn == this));
     assert_eq!(host.links.log.stats().syncs, syncs + 1);
 }
 
 #[test]
-fn each_message_that_is_not_taken_is_reported_to_its_group() {
+fn each_dropped_message_is_reported_to_its_group() {
     let (mut host, mut inbox) = host(&LogOptions::default());
     let log = Arc::new(LogAccess(host.links.log.clone()));
     let mut effects = Host::new(host.links.config, log).turn(0, 0, []);
@@ -329,11 +327,11 @@ fn each_message_that_is_not_taken_is_reported_to_its_group() {
         effects.send.push((NodeId(node), message));
     }
     host.carry_out(effects);
-    let mut told = Vec::new();
-    inbox.drain(&mut told, Some(Duration::ZERO));
-    let dropped = told.iter().map(|event| match event {
+    let mut events = Vec::new();
+    inbox.drain(&mut events, Some(Duration::ZERO));
+    let dropped = events.iter().map(|event| match event {
         Event::Dropped { group, to } => (group.0, to.0),
-        _ => panic!("only what was dropped is told"),
+        _ => panic!("expected only Dropped events"),
     });
     // Each dropped message is reported to its own group only (R9).
     assert_eq!(dropped.collect::<Vec<_>>(), [(7, 703), (9, 903), (9, 903)]);

@@ -87,7 +87,7 @@ fn write(node: &mut Node, queue: &mut LogQueue) -> (u64, bool) {
                 if releasing.is_empty() {
                     return (complete, true);
                 }
-                node.core.stage(&releasing).expect("there is room for what makes room");
+                node.core.stage(&releasing).expect("records that release segments should fit");
                 queue.overtake(&releasing);
                 node.flush().unwrap();
             }
@@ -110,7 +110,7 @@ fn a_snapshot_frees_a_log_that_its_own_group_has_filled() {
         while !write(&mut node, &mut waiting).1 {
             last += 1;
             waiting.push(last, vec![entry(1, last, 6, vec![1; 1000])], 4 << 10);
-            assert!(last < 100, "it never fills");
+            assert!(last < 100, "the log never became full");
         }
         for _ in 0..restarts {
             (node, _) = Node::open(&node.crash(Crash::LoseAll), &options).unwrap();
@@ -120,7 +120,7 @@ fn a_snapshot_frees_a_log_that_its_own_group_has_filled() {
                 last += 1;
                 waiting.push(last, vec![entry(1, last, 6, vec![1; 1000])], 4 << 10);
             }
-            assert!(write(&mut node, &mut waiting).1, "it is full again");
+            assert!(write(&mut node, &mut waiting).1, "the log should be full again");
         }
         // A vote, writes of other groups, and the snapshot.
         waiting.push(1000, vec![hard(1, 7, 2, 12), entry(2, 11, 5, vec![2; 1000])], 4 << 10);

@@ -199,7 +199,7 @@ fn golden(name: &str) {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         std::fs::write(&path, happened).unwrap();
     } else {
-        assert_eq!(script, happened, "{name}: another trace");
+        assert_eq!(script, happened, "{name}: the trace differs");
     }
 }
 

@@ -71,7 +71,7 @@ fn repeated_restarts_take_no_space() {
 /// The segment that is being filled may contain records from before the last start, and a crash may leave any page of
 /// it.
 #[test]
-fn a_crash_while_a_segment_is_filled_harms_nothing() {
+fn a_crash_while_a_segment_is_filled_loses_no_records() {
     // The segment that was written last is then the next one to be used after a start.
     let options = LogOptions { budget_bytes: 4 * (16 << 10), ..small() };
     for seed in 0..64 {
@@ -91,7 +91,7 @@ fn a_crash_while_a_segment_is_filled_harms_nothing() {
         let (mut node, _) = Node::open(&node.crash(Crash::KeepAll), &options).unwrap();
         node.core.stage(&[entry(1, last + 1, 1, vec![2; 1000])]).unwrap();
         node.flush().unwrap();
-        let fill = node.core.fill().expect("there is one to fill");
+        let fill = node.core.fill().expect("a segment should need filling");
         let [write, _] = fill.ops();
         let DiskOp::Write { file, offset, .. } = &write else { panic!("{write:?}") };
         let held = node.disk.bytes(&file.to_string()).unwrap();

@@ -25,10 +25,10 @@ impl Node {
     /// Opens the log through another handle of the same disk.
     pub(crate) fn open_on(
         disk: &CrashDisk,
-        door: Arc<dyn Disk>,
+        handle: Arc<dyn Disk>,
         options: &LogOptions,
     ) -> Result<(Self, Recovery)> {
-        let (core, files, recovery) = recover(door, options)?;
+        let (core, files, recovery) = recover(handle, options)?;
         Ok((Self { disk: disk.clone(), core, files }, recovery))
     }
 

@@ -166,7 +166,7 @@ impl Model {
     }
 
     fn found(node: &Node, recovery: &Recovery) -> Self {
-        let mut entries = node.read_all(recovery).expect("what was found can be read");
+        let mut entries = node.read_all(recovery).expect("recovered entries should be readable");
         let groups = recovery.groups.iter();
         Self(groups.map(|(id, it)| (*id, (it.clone(), entries.remove(id).unwrap()))).collect())
     }
@@ -243,12 +243,12 @@ impl Run {
     fn relieve(&mut self) {
         self.flush();
         let batch = self.truncate_all();
-        self.node.core.stage(&batch).expect("a truncation is taken by a full log");
+        self.node.core.stage(&batch).expect("a full log should accept a truncation");
         self.took(&batch);
         self.flush();
         let data = self.data(1000);
         let batch = [entry(1, self.last(1) + 1, self.term, data)];
-        self.node.core.stage(&batch).expect("there is room again");
+        self.node.core.stage(&batch).expect("a truncated log should accept entries");
         self.took(&batch);
     }
 
@@ -315,7 +315,8 @@ impl Run {
 
     /// Opens the log after a power cut, and compares it with the model.
     fn reopen(&mut self, disk: &crate::disk::CrashDisk) {
-        let (node, recovery) = Node::open(disk, &small()).expect("a crash is no corruption");
+        let (node, recovery) =
+            Node::open(disk, &small()).expect("a crash should not corrupt the log");
         self.node = node;
         let found = Model::found(&self.node, &recovery);
         let fits = (self.completed..=self.staged.len()).rev().find(|n| self.state(*n) == found);
@@ -411,7 +412,7 @@ impl Run {
         let opened = Node::open(&disk, &small());
         disk.heal();
         if matches!(opened, Err(Error::Corruption { .. } | Error::Version { .. })) {
-            panic!("a crash is no corruption: {:?}", opened.err());
+            panic!("a crash should not corrupt the log: {:?}", opened.err());
         }
         let disk = disk.crash(crash_of(crash / 7, seed.rotate_left(9)));
         self.reopen(&disk);

@@ -35,7 +35,7 @@ fn a_segment_is_kept_until_the_records_that_replace_it_are_synced() {
         }
         node.read_all(&found).unwrap();
     }
-    assert!(with > 0 && without > 0, "both ends were seen: {with}, {without}");
+    assert!(with > 0 && without > 0, "expected both outcomes: {with}, {without}");
 }
 
 /// Stages and writes until the log is full. Returns how many batches it has accepted.
@@ -67,7 +67,7 @@ fn a_group_that_cannot_truncate_does_not_fill_the_log() {
     }
     for round in 0..400_u64 {
         last += 1;
-        node.core.stage(&[entry(2, last, 1, vec![0; 2500])]).expect("there is room");
+        node.core.stage(&[entry(2, last, 1, vec![0; 2500])]).expect("the entry should fit");
         if round % 7 == 0 {
             rewritten += node.core.stats().rewritten;
             node.flush_part(round as usize % 5).unwrap();
@@ -146,7 +146,7 @@ fn an_idle_group_does_not_keep_old_segments() {
     let (mut last, mut longest) = (0, 0);
     for round in 0..200 {
         last += 1;
-        node.core.stage(&[entry(2, last, 1, vec![0; 2500])]).expect("there is room");
+        node.core.stage(&[entry(2, last, 1, vec![0; 2500])]).expect("the entry should fit");
         node.flush().unwrap();
         node.core.stage(&[truncate(2, last, 1)]).unwrap();
         longest = longest.max(node.core.stats().segments);
@@ -157,7 +157,7 @@ fn an_idle_group_does_not_keep_old_segments() {
         }
     }
     assert!(longest <= 6, "{longest} segments");
-    assert!(node.core.stats().rewritten < 200, "not again and again");
+    assert!(node.core.stats().rewritten < 200, "too many rewrites");
 }
 
 /// A temporary error, such as too many open files, does not stop the log: its data is complete, and the segment is
@@ -179,12 +179,12 @@ fn a_segment_that_cannot_be_created_does_not_stop_the_log() {
             node.core.completed(write);
         }
         disk.fail(Fault { op, after: 0, times: 1, kind: std::io::ErrorKind::Other });
-        node.flush().expect("it goes on");
+        node.flush().expect("the log should keep running");
         disk.heal();
         let kept = fill(&mut node, |n| entry(1, 6 + n, 1, vec![1; 1000]));
         node.flush().unwrap();
         let more = fill(&mut node, |n| entry(1, 6 + kept + n, 1, vec![1; 1000]));
-        assert!(kept > 1 && more > 1, "{kept} and {more} entries were taken");
+        assert!(kept > 1 && more > 1, "{kept} and {more} entries were accepted");
     }
 }
 
@@ -207,7 +207,7 @@ fn a_log_that_can_grow_is_busy_and_not_full() {
     let Some((index, refused)) = refused else { unreachable!("it is bounded") };
     assert!(matches!(&refused, Error::LogBusy(why) if why.contains("created")), "{refused:?}");
     node.flush().unwrap();
-    node.core.stage(&[big(index)]).expect("it has been made");
+    node.core.stage(&[big(index)]).expect("the new segment should exist");
 }
 
 /// Writes the next entry of a group.
@@ -320,7 +320,7 @@ fn a_full_log_can_always_be_truncated() {
         let last = fill(&mut node, |n| entry(1, n + 1, 1, vec![0; 1000]));
         assert!(last > 40, "full after {last}");
         let last = last + fill(&mut node, |n| entry(1, last + n + 1, 1, vec![0; 30]));
-        node.core.stage(&[entry(2, 1, 1, vec![])]).expect("a new leader can begin");
+        node.core.stage(&[entry(2, 1, 1, vec![])]).expect("a new leader's empty entry should fit");
         assert!(fill(&mut node, |n| hard(1, n, 0, 0)) > 10);
         for _ in 0..restarts {
             (node, _) = Node::open(&node.crash(Crash::LoseAll), &small()).unwrap();
@@ -332,7 +332,9 @@ fn a_full_log_can_always_be_truncated() {
         let pressure = node.core.pressure();
         assert_eq!((pressure.len(), pressure[0].group), (1, GroupId(1)));
         assert!(pressure[0].truncate_to < last);
-        node.core.stage(&[truncate(1, pressure[0].truncate_to, 1)]).expect("it makes room");
+        node.core
+            .stage(&[truncate(1, pressure[0].truncate_to, 1)])
+            .expect("the truncation should fit");
         node.flush().unwrap();
         assert!(node.core.pressure().is_empty());
         assert!(fill(&mut node, |n| entry(1, last + n + 1, 1, vec![0; 1000])) > 10);

@@ -88,7 +88,7 @@ fn marker(n: u64) -> Vec<u8> {
 }
 
 #[test]
-fn no_completion_runs_before_the_sync_that_covers_it() {
+fn no_callback_runs_before_the_sync_that_covers_it() {
     const BATCHES: u64 = 300;
     let dir = tempfile::tempdir().unwrap();
     let events = Events::default();
@@ -112,7 +112,10 @@ fn no_completion_runs_before_the_sync_that_covers_it() {
     log.close().unwrap();
     let events = events.0.lock().unwrap();
     for n in 1..=BATCHES {
-        let done = events.iter().position(|event| *event == Event::Done(n)).expect("it is done");
+        let done = events
+            .iter()
+            .position(|event| *event == Event::Done(n))
+            .expect("the callback should run");
         let holds = |event: &Event| match event {
             Event::Written(file, data) => {
                 data.windows(13).any(|part| part == marker(n)).then(|| file.clone())
@@ -123,11 +126,14 @@ fn no_completion_runs_before_the_sync_that_covers_it() {
             .iter()
             .enumerate()
             .find_map(|(at, event)| Some((at, holds(event)?)))
-            .expect("it is written");
+            .expect("the batch should be written");
         let begins = events[written..].iter().position(|it| *it == Event::SyncBegins(file.clone()));
-        let begins = written + begins.expect("a sync begins after it is written");
+        let begins = written + begins.expect("a sync should start after the write");
         let synced = events[begins..].iter().position(|it| *it == Event::Synced(file.clone()));
-        assert!(begins + synced.expect("and ends") < done, "batch {n} was done too early");
+        assert!(
+            begins + synced.expect("the sync should end") < done,
+            "batch {n} was done too early"
+        );
     }
     let done = |event: &Event| if let Event::Done(n) = event { Some(*n) } else { None };
     let order: Vec<_> = events.iter().filter_map(done).collect();
@@ -235,7 +241,7 @@ impl DiskFile for GateFile {
 }
 
 #[test]
-fn what_waits_is_bounded() {
+fn pending_batches_and_bytes_are_limited() {
     let gate = Arc::new(Mutex::new(()));
     let disk = CrashDisk::new();
     let door = Arc::new(Gate(disk, Arc::clone(&gate)));
@@ -252,11 +258,11 @@ fn what_waits_is_bounded() {
     append(2).unwrap();
     append(3).unwrap();
     assert!(matches!(append(4), Err(Error::LogBusy(_))), "too many bytes wait");
-    assert!(wait.try_recv().is_err(), "nothing is done");
+    assert!(wait.try_recv().is_err(), "no callback should have run");
     drop(closed);
     let done: Vec<_> = wait.iter().take(3).collect();
     assert_eq!(done, [(1, Ok(())), (2, Ok(())), (3, Ok(()))]);
-    assert!(log.stats().syncs < 8, "what waited was written together");
+    assert!(log.stats().syncs < 8, "pending batches should share one write");
 
     let closed = gate.lock().unwrap();
     for index in 0..8 {
@@ -268,7 +274,7 @@ fn what_waits_is_bounded() {
 }
 
 #[test]
-fn a_failed_sync_reaches_every_completion_and_is_not_tried_again() {
+fn a_failed_sync_reaches_every_callback_and_is_not_retried() {
     let disk = CrashDisk::new();
     let (log, _) = Log::open(Arc::new(disk.clone()), &small()).unwrap();
     append(&log, &[reset(1, 10, 1)]).unwrap();
@@ -276,14 +282,14 @@ fn a_failed_sync_reaches_every_completion_and_is_not_tried_again() {
     disk.fail(Fault { op: FaultOp::Sync, after: 0, times: 1, kind: io::ErrorKind::Other });
     let failed = append(&log, &[entry(1, 11, 1, vec![0; 10])]);
     assert!(matches!(failed, Err(Error::LogFailed(_))), "{failed:?}");
-    let failed = log.append(&[hard(1, 1, 1, 1)], |_| panic!("it was not taken"));
+    let failed = log.append(&[hard(1, 1, 1, 1)], |_| panic!("the callback of a refused batch ran"));
     assert!(matches!(failed, Err(Error::LogFailed(_))), "{failed:?}");
     assert!(matches!(log.close(), Err(Error::LogFailed(_))));
     assert_eq!(disk.syncs(), syncs, "the sync was tried again");
 }
 
 #[test]
-fn ending_writes_what_waits_and_a_panicking_completion_harms_nobody() {
+fn dropping_the_log_writes_pending_batches_even_if_a_callback_panics() {
     let disk = CrashDisk::new();
     let (log, _) = Log::open(Arc::new(disk.clone()), &small()).unwrap();
     let (done, wait) = channel();
@@ -304,7 +310,7 @@ fn ending_writes_what_waits_and_a_panicking_completion_harms_nobody() {
 }
 
 #[test]
-fn a_log_on_a_real_disk_comes_back() {
+fn a_log_on_a_real_disk_can_be_reopened() {
     let dir = tempfile::tempdir().unwrap();
     let open = || Log::open(Arc::new(RealDisk::open(dir.path()).unwrap()), &small()).unwrap();
     let (log, _) = open();
@@ -367,7 +373,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
     };
     append(&log, &[entry(1, 1, 1, vec![1; 1000])]).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(20));
-    assert_eq!(filled(), None, "a log that is hardly used does without");
+    assert_eq!(filled(), None, "a nearly empty log should fill no segment");
     append(&log, &[entry(1, 2, 1, vec![2; 4000])]).unwrap();
     append(&log, &[entry(1, 3, 1, vec![3; 4000])]).unwrap();
     let mut looks = (0..2000).map(|_| filled()).inspect(|found| {
@@ -375,7 +381,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
     });
-    let file = looks.find_map(|found| found).expect("the next one is filled");
+    let file = looks.find_map(|found| found).expect("the next segment should be filled");
     for n in 4..50 {
         append(&log, &[entry(1, n, 1, vec![n as u8; 2000])]).unwrap();
     }
@@ -383,7 +389,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
         Event::Written(it, data) => *it == file && data.iter().any(|byte| *byte != 0),
         _ => false,
     });
-    assert!(is_used, "and then it is the next one");
+    assert!(is_used, "the filled segment should be used next");
     drop(log);
     let (log, _) = Log::open(Arc::new(RealDisk::open(dir.path()).unwrap()), &options).unwrap();
     assert_eq!(log.entries(GroupId(1), 1..50, u64::MAX).unwrap().len(), 49);

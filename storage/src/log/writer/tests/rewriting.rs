@@ -97,10 +97,10 @@ fn wait_for(log: &Log, is_so: impl Fn(&LogStats) -> bool) {
         if is_so(&log.stats()) {
             return;
         }
-        assert!(log.shared.state().core.failure().is_none(), "the log goes on");
+        assert!(log.shared.state().core.failure().is_none(), "the log should keep running");
         std::thread::sleep(Duration::from_millis(1));
     }
-    panic!("it stays at {:?}", log.stats());
+    panic!("the log is stuck at {:?}", log.stats());
 }
 
 /// A batch waits for at most 256 reads. Without any batches, the thread moves all entries, and then stops.
@@ -126,10 +126,10 @@ fn many_scattered_entries_are_moved_in_pieces() {
     pass_by(&log, ENTRIES, 1 << 20);
     wait_for(&log, |stats| stats.rewritten >= ENTRIES && stats.segments <= 2);
     let reads = disk.reads();
-    assert!(reads.all as u64 >= ENTRIES, "each took a read: {reads:?}");
+    assert!(reads.all as u64 >= ENTRIES, "expected one read per entry: {reads:?}");
     assert!(reads.longest <= 256, "{reads:?}");
     let stats = log.stats();
-    assert!(stats.rewritten < ENTRIES + 10, "not again and again: {stats:?}");
+    assert!(stats.rewritten < ENTRIES + 10, "too many rewrites: {stats:?}");
     let kept = log.entries(GroupId(1), 1..ENTRIES + 1, u64::MAX).unwrap();
     assert!(kept.iter().map(|it| it.index).eq(1..=ENTRIES));
     assert!(kept.iter().all(|it| *it.data == [it.index as u8; 20]));
@@ -151,7 +151,7 @@ fn a_read_that_fails_is_tried_again() {
 
 /// After a failed read, the thread continues to write, but reads again only after a pause.
 #[test]
-fn a_disk_that_goes_on_refusing_is_not_asked_for_each_write() {
+fn a_failing_read_is_not_retried_for_each_write() {
     let disk = Counting::default();
     let (log, _) = Log::open_with(Arc::new(disk.clone()), &roomy(), NEVER).unwrap();
     append(&log, &[entry(1, 1, 1, vec![1; 40])]).unwrap();
@@ -166,7 +166,7 @@ fn a_disk_that_goes_on_refusing_is_not_asked_for_each_write() {
     disk.0.heal();
     let mut more = last + 100..last + 2000;
     while log.stats().rewritten == 0 {
-        write(more.next().expect("it is tried again")).unwrap();
+        write(more.next().expect("the read should be retried")).unwrap();
     }
     log.close().unwrap();
 }
@@ -200,14 +200,16 @@ fn damage_found_while_moving_stops_the_log() {
         }
     };
     assert!(names_it(&failed), "{failed}");
-    let failed = log.append(&[truncate(2, 1, 1)], |_| panic!("it was not taken")).unwrap_err();
+    let failed = log
+        .append(&[truncate(2, 1, 1)], |_| panic!("the callback of a refused batch ran"))
+        .unwrap_err();
     assert!(names_it(&failed), "{failed}");
     assert_eq!(log.stats().rewritten, 0);
     let failed = log.close().unwrap_err();
     assert!(names_it(&failed), "{failed}");
     drop(done);
     let outcomes: Vec<_> = wait.iter().collect();
-    assert_eq!(outcomes.len() as u64, taken, "all who waited are told");
+    assert_eq!(outcomes.len() as u64, taken, "all pending callbacks should run");
     let failed = outcomes.iter().skip_while(|outcome| outcome.is_ok());
     assert!(failed.clone().all(|it| it.as_ref().is_err_and(names_it)), "{outcomes:?}");
 }
