@@ -1,14 +1,15 @@
 //! The catalog: the records of a cluster's tables, partitions, replicas, nodes and regions, and the decisions of its controller.
 //!
-//! Nothing here does IO. A node and the simulator each read and write the records in their own way, and both run this code.
+//! Nothing here does IO. A node and the simulator each provide a transport, and both run this code.
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`], [`regions`]: parts of a table's record.
-//! - [`requests`]: the conditional writes that change records.
+//! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
+pub mod client;
 pub mod indexes;
 pub mod placement;
 pub mod reconcile;

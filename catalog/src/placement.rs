@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 
-use crate::records::PartitionRecord;
+use crate::records::{PartitionRecord, TableRecord};
 
 /// A node that can get replicas, and the replicas that it already has.
 #[derive(Clone, Debug)]
@@ -19,6 +19,19 @@ pub struct Candidate {
     pub answers: bool,
     pub replicas: usize,
     pub first_ranked: usize,
+}
+
+/// Counts the replicas that nodes have in these tables. Each node is given with its zone, and whether it answers.
+pub fn candidates(
+    tables: &[TableRecord],
+    nodes: impl Iterator<Item = (NodeId, String, bool)>,
+) -> Vec<Candidate> {
+    let loads = loads(tables.iter().flat_map(|table| &table.partitions));
+    let candidates = nodes.map(|(node, zone, answers)| {
+        let (replicas, first_ranked) = loads.get(&node).copied().unwrap_or_default();
+        Candidate { node, zone, answers, replicas, first_ranked }
+    });
+    candidates.collect()
 }
 
 /// Divides the hash space into `partitions` equal ranges, and places `factor` replicas of each. There are fewer replicas if there are fewer nodes.

@@ -23,26 +23,36 @@ pub const REPLICAS_AT_ONCE: usize = 256;
 /// The most tables in progress at once. One slow node must not delay the tables on other nodes.
 const TABLES_AT_ONCE: usize = 16;
 
+/// The records that the controller reads and writes.
+pub trait Records {
+    /// The records of all tables.
+    fn tables(&self) -> impl Future<Output = Result<Vec<TableRecord>>> + Send;
+    /// The dropped tables: their ids and partitions.
+    fn dropped(&self) -> impl Future<Output = Result<Vec<(u32, Vec<PartitionRecord>)>>> + Send;
+    /// Replaces a table's record. Returns false and changes nothing if the record does not match `from` any more.
+    fn change(
+        &self,
+        from: &TableRecord,
+        to: &TableRecord,
+    ) -> impl Future<Output = Result<bool>> + Send;
+    /// Records a table as dropped.
+    fn note_dropped(&self, table: &TableRecord) -> impl Future<Output = Result<()>> + Send;
+    /// Deletes a table's record.
+    fn free_name(&self, table: &TableRecord) -> impl Future<Output = Result<()>> + Send;
+    /// Deletes the record of a dropped table.
+    fn forget_dropped(&self, id: u32) -> impl Future<Output = Result<()>> + Send;
+}
+
 /// The catalog and the nodes, as the controller reaches them.
 #[allow(
     async_fn_in_trait,
     reason = "the callers know the concrete type, and with it whether its futures are `Send`"
 )]
 pub trait Cluster {
-    /// The records of all tables.
-    async fn tables(&self) -> Result<Vec<TableRecord>>;
-    /// The dropped tables: their ids and partitions.
-    async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>>;
-    /// Replaces a table's record. Returns false and changes nothing if the record does not match `from` any more.
-    async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool>;
-    /// Records a table as dropped.
-    async fn note_dropped(&self, table: &TableRecord) -> Result<()>;
+    /// A client of the catalog, for one request.
+    fn records(&self) -> impl Records;
     /// Waits until every current lease has expired.
     async fn outlast_leases(&self);
-    /// Deletes a table's record.
-    async fn free_name(&self, table: &TableRecord) -> Result<()>;
-    /// Deletes the record of a dropped table.
-    async fn forget_dropped(&self, id: u32) -> Result<()>;
     /// Creates a node's replicas of these partitions, unless they exist.
     async fn ensure(
         &self,
@@ -66,7 +76,7 @@ enum Work<'a> {
 
 /// Does the next step for each table. Returns whether nothing is left to do. A step that fails does not stop the others.
 pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
-    let (tables, dropped) = (cluster.tables().await?, cluster.dropped().await?);
+    let (tables, dropped) = (cluster.records().tables().await?, cluster.records().dropped().await?);
     // `delete` removes the replicas of a table that still has its record.
     let is_deleting = |id: u32| {
         tables.iter().any(|table| table.id == id && table.status == TableStatus::Deleting)
@@ -123,6 +133,7 @@ async fn settle(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     }
     let settings = table.settings.once_taken_up();
     cluster
+        .records()
         .change(table, &TableRecord { status: TableStatus::Active, settings, ..table.clone() })
         .await
 }
@@ -171,13 +182,13 @@ async fn all_configured(cluster: &impl Cluster, table: &TableRecord) -> bool {
 /// Deletes a table. Its name becomes free when no partition has a quorum or a lease any more. Before that, a node that does not know of the deletion
 /// could send a request for a new table with this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
-    cluster.note_dropped(table).await?;
+    cluster.records().note_dropped(table).await?;
     let gone = remove_replicas(cluster, &table.partitions).await;
     if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
         if by_node(&table.partitions).keys().any(|at| !gone.contains(at)) {
             cluster.outlast_leases().await;
         }
-        cluster.free_name(table).await?;
+        cluster.records().free_name(table).await?;
     }
     Ok(false)
 }
@@ -194,7 +205,7 @@ async fn finish(cluster: &impl Cluster, id: u32, partitions: &[PartitionRecord])
     let gone = remove_replicas(cluster, partitions).await;
     let all = by_node(partitions).keys().all(|at| gone.contains(at));
     if all {
-        cluster.forget_dropped(id).await?;
+        cluster.records().forget_dropped(id).await?;
     }
     Ok(all)
 }

@@ -22,7 +22,6 @@ use std::thread::JoinHandle;
 
 use stator_consensus::{
     AcceptedEntries, Answer, Class, Config, Effects, Event, Host, LogReader, NodeId, PeerMessage,
-    ReplicaId,
 };
 use stator_storage::Error;
 use stator_storage::log::{Log, LogEntry, LogQueue, Record};
@@ -37,6 +36,7 @@ use crate::disk_space::DiskSpace;
 use crate::mailbox::{Inbox, Mailbox};
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
+use crate::snapshots::outgoing::Order;
 
 /// Pause before the host checks a busy or full log again, in nanoseconds.
 const LOG_RETRY_NS: u64 = 2_000_000;
@@ -72,12 +72,8 @@ pub trait Outbound: Send + Sync + 'static {
     fn ping(&self, node: NodeId);
     /// Flushes the messages, so that those for the same node are sent together.
     fn set_off(&self);
-    /// Sends the chunks of a snapshot, and then the message that announces it.
-    fn send_snapshot(&self, node: NodeId, message: PeerMessage);
-    /// A follower of a group needs a snapshot.
-    fn snapshot_wanted(&self, group: GroupId, to: ReplicaId);
-    /// The snapshot of a group is no longer needed.
-    fn snapshot_over(&self, group: GroupId);
+    /// Passes an order to the task that sends snapshots.
+    fn order_snapshot(&self, order: Order);
 }
 
 /// Sends nothing: for a node without peers.
@@ -90,9 +86,7 @@ impl Outbound for NoPeers {
     }
     fn ping(&self, _: NodeId) {}
     fn set_off(&self) {}
-    fn send_snapshot(&self, _: NodeId, _: PeerMessage) {}
-    fn snapshot_wanted(&self, _: GroupId, _: ReplicaId) {}
-    fn snapshot_over(&self, _: GroupId) {}
+    fn order_snapshot(&self, _: Order) {}
 }
 
 /// The parts of a node that a host uses.
@@ -227,7 +221,7 @@ impl HostLoop {
         let mut has_sent = false;
         for (node, message) in effects.send {
             if message.class == Class::Snapshot {
-                links.outbound.send_snapshot(node, message);
+                links.outbound.order_snapshot(Order::Announced { node, message });
             } else {
                 let (group, to) = (message.group, message.to);
                 if !links.outbound.send(node, message) {
@@ -252,10 +246,10 @@ impl HostLoop {
         }
         // In this order, because a group may give up a snapshot and request the next one in the same turn.
         for group in effects.snapshots_over {
-            links.outbound.snapshot_over(group);
+            links.outbound.order_snapshot(Order::Over { group });
         }
         for (group, to) in effects.snapshots_wanted {
-            links.outbound.snapshot_wanted(group, to);
+            links.outbound.order_snapshot(Order::Wanted { group, to });
         }
         for group in effects.removed {
             links.replicas.note_tombstone(group);

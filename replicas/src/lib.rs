@@ -1,7 +1,8 @@
-//! Runs the replicas of a node: drives their Raft groups, applies committed entries and stores received snapshots. It uses neither the network nor the catalog.
+//! Runs the replicas of a node: drives their Raft groups, applies committed entries, moves snapshots, and does the background work of leaders. It reaches the network and the async runtime only through traits.
 //!
 //! Each loop is a [`Component`]. Its step function receives events and the current time, does the work that is due, and returns the time of its next run. A node
 //! runs each loop on its own thread. The simulator runs the steps of all nodes on one thread, in virtual time, and interleaves them with crashes and faults.
+//! Work that mostly waits is an async task, which gets its timers and threads from an [`Executor`](runtime::Executor).
 //!
 //! ```text
 //!  requests, messages ─▶ HostLoop ─▶ entries, snapshots ─▶ ApplyLoop ─▶ engine ─▶ FlushLoop ─▶ the hosts truncate their logs
@@ -16,7 +17,10 @@
 //! - [`inventory`]: finds the replicas when a node starts. [`lifecycle`]: creates, starts and removes them.
 //! - [`registry`]: where requests and tasks find replicas. [`comparison`], [`views`]: the comparison of replicas between nodes.
 //! - [`disk_space`]: refuses writes before the disk is full. [`damage`]: decides what a node does with a damaged engine file.
-//! - [`snapshots`]: receives and installs snapshots.
+//! - [`reads`]: checks leases around a read.
+//! - [`snapshots`]: sends, receives and installs snapshots.
+//! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old changes.
+//! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
 //! - [`mailbox`], [`clock`], [`component`]: drive the loops. [`recorder`]: reports what the loops do, for metrics and tests.
 //!
 //! # Why the loops cannot deadlock
@@ -41,17 +45,22 @@ pub mod comparison;
 pub mod component;
 pub mod damage;
 pub mod disk_space;
+pub mod feeds;
 pub mod flusher;
 pub mod host;
 pub mod inventory;
 pub mod lifecycle;
 pub mod mailbox;
+pub mod reads;
 pub mod recorder;
 pub mod registry;
+pub mod runtime;
 #[cfg(test)]
 mod scripted_engine;
 pub mod snapshots;
+pub mod upkeep;
 pub mod views;
+pub mod wiring;
 
 pub use applier::{ApplyEvent, ApplyLoop, ApplyMailbox};
 pub use clock::{Clock, Now};
@@ -60,3 +69,4 @@ pub use flusher::{EngineLosses, FlushLoop};
 pub use host::{Claim, HostEvent, HostLoop, HostMailbox, Token};
 pub use recorder::{Recorder, SnapshotStep};
 pub use registry::{Replica, Replicas};
+pub use wiring::Resources;

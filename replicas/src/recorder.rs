@@ -53,6 +53,12 @@ pub trait Recorder: Send + Sync + 'static {
     fn engine_flushed(&self, _took: Duration) {}
 
     fn snapshot(&self, _step: SnapshotStep) {}
+
+    /// A leader has deleted expired items. `_late` is how long the first of them was overdue.
+    fn expired(&self, _items: usize, _late: Duration) {}
+
+    /// The change logs of all replicas have this size together.
+    fn change_logs(&self, _bytes: u64) {}
 }
 
 /// Records nothing.

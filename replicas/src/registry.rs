@@ -30,18 +30,6 @@ pub struct Replica {
     pub compared: Compared,
 }
 
-impl Replica {
-    /// Does an eventually consistent read. Returns `None` if the data cannot be read, or was replaced during the read (R5).
-    pub fn read<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
-        if self.compared.is_suspect() {
-            return None;
-        }
-        let (noted, ticket) = (self.data.note()?, self.view.begin_unleased()?);
-        let value = read()?;
-        (self.data.holds(noted) && self.view.holds_unleased(ticket)).then_some(value)
-    }
-}
-
 /// All replicas of a node, by group.
 #[derive(Default)]
 pub struct Replicas {

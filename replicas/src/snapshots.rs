@@ -1,5 +1,6 @@
-//! Receives snapshots of partitions, and installs them in the engine (R9, R18).
+//! Sends and receives snapshots of partitions, and installs them in the engine (R9, R18).
 //!
+//! - [`outgoing`]: the transfers to followers. [`source`]: reads their frames from the engine.
 //! - [`files`]: the snapshot files of a node. [`incoming`]: receives a snapshot. [`chain`]: the file format.
 //! - [`install`]: installs a complete file in the engine, step by step.
 //!
@@ -12,6 +13,8 @@ pub mod chain;
 pub mod files;
 pub mod incoming;
 pub mod install;
+pub mod outgoing;
+pub mod source;
 
 #[cfg(test)]
 pub(crate) mod tests;

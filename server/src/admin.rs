@@ -26,8 +26,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
 use self::bounded::BoundedListener;
-use crate::blocking::run_blocking;
 use crate::metrics::Metrics;
+use crate::runtime::run_blocking;
 
 mod bounded;
 #[cfg(test)]

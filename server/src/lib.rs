@@ -10,15 +10,15 @@
 //! | How is it answered? | `serve`; its deadline and consumed capacity: `context` |
 //! | Which node serves it? | `routing` |
 //! | Where are tables and nodes recorded? | `catalog` |
-//! | Who creates, starts and removes replicas? | `catalog::replicas` decides, `replica_lifecycle` does it |
-//! | How are global indexes and other regions filled? | `feeds` |
+//! | Who creates, starts and removes replicas? | `catalog::replicas` decides, [`stator_replicas::lifecycle`] does it |
+//! | How are global indexes and other regions filled? | [`stator_replicas::feeds`]; their tables and connections: `feeds` |
 //! | Which nodes belong to the cluster? | `membership`; connections to them: `peers` |
 //! | What happens in the background? | `upkeep`; comparing replicas: `verify`; sending partitions: `snapshots` |
 //! | What can be observed? | `status`, [`metrics`], [`telemetry`] |
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
-//! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `blocking` and
+//! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `runtime` and
 //!   `node::loops`, and each `select!` polls its branches in order.
 //! - Only `listener`, `peers::grpc`, `feeds::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
 //! - `context`, `admission` and `routing` do not know the node: they get the parts that they need.
@@ -30,7 +30,6 @@
 #[cfg(feature = "server")]
 pub mod admin;
 mod admission;
-mod blocking;
 mod catalog;
 pub mod clock;
 pub mod config;
@@ -38,7 +37,6 @@ mod context;
 pub mod dir;
 #[cfg(feature = "server")]
 mod dynamodb;
-mod fatal;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
@@ -52,8 +50,8 @@ pub mod metrics;
 pub mod node;
 mod peers;
 mod planted;
-mod replica_lifecycle;
 mod routing;
+mod runtime;
 mod serve;
 #[cfg(feature = "server")]
 mod signature;

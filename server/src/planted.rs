@@ -9,14 +9,11 @@ pub enum PlantedBug {
     LostWriteSentAgain,
     /// Forwarding: a write is sent again after its leader was replaced.
     WriteOfReplacedLeaderSentAgain,
-    /// Feeds: a global index or another region does not receive the last version of a delivery.
-    VersionNotDelivered,
 }
 
 impl PlantedBug {
     /// All of them.
-    pub const ALL: [Self; 3] =
-        [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain, Self::VersionNotDelivered];
+    pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];
 }
 
 #[cfg(feature = "faults")]

@@ -60,7 +60,7 @@ impl World {
     /// The log of a node lets go of everything that its engine durably holds.
     pub(crate) fn press(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
-        let applied = process.lifecycle.replicas.applied();
+        let applied = process.resources.replicas.applied();
         for (group, index) in applied {
             self.tell(node, Event::Pressure { group, index });
         }

@@ -45,7 +45,7 @@ impl World {
 fn is_at(node: &Node, moment: Moment) -> bool {
     let Some(process) = &node.process else { return false };
     if moment == Moment::Installation {
-        return process.applier.is_installing();
+        return process.loops.applier.is_installing();
     }
     let Some((write, done)) = process.writer.writing() else { return false };
     let last = done.checked_sub(1).and_then(|last| write.ops.get(last));

@@ -1,11 +1,11 @@
 //! What callers do, and what becomes of it: a call is begun, sent, answered, sent elsewhere, given up.
 
 use stator_consensus::{GroupId, Refusal};
+use stator_storage::partition::PartitionOutcome;
 
 use crate::callers::{End, Reply, each};
 use crate::history::Output;
 use crate::items::{NODES, node_at, output_of};
-use crate::node::{Asker, Reading};
 use crate::requests::content_of;
 use crate::time::{MS, Ns, SECOND};
 use crate::world::{Action, Phase, World};
@@ -68,28 +68,29 @@ impl World {
         let Some(call) = self.callers.attempts.get(&attempt) else { return };
         let Some(call) = self.callers.calls.get(call) else { return };
         let left = call.until.saturating_sub(self.now);
-        let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + left;
-        let group = call.group;
-        match call.request.clone() {
-            Some(_) if self.log_waits(node) => {
-                self.reply(attempt, Reply::Refused(Refusal::Throttled));
+        let item = self.callers.items[call.parts[0].item].name.clone();
+        let write = call.request.clone();
+        self.start_on(node, |endpoint| async move {
+            if let Some(request) = write {
+                let result = endpoint.submit(item.group, request, left).await;
+                endpoint.world.update(move |world| world.answer_write(attempt, result));
+            } else {
+                let read = endpoint.read_strongly(attempt, &item, left).await;
+                let reply = read.map_or_else(Reply::Refused, Reply::Found);
+                endpoint.world.update(move |world| world.reply(attempt, reply));
             }
-            Some(request) => {
-                self.submit(node, group, request, deadline_ns, Asker::Write(attempt));
-            }
-            None => {
-                let reading = Reading {
-                    attempt,
-                    group,
-                    key: self.callers.items[call.parts[0].item].name.key.clone(),
-                    deadline_ns,
-                    tries: 0,
-                    noted: None,
-                    found: None,
-                };
-                self.begin_read(node, attempt, reading);
-            }
-        }
+        });
+    }
+
+    /// Compares the answer to a write with the committed entries, and sends it.
+    fn answer_write(&mut self, attempt: u64, result: Result<PartitionOutcome, Refusal>) {
+        let holds = match &result {
+            Ok(outcome) => self.callers.judge_outcome(&self.invariants, attempt, outcome),
+            Err(Refusal::Uncertain) => Ok(()),
+            Err(_) => self.callers.judge_refusal(&self.invariants, attempt),
+        };
+        self.check("acknowledged", holds);
+        self.reply(attempt, result.map_or_else(Reply::Refused, Reply::Outcome));
     }
 
     /// A node answers a caller, if the answer gets there.

@@ -18,6 +18,7 @@ impl World {
     pub(crate) fn is_settled(&self) -> bool {
         let is_one = |group: &GroupId| replicas::settled(*group, &self.applied(*group)).is_ok();
         self.groups.iter().all(is_one)
+            && !self.nodes.iter().any(|node| node.is_rebuilding)
             && self.table_holds().is_ok()
             && self.regions_are_one().is_ok()
             && self.index_is_right().is_ok()
@@ -32,6 +33,9 @@ impl World {
             }
         }
         for node in 0..NODES {
+            if self.nodes[node].is_rebuilding {
+                self.violated("liveness", format!("node {node} still rebuilds its engine"));
+            }
             let flushed = self.nodes[node].engine.flush();
             let failed = |error| format!("the engine of node {node} was not reopened: {error}");
             self.check("liveness", flushed.map_err(failed));
@@ -90,8 +94,8 @@ impl World {
                 .into_iter()
                 .filter_map(|node| self.nodes[node].process.as_ref())
                 .map(|process| {
-                    process.log.term(group, index) == Some(term)
-                        || process.log.mark(group).is_some_and(|mark| mark.index >= index)
+                    process.resources.log.term(group, index) == Some(term)
+                        || process.resources.log.mark(group).is_some_and(|mark| mark.index >= index)
                 })
                 .collect();
             let holds = committed::Committed::held(&self.invariants.committed, group, &holders);

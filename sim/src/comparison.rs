@@ -41,7 +41,7 @@ impl World {
     /// A replica has applied an entry that asks for sums. As of that entry, it holds what all others do.
     pub(crate) fn sum_up(&mut self, node: usize, group: GroupId, asked_at: u64) {
         let Some(process) = &self.nodes[node].process else { return };
-        let Some(Some(view)) = process.views.take(group, asked_at) else { return };
+        let Some(Some(view)) = process.endpoint.loops.views.take(group, asked_at) else { return };
         let mut summing = view.sum(&(0..=u64::MAX));
         let read = loop {
             match summing.step(1000) {

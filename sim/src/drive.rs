@@ -28,21 +28,15 @@ impl World {
     /// Sends an event to a host.
     pub(crate) fn tell(&mut self, node: usize, event: HostEvent) {
         if let Some(process) = &self.nodes[node].process {
-            process.lifecycle.host.push(event);
+            process.endpoint.loops.host.push(event);
         }
     }
 
     /// Sends an event to an applier.
     pub(crate) fn tell_applier(&mut self, node: usize, event: ApplyEvent) {
         if let Some(process) = &self.nodes[node].process {
-            process.lifecycle.applier.0.push(event);
+            process.endpoint.loops.applier.0.push(event);
         }
-    }
-
-    /// Whether a host waits for the log: no more requests are to come meanwhile.
-    pub(crate) fn log_waits(&self, node: usize) -> bool {
-        let process = self.nodes[node].process.as_ref();
-        process.is_some_and(|process| process.lifecycle.replicas.log_stalled())
     }
 
     /// Sets the clocks that a node's components read, and returns the time by them.
@@ -62,7 +56,8 @@ impl World {
     pub(crate) fn wake_loops(&mut self) {
         for node in 0..NODES {
             let Some(process) = &self.nodes[node].process else { continue };
-            let is_awake = [process.host_inbox.is_awake(), process.apply_inbox.is_awake()];
+            let is_awake =
+                [process.loops.host_inbox.is_awake(), process.loops.apply_inbox.is_awake()];
             for (which, is_awake) in [Loop::Host, Loop::Applier].into_iter().zip(is_awake) {
                 let Some(process) = &mut self.nodes[node].process else { continue };
                 let woken = &mut process.woken[which as usize];
@@ -146,7 +141,7 @@ impl World {
             // A slow engine takes long to flush.
             Loop::Flusher if self.now < slow_until => self.run_at(node, which, slow_until),
             Loop::Flusher => {
-                let due_ns = process.flusher.step(&mut Vec::new(), now);
+                let due_ns = process.loops.flusher.step(&mut Vec::new(), now);
                 self.run_when_due(node, which, now, due_ns);
             }
             Loop::LogWriter => self.run_log_writer(node),
@@ -156,21 +151,21 @@ impl World {
     fn run_host(&mut self, node: usize, now: Now) {
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut events = Vec::new();
-        process.host_inbox.drain(&mut events, Some(Duration::ZERO));
+        process.loops.host_inbox.drain(&mut events, Some(Duration::ZERO));
         let count = events.len();
-        let due_ns = process.host.step(&mut events, now);
-        process.host_inbox.rest();
+        let due_ns = process.loops.host.step(&mut events, now);
+        process.loops.host_inbox.rest();
         self.trace.note(self.now, format_args!("{node} host handled {count} events"));
-        if process.lifecycle.replicas.log_stalled() {
+        if process.resources.replicas.log_stalled() {
             self.reached.one("turns that waited for the log");
-            if process.disk_space.full() == Some(Full::Log) {
+            if process.resources.disk_space.full() == Some(Full::Log) {
                 self.reached.one("turns that waited for a full log");
             }
         }
         self.run_when_due(node, Loop::Host, now, due_ns);
         let last = self.observe(node);
-        self.take_outbox(node);
-        self.take_answers(node);
+        // Its messages and answers leave before the next fault.
+        self.run_tasks();
         self.stop_if_fatal(node);
         let is_idle = |process: &crate::node::Process| process.writer.writing().is_none();
         if self.nodes[node].process.as_ref().is_some_and(is_idle) {
@@ -195,29 +190,31 @@ impl World {
         }
         let state = &mut self.nodes[node];
         let Some(process) = &mut state.process else { return };
-        let before = process.losses.reopened();
+        let before = process.endpoint.loops.losses.reopened();
         let mut events = Vec::new();
-        process.apply_inbox.drain(&mut events, Some(Duration::ZERO));
-        let due_ns = process.applier.step(&mut events, now);
-        process.apply_inbox.rest();
-        let is_reopened = process.losses.reopened() > before;
+        process.loops.apply_inbox.drain(&mut events, Some(Duration::ZERO));
+        let due_ns = process.loops.applier.step(&mut events, now);
+        process.loops.apply_inbox.rest();
+        let is_reopened = process.endpoint.loops.losses.reopened() > before;
+        if process.resources.disk_space.reads_refusal().is_some() {
+            self.reached.one("engines that wait for disk space");
+        }
         self.run_when_due(node, Loop::Applier, now, due_ns);
         self.observe(node);
         self.stop_if_fatal(node);
         if let Some(process) = &mut self.nodes[node].process
             && std::mem::replace(&mut process.is_suspended, is_reopened)
         {
-            for id in std::mem::take(&mut process.interrupted_readings) {
-                self.after(US, node, Step::Read(id));
-            }
+            // Dropping the senders wakes the reads.
+            process.interrupted_reads.clear();
         }
         if is_reopened {
             let state = &mut self.nodes[node];
-            if state.process.as_ref().is_some_and(|it| !it.interrupted_readings.is_empty()) {
+            if state.process.as_ref().is_some_and(|it| !it.interrupted_reads.is_empty()) {
                 state.slow_engine_until = state.slow_engine_until.max(self.now + 400 * MS);
             }
             self.reached.one("engine reopened");
-            self.glance_again(node);
+            self.read_contended_items(node);
             let state = &mut self.nodes[node];
             if let Some(left) = state.full_times.checked_sub(1) {
                 state.full_times = left;
@@ -239,7 +236,7 @@ impl World {
         }
         let state = &mut self.nodes[node];
         let Some(process) = &mut state.process else { return };
-        let spares = process.log.stats().spares;
+        let spares = process.resources.log.stats().spares;
         match process.writer.step() {
             WriterStep::Worked => {}
             WriterStep::Written { number, .. } => {
@@ -247,7 +244,7 @@ impl World {
                     state.shadow.complete(number);
                     self.trace.note(self.now, format_args!("{node} log has written {number}"));
                 }
-                if number.is_some() && process.log.stats().spares > spares {
+                if number.is_some() && process.resources.log.stats().spares > spares {
                     self.reached.one("segments used again");
                 }
                 // A thread of its own does this, at any time.
@@ -287,8 +284,7 @@ impl World {
     /// A node whose log has failed stops. Nothing else in a run may stop one.
     fn stop_if_fatal(&mut self, node: usize) {
         let Some(process) = &self.nodes[node].process else { return };
-        let why = process.fatal.lock().map_or(None, |mut why| why.take());
-        match why {
+        match process.fatal.get().cloned() {
             Some(why) if why.contains("log failed") => {
                 self.trace.note(self.now, format_args!("{node} stops: {why}"));
                 self.crash(node, CrashKind::Kill, SECOND);

@@ -66,8 +66,12 @@ impl World {
             faults.push(Fault::EngineFails { node: rng.index(NODES) });
             faults.push(Fault::WallClock { node: rng.index(NODES) });
         }
-        for _ in 0..rng.between(1, 2) {
-            faults.push(Fault::FlushFails { node: rng.index(NODES) });
+        let full = Fault::DiskFull { node: rng.index(NODES), for_ns: rng.between(MS, 2 * SECOND) };
+        if rng.chance(300) {
+            // Near the end, so that no later restart hides a node that does not recover by itself.
+            self.queue.push(SAFETY_NS - 3 * SECOND, Action::Fault(full));
+        } else {
+            faults.push(full);
         }
         for _ in 0..rng.between(1, 5) {
             let node = rng.index(NODES);

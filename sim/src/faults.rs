@@ -2,13 +2,15 @@
 //!
 //! Most do not depend on what the nodes are doing. Those that do are in `aimed`.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use stator_consensus::GroupId;
 use stator_storage::Error;
 use stator_storage::disk::{Fault as DiskFault, FaultOp};
 
 use crate::items::{GROUPS, NODES};
 use crate::network::Link;
-use crate::time::Ns;
+use crate::time::{Ns, SECOND};
 use crate::world::{Action, Phase, World};
 
 /// How a process ends.
@@ -60,9 +62,10 @@ pub(crate) enum Fault {
     EngineFails {
         node: usize,
     },
-    /// The engine takes writes, and cannot be flushed until it is reopened.
-    FlushFails {
+    /// The disk has no free space for a while, under a load that fills the log. The engine cannot be flushed until it is reopened.
+    DiskFull {
         node: usize,
+        for_ns: Ns,
     },
     /// The engine is slow for a while, so that its log fills with entries that it needs. Then its files are lost.
     EngineDecays {
@@ -197,10 +200,14 @@ impl World {
                 };
                 self.nodes[node].engine.fail_next_write(error, draw);
             }
-            Fault::FlushFails { node } if self.nodes[node].process.is_none() => {}
-            Fault::FlushFails { node } => {
+            Fault::DiskFull { node, .. } if self.nodes[node].process.is_none() => {}
+            Fault::DiskFull { node, for_ns } => {
                 let draw = self.rng.next();
                 self.nodes[node].engine.fail_flushes(full(), draw);
+                self.nodes[node].free_bytes.store(0, Relaxed);
+                self.reached.one("full disks");
+                self.fill_logs(for_ns + SECOND, 0);
+                self.queue.push(self.now + for_ns, Action::Mend(fault));
             }
             Fault::EngineDecays { node, for_ns } => {
                 self.nodes[node].slow_engine_until = self.now + for_ns;
@@ -261,6 +268,9 @@ impl World {
 
     /// A fault ends.
     pub(crate) fn mend(&mut self, fault: &Fault) {
+        if let Fault::DiskFull { node, .. } = fault {
+            self.nodes[*node].free_bytes.store(u64::MAX, Relaxed);
+        }
         if let Fault::Links { links, .. } = fault {
             for (from, to) in links {
                 *self.network.link(*from, *to) = self.sound_link();

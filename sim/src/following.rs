@@ -1,32 +1,19 @@
-//! What leaders do that no caller asks for: now and then a stream begins or ends, the oldest changes go, and so do items that have
-//! expired, which are written here as well, for callers know nothing of them.
+//! Makes work for the background tasks of leaders: switches streams and expiry on and off, and writes items that expire.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use stator_consensus::GroupId;
 use stator_model::api::PutItem;
 use stator_model::schema::StreamView;
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
-use stator_storage::engine::{Direction, Reader};
-use stator_storage::partition::{
-    ChangeLog, Expiry, PartitionRequest, Settings, TableSettings, TableStream, change_log, expiry,
-};
+use stator_storage::partition::{PartitionRequest, Settings, TableSettings, TableStream};
 
 use crate::indexes::{self, ENTRIES, INDEXED};
-use crate::node::Asker;
 use crate::regions;
 use crate::time::SECOND;
 use crate::world::{Phase, World};
 use stator_catalog::records::CATALOG_GROUP;
 
-/// Changes that go at once, about: few, so that a log is trimmed often.
-const TRIMMED_AT_ONCE: usize = 20;
-/// What is left of a log at least, in bytes.
-const KEPT_BYTES: u64 = 2_000;
-
-/// Maximum number of items that a request deletes: an entry contains all of them, and has to fit into a small log.
-const EXPIRED_AT_ONCE: usize = 5;
 /// Names of items that expire, in each partition.
 const EXPIRING: u64 = 10;
 /// The attributes of such an item besides its key: its write, of which no caller's has so great a number, and when it expires.
@@ -50,7 +37,6 @@ impl World {
             if group == CATALOG_GROUP {
                 continue;
             }
-            self.tell_region(node, group);
             // In the end the regions are to come together.
             let is_followed =
                 regions::other(group).is_some() || [INDEXED, ENTRIES].contains(&group);
@@ -73,14 +59,8 @@ impl World {
                 let settings = self.next_settings(group);
                 self.ask_leader(node, group, PartitionRequest::Configure(settings));
             }
-            if self.rng.chance(60) {
-                self.trim(node, group);
-            }
             if self.rng.chance(100) {
                 self.write_expiring(node, group, 0);
-            }
-            if self.rng.chance(60) {
-                self.expire(node, group);
             }
         }
     }
@@ -117,45 +97,15 @@ impl World {
         }
     }
 
-    /// Has what has expired deleted, or what is not queued yet queued.
-    fn expire(&mut self, node: usize, group: GroupId) {
-        let now = self.nodes[node].clock.wall_ms(self.now) / 1000;
-        let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replica(group));
-        let Some(replica) = replica.filter(|replica| replica.data.note().is_some()) else { return };
-        let engine = state.engine.as_ref();
-        let found = Settings::read(engine, group).and_then(|settings| {
-            if let Some(Expiry { is_queued: false, .. }) = settings.expiry {
-                let mut items = Vec::new();
-                engine.scan(&replica.spec.items(), Direction::Forward, &mut |key, _| {
-                    items.push(key);
-                    Ok(ControlFlow::Continue(()))
-                })?;
-                let version = settings.version;
-                return Ok(PartitionRequest::Queue { version, items, are_last: true });
-            }
-            expiry::due(engine, group, 0, now + 1, EXPIRED_AT_ONCE).map(PartitionRequest::Expire)
-        });
-        match found {
-            Ok(PartitionRequest::Expire(due)) if due.is_empty() => {}
-            Ok(request) => {
-                self.reached.one("looks for what has expired");
-                self.ask_leader(node, group, request);
-            }
-            Err(error) => self.fail(format!("node {node} cannot read its queue: {error}")),
-        }
-    }
-
     /// The groups that are led on a node, by its word.
     pub(crate) fn led(&self, node: usize) -> Vec<GroupId> {
         let process = self.nodes[node].process.as_ref();
-        process.map_or_else(Vec::new, |process| process.host.groups().led().collect())
+        process.map_or_else(Vec::new, |process| process.loops.host.groups().led().collect())
     }
 
     /// Asks something of a leader for nobody.
     pub(crate) fn ask_leader(&mut self, node: usize, group: GroupId, request: PartitionRequest) {
-        let deadline_ns = self.nodes[node].clock.monotonic_ns(self.now) + SECOND;
-        self.submit(node, group, request, deadline_ns, Asker::Nobody);
+        self.start_on(node, |to| async move { drop(to.submit(group, request, SECOND).await) });
     }
 
     /// The stream of a partition's table ends if it goes on, or another one begins.
@@ -177,26 +127,5 @@ impl World {
         }
         self.reached.one("streams switched");
         settings.clone()
-    }
-
-    fn trim(&mut self, node: usize, group: GroupId) {
-        let state = &self.nodes[node];
-        let replica = state.process.as_ref().and_then(|process| process.replica(group));
-        let Some(replica) = replica.filter(|replica| replica.data.note().is_some()) else { return };
-        let (engine, through) = (state.engine.as_ref(), replica.view.applied());
-        let found = ChangeLog::read(engine, group).and_then(|log| {
-            let known = if group == INDEXED { self.index_knows_until(node)? } else { u64::MAX };
-            let through = through.min(known);
-            let may_go = |_: &_, left| left > KEPT_BYTES;
-            change_log::oldest(engine, group, &log, through, TRIMMED_AT_ONCE, may_go)
-        });
-        match found {
-            Ok(trim) if trim.entries.is_empty() => {}
-            Ok(trim) => {
-                self.reached.one("change logs trimmed");
-                self.ask_leader(node, group, PartitionRequest::Trim(trim));
-            }
-            Err(error) => self.fail(format!("node {node} cannot read its changes: {error}")),
-        }
     }
 }

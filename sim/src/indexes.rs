@@ -31,15 +31,6 @@ pub(crate) fn indexes(group: GroupId) -> Vec<TableIndex> {
 }
 
 impl World {
-    /// Up to which entry the indexed partition may let go of changes: what an item was before is there alone.
-    pub(crate) fn index_knows_until(&self, node: usize) -> stator_storage::Result<u64> {
-        if Settings::read(self.nodes[node].engine.as_ref(), INDEXED)?.indexes.is_empty() {
-            return Ok(u64::MAX);
-        }
-        let (_, _, place) = self.heard(node, ENTRIES, INDEXED)?;
-        Ok(place.map_or(0, |place| place.next.index.saturating_sub(1)))
-    }
-
     /// In the end the index has what its items imply.
     pub(crate) fn index_is_right(&self) -> Holds {
         let node = 0;

@@ -39,7 +39,6 @@
 //!   code of the simulator's own.
 
 mod aimed;
-mod answers;
 mod blackout;
 mod boot;
 mod callers;
@@ -47,9 +46,10 @@ mod calling;
 mod catalog;
 mod checks;
 mod comparison;
+mod crash;
 mod drive;
+mod endpoint;
 mod engine;
-mod eventual;
 mod fault_plan;
 mod faults;
 mod following;
@@ -70,8 +70,11 @@ mod regions;
 pub mod requests;
 pub mod rng;
 mod snapshots;
+mod tables;
+mod tasks;
 mod time;
 mod trace;
+mod upkeep;
 mod world;
 
 pub use invariants::Violation;

@@ -220,7 +220,7 @@ impl World {
                 }
                 Observed::EngineFailed => {
                     self.trace.note(self.now, format_args!("{node} engine failed"));
-                    self.glance_beneath(node);
+                    self.read_contended_items(node);
                 }
                 Observed::Snapshot(SnapshotStep::Installed) => {
                     self.reached.one("snapshots installed");

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use stator_consensus::Config;
+use stator_replicas::upkeep::changes::ChangeRetention;
+use stator_replicas::wiring::BatchSizes;
 use stator_storage::log::LogOptions;
 
 use crate::faults::Moment;
@@ -33,8 +35,8 @@ pub(crate) struct Plan {
     pub(crate) spread: usize,
     /// Of a thousand puts, how many are larger than a page.
     pub(crate) large_per_mille: u64,
-    /// Bytes of a snapshot's chunk.
-    pub(crate) chunk_bytes: usize,
+    pub(crate) batches: BatchSizes,
+    pub(crate) retention: ChangeRetention,
     /// When callers rest, so that groups go to sleep.
     pub(crate) quiet: Option<(Ns, Ns)>,
     /// How long the engine is not flushed, at most.
@@ -68,7 +70,19 @@ impl Plan {
             contended: rng.between(2, 6) as usize,
             spread: rng.between(30, 80) as usize,
             large_per_mille,
-            chunk_bytes: rng.pick(&[500, 2_000, 100_000]),
+            // Each entry has to fit into a small log.
+            batches: BatchSizes {
+                expired_items: 5,
+                trimmed_changes: 20,
+                tombstones: 50,
+                deleted_keys: 2,
+                delivery_bytes: if large_per_mille == 0 { 2_500 } else { 1 },
+                chunk_bytes: rng.pick(&[500, 2_000, 100_000]),
+            },
+            retention: ChangeRetention {
+                age: Duration::from_secs(rng.pick(&[5, 20])),
+                budget_bytes: rng.pick(&[4 << 10, 64 << 10, 1 << 20]),
+            },
             quiet,
             flush_every: rng.pick(&[100 * MS, 500 * MS, 2 * SECOND]),
             shape: Shape { small: more.chance(400), late: more.chance(300), ranks: more.next() },

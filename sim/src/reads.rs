@@ -1,98 +1,114 @@
-//! Strong reads, as a node serves them: check, engine read and second look are events of their own (R23).
-//!
-//! ```text
-//! lease holds? ──▶ note term, generation ──▶ (later) read the engine ──▶ (later) all as noted, and the lease holds still? ──▶ answer
-//!     └── no ──▶ ask the quorum ──▶ may read ──┘                                   └── no ──▶ once more
-//! ```
+//! Reads of items. Time passes before and after the engine is read, so that faults fall between the read and its checks (R23).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use stator_consensus::Refusal;
-use stator_storage::mutation::{Mutation, planted};
+use stator_model::EncodedItem;
+use stator_replicas::Replica;
+use stator_replicas::reads::Freshness;
+use stator_replicas::runtime::until;
+use stator_storage::key::item_key;
 use stator_storage::partition;
+use tokio::sync::oneshot;
 
-use crate::callers::Reply;
+use crate::endpoint::Endpoint;
 use crate::faults::Fault;
-use crate::node::{Asker, NotedBefore, Reading};
+use crate::items::{ItemName, NODES};
 use crate::time::{MS, Ns, SECOND, US};
-use crate::world::{Step, World};
+use crate::world::{Action, World};
 
-/// How often a read is begun again before its caller is sent elsewhere.
-const TRIES: u32 = 4;
+impl Endpoint {
+    fn get(&self, replica: &Replica, item: &ItemName) -> Option<EncodedItem> {
+        let found = partition::get(self.resources.engine.as_ref(), &replica.spec, &item.key);
+        found.expect("the engine can be read")
+    }
+
+    /// Serves a caller's strongly consistent read.
+    pub(crate) async fn read_strongly(
+        &self,
+        attempt: u64,
+        item: &ItemName,
+        timeout: Ns,
+    ) -> Result<Option<EncodedItem>, Refusal> {
+        let (node, replica) = (self.node, self.replica(item.group)?);
+        let (call, reads) = (self.read_call(timeout), AtomicU64::new(0));
+        let found = call.read(&replica, Freshness::Strong, || async {
+            if reads.fetch_add(1, Relaxed) > 0 {
+                self.world.count("strong reads repeated");
+            }
+            let mut reopened = None;
+            if call.is_leased() {
+                reopened = self.world.with(move |world| world.disturb_read(node, attempt)).await;
+            }
+            match reopened {
+                Some(reopened) => drop(until(self.world.delay(|_| SECOND), reopened).await),
+                None => self.world.delay(World::strong_read_delay).await,
+            }
+            let found = self.get(&replica, item);
+            match replica.data.note() {
+                // Wait until the data is probably complete again: then only its generation shows the gap.
+                None => self.world.delay_between(20 * MS, 200 * MS).await,
+                Some(_) => self.world.delay(World::strong_read_delay).await,
+            }
+            found
+        });
+        let found = found.await?;
+        self.world.count(if call.is_leased() { "lease reads" } else { "read-index reads" });
+        Ok(found)
+    }
+
+    /// Does an eventually consistent read, and checks its result. `life` is the number of this process.
+    async fn read_eventually(self: Arc<Self>, life: u64, item: ItemName) {
+        let (node, group) = (self.node, item.group);
+        let Ok(replica) = self.replica(group) else { return };
+        let (call, reads) = (self.read_call(0), AtomicU64::new(0));
+        let read = call.read(&replica, Freshness::Eventual, || async {
+            if reads.fetch_add(1, Relaxed) > 0 {
+                self.world.count("eventual reads repeated");
+            }
+            self.world.delay(World::eventual_read_delay).await;
+            let floor = self.world.with(move |it| it.invariants.shown.newest(group, node, life));
+            let (floor, found) = (floor.await, self.get(&replica, &item));
+            self.world.delay(World::eventual_read_delay).await;
+            (floor, found)
+        });
+        let Ok((floor, found)) = read.await else {
+            return self.world.count("eventual reads sent elsewhere");
+        };
+        self.world.count(match replica.view.serves() {
+            true => "eventual reads of leaders",
+            false => "eventual reads of followers",
+        });
+        let key = item_key(replica.spec.table_id, &item.key);
+        self.world.update(move |world| {
+            let shown = &mut world.invariants.shown;
+            let holds = shown.shows(group, (node, life), &key, found.as_ref(), floor);
+            world.check("shown", holds);
+        });
+    }
+}
 
 impl World {
-    /// A caller's read has arrived.
-    pub(crate) fn begin_read(&mut self, node: usize, id: u64, reading: Reading) {
-        let Some(process) = &mut self.nodes[node].process else { return };
-        process.readings.insert(id, reading);
-        self.try_read(node, id);
-    }
-
-    fn try_read(&mut self, node: usize, id: u64) {
-        let state = &mut self.nodes[node];
-        let Some(process) = &mut state.process else { return };
-        let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.lifecycle.replicas.get(reading.group) else {
-            return self.read_refused(node, id, Refusal::NoGroup);
-        };
-        reading.tries += 1;
-        if reading.tries > TRIES {
-            let leader = replica.view.leader();
-            return self.read_refused(node, id, Refusal::NotLeader(leader));
-        }
-        let now_ns = state.clock.monotonic_ns(self.now);
-        if let Some(ticket) = replica.view.begin(now_ns) {
-            self.note_and_read(node, id, Some(ticket));
-        } else {
-            let (group, deadline_ns) = (reading.group, reading.deadline_ns);
-            self.ask_to_read(node, group, deadline_ns, Asker::Read(id));
-        }
-    }
-
-    /// A quorum has confirmed the leader since the read came.
-    pub(crate) fn may_read(&mut self, node: usize, id: u64) {
-        self.note_and_read(node, id, None);
-    }
-
-    fn note_and_read(
-        &mut self,
-        node: usize,
-        id: u64,
-        leased: Option<stator_consensus::ReadTicket>,
-    ) {
-        let Some(process) = &mut self.nodes[node].process else { return };
-        let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.lifecycle.replicas.get(reading.group) else { return };
-        let noted = replica.data.note().zip(replica.view.begin_unleased());
-        let Some((data, unleased)) = noted else {
-            let leader = replica.view.leader();
-            return self.read_refused(node, id, Refusal::NotLeader(leader));
-        };
-        reading.noted = Some(NotedBefore { leased, unleased, data });
-        reading.found = None;
-        let mut delay = self.read_delay();
-        if leased.is_some() {
-            self.pause_reader(node, id);
-            if std::mem::take(&mut self.nodes[node].engine_fails_at_read) {
-                // At the latest: it reads as soon as the engine has lost something.
-                delay = SECOND;
-                if let Some(process) = &mut self.nodes[node].process {
-                    process.interrupted_readings.push(id);
-                }
-                self.strike(Fault::EngineFails { node });
-            }
-        }
-        self.after(delay, node, Step::Read(id));
-    }
-
-    /// Pauses a node in the middle of a read, if that is planned, and has callers turn to what is being read.
-    fn pause_reader(&mut self, node: usize, id: u64) {
-        let Some(for_ns) = self.nodes[node].pauses_at_read else { return };
-        if self.callers.focus(id, self.now + for_ns) {
+    /// Starts the faults that wait for a read under a lease. If the engine fails, the result resolves when the engine has lost data.
+    fn disturb_read(&mut self, node: usize, attempt: u64) -> Option<oneshot::Receiver<()>> {
+        // Meanwhile, other callers write the item.
+        if let Some(for_ns) = self.nodes[node].pauses_at_read
+            && self.callers.focus(attempt, self.now + for_ns)
+        {
             self.nodes[node].pauses_at_read = None;
             self.pause(node, for_ns);
         }
+        if !std::mem::take(&mut self.nodes[node].engine_fails_at_read) {
+            return None;
+        }
+        let (sender, reopened) = oneshot::channel();
+        self.nodes[node].process.as_mut()?.interrupted_reads.push(sender);
+        self.strike(Fault::EngineFails { node });
+        Some(reopened)
     }
 
-    fn read_delay(&mut self) -> Ns {
+    fn strong_read_delay(&mut self) -> Ns {
         match self.rng.below(100) {
             0 => self.rng.between(50 * MS, 1500 * MS),
             1..=5 => self.rng.between(MS, 50 * MS),
@@ -100,47 +116,38 @@ impl World {
         }
     }
 
-    /// Reads the engine, or looks a second time at what was noted before.
-    pub(crate) fn read_step(&mut self, node: usize, id: u64) {
-        let state = &mut self.nodes[node];
-        let Some(process) = &mut state.process else { return };
-        let Some(reading) = process.readings.get_mut(&id) else { return };
-        let Some(replica) = process.lifecycle.replicas.get(reading.group) else { return };
-        if reading.found.is_none() {
-            match partition::get(state.engine.as_ref(), &replica.spec, &reading.key) {
-                Ok(found) => reading.found = Some(found),
-                Err(error) => return self.fail(format!("node {node} cannot read: {error:?}")),
-            }
-            // Who has read an engine that is being restored looks again when it is whole, if nothing holds it back.
-            let delay = match replica.data.note().is_none() {
-                true => self.rng.between(20 * MS, 200 * MS),
-                false => self.read_delay(),
-            };
-            return self.after(delay, node, Step::Read(id));
-        }
-        let Some(noted) = reading.noted else { return };
-        let now_ns = state.clock.monotonic_ns(self.now);
-        let is_still = replica.data.holds(noted.data)
-            && match noted.leased {
-                Some(ticket) => replica.view.holds(ticket, now_ns),
-                None => replica.view.holds_unleased(noted.unleased),
-            };
-        if !is_still && !planted(Mutation::NoSecondLook) {
-            self.reached.one("lease reads begun again");
-            return self.try_read(node, id);
-        }
-        self.reached.one(if noted.leased.is_some() { "lease reads" } else { "read-index reads" });
-        if let Some(reading) = process.readings.remove(&id)
-            && let Some(found) = reading.found
-        {
-            self.reply(reading.attempt, Reply::Found(found));
+    fn eventual_read_delay(&mut self) -> Ns {
+        match self.rng.below(100) {
+            // Long enough for the data to be replaced, or lost and applied again.
+            0..=14 => self.rng.between(MS, 200 * MS),
+            _ => self.rng.between(US, 50 * US),
         }
     }
 
-    pub(crate) fn read_refused(&mut self, node: usize, id: u64, refusal: Refusal) {
-        let Some(process) = &mut self.nodes[node].process else { return };
-        if let Some(reading) = process.readings.remove(&id) {
-            self.reply(reading.attempt, Reply::Refused(refusal));
+    /// Reads a random item from a random replica, and schedules the next such read.
+    pub(crate) fn read_any_replica(&mut self) {
+        if !self.has_faults() {
+            return;
         }
+        self.queue.push(self.now + self.rng.between(2 * MS, 40 * MS), Action::EventualRead);
+        let (node, item) = match self.last_eventual_read {
+            // A second read of the same item shows whether the replica goes back in time.
+            Some(last) if self.rng.chance(500) => last,
+            _ => (self.rng.index(NODES), self.callers.any_item(&mut self.rng)),
+        };
+        self.last_eventual_read = Some((node, item));
+        self.start_eventual_read(node, item);
+    }
+
+    /// Reads each contended item from a node, because its data is about to be replaced or was just replaced.
+    pub(crate) fn read_contended_items(&self, node: usize) {
+        for item in self.callers.contended_items() {
+            self.start_eventual_read(node, item);
+        }
+    }
+
+    fn start_eventual_read(&self, node: usize, item: usize) {
+        let (life, item) = (self.nodes[node].life, self.callers.items[item].name.clone());
+        self.start_on(node, |endpoint| endpoint.read_eventually(life, item));
     }
 }

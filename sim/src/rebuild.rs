@@ -1,17 +1,11 @@
 //! A node whose engine is lost rebuilds it from its log and from the other nodes.
 
-use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
 
-use stator_consensus::GroupId;
-use stator_consensus::group::FIRST_MARK;
-use stator_replicas::inventory::recovered_without_data;
-use stator_replicas::lifecycle::{create, first_mark};
-use stator_storage::engine::Engine as _;
-use stator_storage::log::GroupRecovery;
-use stator_storage::partition::PartitionSpec;
-
+use crate::endpoint::Endpoint;
 use crate::faults::CrashKind;
-use crate::items::{NODES, founded, partition_spec};
+use crate::items::{NODES, Shape, founded, partition_spec};
 use crate::time::{MS, SECOND};
 use crate::world::{World, new_engine};
 
@@ -22,7 +16,7 @@ impl World {
             let state = &self.nodes[other];
             let process = state.process.as_ref().filter(|_| !state.paused && !state.is_rebuilding);
             process.is_some_and(|process| {
-                process.lifecycle.replicas.all().iter().all(|it| it.data.note().is_some())
+                process.resources.replicas.all().iter().all(|it| it.data.note().is_some())
             })
         };
         let has_only_copies = self.plan.shape.small || self.plan.shape.late;
@@ -43,52 +37,21 @@ impl World {
         let for_ns = self.rng.between(SECOND, 3 * SECOND);
         self.fill_logs(for_ns, 0);
     }
+}
 
-    /// Creates the replicas that the log knows and the engine does not contain. Those of other tables follow when the node looks at the catalog.
-    pub(crate) fn restore_lost(
-        &mut self,
-        node: usize,
-        lost: BTreeMap<GroupId, GroupRecovery>,
-    ) -> Result<(), String> {
-        if let Some(process) = &mut self.nodes[node].process {
-            process.lost = lost;
+impl Endpoint {
+    /// Restores the replicas that the run began with, which are not in the catalog, and waits for the end of the rebuild.
+    pub(crate) async fn rebuild(self: Arc<Self>, shape: Shape) {
+        let node = self.node;
+        let specs: Vec<_> = founded().map(|group| partition_spec(group, node, shape)).collect();
+        while self.lifecycle.create_replicas(specs.clone(), false).await.is_err() {
+            self.world.delay(|_| 100 * MS).await;
         }
-        for group in founded() {
-            let spec = partition_spec(group, node, self.plan.shape);
-            self.restore_replica(node, &spec)?;
-        }
-        Ok(())
-    }
-
-    /// Creates a replica, if the log knows it and the engine does not contain it.
-    pub(crate) fn restore_replica(
-        &mut self,
-        node: usize,
-        spec: &PartitionSpec,
-    ) -> Result<(), String> {
-        let Some(process) = &mut self.nodes[node].process else { return Ok(()) };
-        let Some(known) = process.lost.get(&spec.group) else { return Ok(()) };
-        let recovered = recovered_without_data(known);
-        let first = (recovered.applied == FIRST_MARK).then(|| first_mark(spec));
-        let created = create(process.lifecycle.engine.as_ref(), &[(spec.clone(), first)]);
-        created.map_err(|error| error.to_string())?;
-        process.lifecycle.start(spec.clone(), recovered, false, true)?;
-        process.lost.remove(&spec.group);
-        self.groups.insert(spec.group);
-        self.reached.one("replicas rebuilt");
-        Ok(())
-    }
-
-    /// The rebuild ends when every replica has its data, durably.
-    pub(crate) fn end_rebuild(&mut self, node: usize) {
-        let state = &mut self.nodes[node];
-        let Some(process) = state.process.as_ref().filter(|_| state.is_rebuilding) else { return };
-        let is_gone = |group: &GroupId| process.lifecycle.replicas.is_gone(*group);
-        let all_begun = process.lost.keys().all(is_gone);
-        let all_open = process.lifecycle.replicas.all().iter().all(|it| it.data.note().is_some());
-        if all_begun && all_open && state.engine.flush().is_ok() {
-            state.is_rebuilding = false;
-            self.reached.one("engines rebuilt");
-        }
+        let delete_marker = || {
+            self.world.update(move |world| world.nodes[node].is_rebuilding = false);
+            Ok::<_, Infallible>(())
+        };
+        self.lifecycle.finish_rebuild(delete_marker).await;
+        self.world.count("engines rebuilt");
     }
 }

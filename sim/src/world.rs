@@ -6,23 +6,21 @@ use std::sync::Arc;
 use stator_consensus::{GroupId, PeerMessage};
 use stator_storage::disk::CrashDisk;
 use stator_storage::engine::memory::MemoryEngine;
-use stator_storage::partition::{Deletion, Merge, PartitionSpec};
+use tokio::sync::oneshot;
 
 use crate::callers::{Callers, Reply};
-use crate::catalog::carry::{Errand, OrderOf, Tasks};
-use crate::catalog::orders::Done;
 use crate::drive::Loop;
-use crate::eventual::Eventual;
 use crate::faults::{Fault, Moment};
 use crate::following;
 use crate::invariants::durable_log::Shadow;
 use crate::invariants::{Holds, Invariants, Violation};
 use crate::items::{NODES, founded};
 use crate::network::Network;
-use crate::node::{Node, SnapshotParcel};
+use crate::node::Node;
 use crate::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
 use crate::reached::Reached;
 use crate::rng::Rng;
+use crate::tasks::Tasks;
 use crate::time::{MS, NodeClock, Ns, Queue, SECOND};
 use crate::trace::Trace;
 
@@ -35,32 +33,22 @@ pub(crate) enum Action {
     Message { from: usize, to: usize, message: PeerMessage },
     /// A sign of life arrives.
     Ping { from: usize, to: usize },
-    /// A snapshot has arrived.
-    Snapshot { from: usize, to: usize, parcel: Box<SnapshotParcel> },
-    /// The sender hears how the sending of a snapshot ended.
-    SnapshotEnd { from: usize, life: u64, message: Box<PeerMessage>, arrived: bool },
     /// A caller's request arrives.
     Request { node: usize, attempt: u64 },
     /// A caller is answered.
     Reply { attempt: u64, reply: Box<Reply> },
     /// Somebody reads from any replica.
-    Glance,
-    /// What another region has written arrives.
-    Delivery { group: GroupId, merge: Box<Merge> },
+    EventualRead,
     /// A caller does something.
     Caller { caller: usize },
     /// A caller sends a call again.
     Again { call: u64 },
     /// A caller has waited too long.
     Impatience { caller: usize, call: u64 },
-    /// Something came of a task's order.
-    OrderDone { of: OrderOf, done: Box<Done> },
-    /// A task wants something done at a node, in this life of it.
-    Errand { node: usize, life: u64, of: OrderOf, errand: Errand },
-    /// A task's request arrives.
-    Asked { node: usize, attempt: u64 },
-    /// A task's request is sent again.
-    AskAgain { attempt: u64 },
+    /// A task's timer fires.
+    Timer(oneshot::Sender<()>),
+    /// A task continues after a pause of its process.
+    Poll(u64),
     /// A fault begins.
     Fault(Fault),
     /// A fault ends.
@@ -78,22 +66,8 @@ pub(crate) enum Action {
 pub(crate) enum Step {
     /// One of its loops runs.
     Run(Loop),
-    /// A strong read goes on.
-    Read(u64),
-    /// An eventually consistent read goes on.
-    Glance(u64),
-    /// A snapshot for a follower is read on.
-    Cut(GroupId),
     /// Leaders do what nobody asks for.
     Upkeep,
-    /// The node looks at the catalog.
-    Catalog,
-    /// A replica is created.
-    Create(OrderOf, Box<PartitionSpec>, bool),
-    /// Removals go on.
-    Remove,
-    /// Some of what is left of a removed replica is deleted.
-    Delete(Box<Deletion>),
     /// The engine's disk is still full.
     EngineFull,
 }
@@ -115,7 +89,8 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) nodes: Vec<Node>,
     pub(crate) callers: Callers,
-    pub(crate) eventual: Eventual,
+    /// The node and the item of the last eventually consistent read.
+    pub(crate) last_eventual_read: Option<(usize, usize)>,
     pub(crate) tasks: Tasks,
     /// All groups that there are or were.
     pub(crate) groups: BTreeSet<GroupId>,
@@ -139,8 +114,8 @@ impl World {
             queue: Queue::new(),
             network: Network::new(rng.fork()),
             callers: Callers::new(rng.fork(), &plan),
-            eventual: Eventual::new(seed),
-            tasks: Tasks::default(),
+            last_eventual_read: None,
+            tasks: Tasks::new(),
             groups: founded().collect(),
             rng,
             plan,
@@ -169,8 +144,8 @@ impl World {
         for caller in 0..self.plan.callers {
             self.queue.push(SECOND + caller as Ns, Action::Caller { caller });
         }
-        self.begin_stories();
-        self.queue.push(SECOND, Action::Glance);
+        self.start_table_clients();
+        self.queue.push(SECOND, Action::EventualRead);
         self.run_until(SAFETY_NS);
         while self.callers.finished() < OPERATIONS_MIN
             && self.now < 2 * SAFETY_NS
@@ -182,7 +157,7 @@ impl World {
         self.make_whole();
         self.callers.begin_last_reads();
         let bound = self.now + LIVENESS_NS;
-        let is_done = |world: &Self| world.callers.is_done() && world.tasks.are_over();
+        let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
         while self.now < bound && !is_done(self) && self.failure.is_none() {
             self.run_until(self.now + SECOND);
         }
@@ -210,6 +185,7 @@ impl World {
                 Some((at, action)) if at < end => {
                     self.now = at;
                     self.act(action);
+                    self.run_tasks();
                     self.wake_loops();
                 }
                 Some((at, action)) => {
@@ -224,6 +200,11 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Whether faults still occur.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.phase == Phase::Safety
     }
 
     /// An invariant that does not hold ends the run.
@@ -250,7 +231,8 @@ impl World {
     fn describe(&mut self) {
         for (node, state) in self.nodes.iter().enumerate() {
             let Some(process) = &state.process else { continue };
-            self.trace.note(self.now, format_args!("{node} log {:?}", process.log.stats()));
+            self.trace
+                .note(self.now, format_args!("{node} log {:?}", process.resources.log.stats()));
             for group in &self.groups {
                 if let Some(status) = process.status(*group) {
                     self.trace.note(self.now, format_args!("{node} group {} {status:?}", group.0));
@@ -278,21 +260,14 @@ impl World {
             Action::Ping { from, to } => {
                 self.tell(to, stator_consensus::Event::Ping(crate::items::node_id(from)));
             }
-            Action::Snapshot { from, to, parcel } => self.snapshot_arrives(from, to, *parcel),
-            Action::SnapshotEnd { from, message, arrived, .. } => {
-                self.snapshot_ended(from, &message, arrived);
-            }
             Action::Request { node, attempt } => self.request_arrives(node, attempt),
             Action::Reply { attempt, reply } => self.reply_arrives(attempt, &reply),
-            Action::Glance => self.glance(),
-            Action::Delivery { group, merge } => self.delivery_arrives(group, &merge),
+            Action::EventualRead => self.read_any_replica(),
             Action::Caller { caller } => self.caller_acts(caller),
             Action::Again { call } => self.again(call),
             Action::Impatience { caller, call } => self.caller_gives_up(caller, call),
-            Action::OrderDone { of, done } => self.order_done(of, *done),
-            Action::Errand { node, of, errand, .. } => self.errand_arrives(node, of, errand),
-            Action::Asked { node, attempt } => self.asked_arrives(node, attempt),
-            Action::AskAgain { attempt } => self.ask_again(attempt),
+            Action::Timer(timer) => drop(timer),
+            Action::Poll(task) => self.poll_task(task),
             Action::Fault(fault) => self.strike(fault),
             Action::Mend(fault) => self.mend(&fault),
             Action::Late { group, node } => self.begin_late(group, node),
@@ -305,16 +280,8 @@ impl World {
     fn admit(&mut self, action: Action) -> Option<Action> {
         let (at, life) = match &action {
             Action::Step { node, life, .. } => (*node, Some(*life)),
-            Action::SnapshotEnd { from, life, .. } => (*from, Some(*life)),
-            Action::Message { to, .. } | Action::Ping { to, .. } | Action::Snapshot { to, .. } => {
-                (*to, None)
-            }
-            Action::Request { node, .. } | Action::Asked { node, .. } => (*node, None),
-            Action::Errand { node, life, .. } => (*node, Some(*life)),
-            Action::OrderDone { of, .. } => match of.home {
-                Some((node, life)) => (node, Some(life)),
-                None => return Some(action),
-            },
+            Action::Message { to, .. } | Action::Ping { to, .. } => (*to, None),
+            Action::Request { node, .. } => (*node, None),
             _ => return Some(action),
         };
         let node = &mut self.nodes[at];
@@ -331,14 +298,7 @@ impl World {
     fn step(&mut self, node: usize, step: Step) {
         match step {
             Step::Run(which) => self.run_loop(node, which),
-            Step::Read(reading) => self.read_step(node, reading),
-            Step::Glance(id) => self.glance_step(node, id),
-            Step::Cut(group) => self.cut_snapshot(node, group),
-            Step::Catalog => self.look_at_catalog(node),
             Step::Upkeep => self.look_after_groups(node),
-            Step::Create(of, spec, fresh) => self.create_replica(node, of, &spec, fresh),
-            Step::Remove => self.continue_removals(node),
-            Step::Delete(deletion) => self.delete_some(node, deletion),
             Step::EngineFull => self.engine_is_full(node),
         }
     }
@@ -349,7 +309,6 @@ impl World {
         self.after(every, node, Step::Upkeep);
         self.ask_for_sums(node);
         self.follow_changes(node);
-        self.end_rebuild(node);
     }
 
     /// Something that a process will do.
@@ -388,6 +347,7 @@ fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
         cut_off_leased: None,
         is_rebuilding: false,
         full_times: 0,
+        free_bytes: Arc::new(u64::MAX.into()),
         slow_disk_until: 0,
         slow_engine_until: 0,
     }

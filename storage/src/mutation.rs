@@ -3,9 +3,6 @@
 //! Each bug breaks a rule of the design, see `docs/rules.md`. Without the feature `mutations`, [`planted`] always returns false,
 //! and the compiler removes the bugs. No other feature enables it, and it does not compile without debug assertions.
 //!
-//! A few bugs are in code that the simulator replaces with its own version. These bugs name a *twin*: a test that fails if the node's own code has
-//! the bug.
-//!
 //! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to one. Instead, there are bugs
 //! that queue too many entries for a stalled engine, and that do not restore a failed one.
 
@@ -32,10 +29,8 @@ pub enum Mutation {
     /// R5: several read index requests have the same context.
     ContextReused,
     /// R5: the lease and the data generation are not checked again after a read.
-    /// Twin: `what_was_read_while_the_lease_ended_is_no_strong_read` in `server/src/serve/local/tests.rs`.
     NoSecondLook,
-    /// R5: an eventually consistent read does not check whether the replica's data is complete.
-    /// Twin: `what_was_read_while_the_data_were_replaced_does_not_count` in `server/src/serve/local/tests.rs`.
+    /// R5: an eventually consistent read does not check whether the replica's data was replaced meanwhile.
     EventualUnchecked,
     /// R6: an acknowledgement is sent before the log has synced what it acknowledges.
     AckBeforeSync,
@@ -131,6 +126,8 @@ pub enum Mutation {
     FlushFailureIgnored,
     /// A replica that leads again uses facts that it cached when it led before.
     KnownForEver,
+    /// A global index or another region does not receive the last version of a delivery.
+    VersionNotDelivered,
 }
 
 impl Mutation {
@@ -190,6 +187,7 @@ impl Mutation {
         Self::FormerPlaceStays,
         Self::LivesForEver,
         Self::KnownForEver,
+        Self::VersionNotDelivered,
         Self::SnapshotBlocked,
         Self::FlushFailureIgnored,
     ];

@@ -38,7 +38,7 @@ impl FaultyCluster {
     }
 }
 
-impl Cluster for FaultyCluster {
+impl Records for &FaultyCluster {
     async fn tables(&self) -> Result<Vec<TableRecord>> {
         Ok(self.tables.clone())
     }
@@ -56,10 +56,6 @@ impl Cluster for FaultyCluster {
         Ok(())
     }
 
-    async fn outlast_leases(&self) {
-        self.outlasted.store(true, Ordering::Relaxed);
-    }
-
     async fn free_name(&self, table: &TableRecord) -> Result<()> {
         let may_be_read = self.away.is_some() && !self.outlasted.load(Ordering::Relaxed);
         assert!(!may_be_read, "who does not answer may lead the old table still");
@@ -68,6 +64,16 @@ impl Cluster for FaultyCluster {
 
     async fn forget_dropped(&self, id: u32) -> Result<()> {
         self.write(id, &self.forgotten)
+    }
+}
+
+impl Cluster for FaultyCluster {
+    fn records(&self) -> impl Records {
+        self
+    }
+
+    async fn outlast_leases(&self) {
+        self.outlasted.store(true, Ordering::Relaxed);
     }
 
     async fn ensure(

@@ -133,9 +133,7 @@ impl Outbound for OnePeer {
     fn ping(&self, _: NodeId) {}
 
     fn set_off(&self) {}
-    fn send_snapshot(&self, _: NodeId, _: PeerMessage) {}
-    fn snapshot_wanted(&self, _: GroupId, _: ReplicaId) {}
-    fn snapshot_over(&self, _: GroupId) {}
+    fn order_snapshot(&self, _: Order) {}
 }
 
 /// The largest batch that the log accepts.

@@ -20,6 +20,7 @@ use stator_model::error::ErrorCode;
 use stator_model::{Error, ErrorKind, Request, Result};
 use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::feeds::FeedProgress;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(crate) use self::capacity::{AnswerSpace, Capacity, Permit, request_bytes};
@@ -27,7 +28,6 @@ pub(crate) use self::capacity::{AnswerSpace, Capacity, Permit, request_bytes};
 pub(crate) use self::writes::LOGS_FULL;
 pub(crate) use self::writes::RETRY_AFTER;
 use crate::config::NodeConfig;
-use crate::feeds::Feeds;
 use crate::metrics::Metrics;
 use crate::node::state::NodeState;
 use crate::peers::Peers;
@@ -93,7 +93,7 @@ pub(crate) struct Admission {
     state: Arc<NodeState>,
     replicas: Arc<Replicas>,
     disk_space: Arc<DiskSpace>,
-    feeds: Arc<Feeds>,
+    feeds: Arc<FeedProgress>,
     peers: Option<Arc<Peers>>,
     metrics: Arc<Metrics>,
 }
@@ -104,7 +104,7 @@ pub(crate) struct AdmissionContext {
     pub(crate) state: Arc<NodeState>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,
-    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) feeds: Arc<FeedProgress>,
     pub(crate) peers: Option<Arc<Peers>>,
     pub(crate) metrics: Arc<Metrics>,
 }

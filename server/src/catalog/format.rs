@@ -52,7 +52,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
 
 /// Reads the cluster's format, and takes the next step to raise it if this node leads the catalog and every node knows the next one.
 pub(crate) async fn step(node: &Inner, cx: &CallContext) -> Result<()> {
-    let cluster = node.service.catalog_get(record_key("cluster", "cluster"), cx).await?;
+    let cluster = node.service.records(cx).get(record_key("cluster", "cluster")).await?;
     let cluster = cluster.unwrap_or_default();
     let written = check(node, &cluster)?;
     let next = written + 1;
@@ -100,7 +100,7 @@ pub(crate) fn check(node: &Inner, cluster: &Item) -> Result<u32> {
 /// Whether every node of the cluster answers that it knows a format. A founder that has no record yet may be starting.
 async fn all_know(node: &Inner, format: u32, cluster: &Item, cx: &CallContext) -> Result<bool> {
     let founders = number(cluster, "founders").map_or(0, u64::from);
-    let records = node.service.node_records(cx).await?;
+    let records = node.service.records(cx).nodes().await?;
     let mut others: BTreeSet<NodeId> = records.iter().map(|record| record.id).collect();
     others.extend((1..=founders).map(NodeId));
     others.remove(&node.own);

@@ -133,7 +133,7 @@ impl Service {
         name: &str,
         cx: &CallContext,
     ) -> Result<Option<TableRecord>> {
-        let item = self.catalog_get(record_key(kind_of(name), name), cx).await?;
+        let item = self.records(cx).get(record_key(kind_of(name), name)).await?;
         item.map(|item| TableRecord::from_item(&item)).transpose()
     }
 

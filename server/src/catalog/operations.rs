@@ -15,7 +15,7 @@ use stator_model::schema::{ReplicaStatus, TableDescription, TableStatus};
 use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
 use crate::catalog::indexes::{IndexRecord, entries_of};
-use crate::catalog::placement::{Candidate, loads, place};
+use crate::catalog::placement::{self, Candidate, place};
 use crate::catalog::records::TableRecord;
 #[cfg(not(feature = "grpc"))]
 use crate::catalog::regions::RegionsRecord;
@@ -62,7 +62,7 @@ pub(crate) async fn create_table_with(
     if node.service.table_record(&request.table_name, cx).await?.is_some() {
         return Err(exists());
     }
-    let tables = node.service.table_records(cx).await?;
+    let tables = node.service.records(cx).tables().await?;
     let created_ms = node.clock.wall_ms();
     let settings = settings(first_settings(node, request, created_ms)?);
     // The entries of an index do not count as a table.
@@ -75,8 +75,7 @@ pub(crate) async fn create_table_with(
         let error = Error::new(ErrorKind::LimitExceeded, what);
         return Err(error.with_code(ErrorCode::TooManyTables));
     }
-    let id = node.service.catalog_next_id("table", cx).await?;
-    let id = u32::try_from(id).map_err(|_| Error::internal("the table ids are used up"))?;
+    let id = node.service.records(cx).next_table_id().await?;
     let candidates = candidates(node, &tables, cx).await?;
     let partitions = request.partitions.unwrap_or(node.config.table_partitions);
     let factor = REPLICATION_FACTOR.min(node.catalog.founders());
@@ -91,7 +90,7 @@ pub(crate) async fn create_table_with(
         options,
         partitions: place(id, partitions, factor, candidates),
     };
-    if !node.service.catalog_create(&record.to_item(), cx).await? {
+    if !node.service.records(cx).create(&record.to_item()).await? {
         return Err(exists());
     }
     Ok(record)
@@ -103,15 +102,10 @@ async fn candidates(
     tables: &[TableRecord],
     cx: &CallContext,
 ) -> Result<Vec<Candidate>> {
-    let loads = loads(tables.iter().flat_map(|table| &table.partitions));
-    let nodes = node.service.node_records(cx).await?;
+    let nodes = node.service.records(cx).nodes().await?;
     let answering = answering_nodes(node, nodes.iter().map(|node| node.id)).await;
-    let candidates = nodes.into_iter().map(|node| {
-        let (replicas, first_ranked) = loads.get(&node.id).copied().unwrap_or_default();
-        let answers = answering.contains(&node.id);
-        Candidate { node: node.id, zone: node.zone, answers, replicas, first_ranked }
-    });
-    let candidates: Vec<Candidate> = candidates.collect();
+    let nodes = nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
+    let candidates = placement::candidates(tables, nodes);
     if candidates.len() < REPLICATION_FACTOR.min(node.catalog.founders()) {
         let what = "The cluster is still starting: not all founding nodes have joined";
         let error = Error::new(ErrorKind::LimitExceeded, what);
@@ -137,7 +131,7 @@ pub(crate) async fn list_tables(
     let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
     let after = request.exclusive_start_table_name.as_deref();
     // One more than the limit shows whether there is a next page.
-    let items = node.service.catalog_list("table", after, Some(limit + 1), cx).await?;
+    let items = node.service.records(cx).list("table", after, Some(limit + 1)).await?;
     let mut table_names: Vec<String> = items
         .iter()
         .filter_map(|item| item.get("id").and_then(AttributeValue::as_s))
@@ -189,7 +183,7 @@ pub(crate) async fn change_table(
             new.settings = new.settings.with_regions(regions);
         }
         new.options = options(&new)?;
-        if new == record || node.service.catalog_change(&record, &new, cx).await? {
+        if new == record || node.service.records(cx).change(&record, &new).await? {
             return Ok(new);
         }
     }
@@ -210,7 +204,7 @@ pub(super) async fn change_record(
     for _ in 0..ATTEMPTS {
         let record = existing_table(node, name, cx).await?;
         let new = change(&record)?;
-        if new == record || node.service.catalog_change(&record, &new, cx).await? {
+        if new == record || node.service.records(cx).change(&record, &new).await? {
             return Ok(new);
         }
     }

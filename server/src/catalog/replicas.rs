@@ -10,21 +10,20 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
+use stator_storage::partition::{PartitionOutcome, PartitionRequest, TableSettings};
 use tokio::time::{Instant, timeout};
 
-use super::reconcile::{Cluster, reconcile};
-use super::records::{
-    CATALOG_GROUP, PartitionRecord, TableRecord, dropped_from_item, dropped_to_item, record_key,
-};
+use super::reconcile::{Cluster, Records, reconcile};
+use super::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use crate::catalog::reconcile_loop::ReconcileTask;
-use crate::context::CallContext;
 use crate::node::Inner;
+use crate::routing::Attempt;
 use crate::status::replica_statuses;
-use crate::upkeep::changes::apply_settings;
 
 /// The timeout of a read or write of the catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +34,8 @@ const REPLICAS_TIMEOUT: Duration = Duration::from_secs(10);
 const SKIP_AFTER: Duration = Duration::from_secs(1);
 /// How long a skipped node may take to answer before the next pass.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
+/// How many partitions apply settings at the same time.
+const PARTITIONS_AT_ONCE: usize = 32;
 
 /// Creates and removes the replicas of all tables.
 #[derive(Default)]
@@ -63,10 +64,6 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn cx(&self) -> CallContext {
-        self.node.background_context(CATALOG_TIMEOUT)
-    }
-
     fn skipped(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -103,34 +100,12 @@ impl Pass<'_> {
 }
 
 impl Cluster for Pass<'_> {
-    async fn tables(&self) -> Result<Vec<TableRecord>> {
-        self.node.service.table_records(&self.cx()).await
-    }
-
-    async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {
-        let items = self.node.service.catalog_list("dropped", None, None, &self.cx()).await?;
-        items.iter().map(dropped_from_item).collect()
-    }
-
-    async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
-        self.node.service.catalog_change(from, to, &self.cx()).await
-    }
-
-    async fn note_dropped(&self, table: &TableRecord) -> Result<()> {
-        self.node.service.catalog_put(&dropped_to_item(table), &self.cx()).await
+    fn records(&self) -> impl Records {
+        self.node.service.records(&self.node.background_context(CATALOG_TIMEOUT))
     }
 
     async fn outlast_leases(&self) {
         tokio::time::sleep(self.node.config.timing.election_timeout()).await;
-    }
-
-    async fn free_name(&self, table: &TableRecord) -> Result<()> {
-        self.node.service.catalog_free_name(table, &self.cx()).await
-    }
-
-    async fn forget_dropped(&self, id: u32) -> Result<()> {
-        let key = record_key("dropped", &id.to_string());
-        self.node.service.catalog_delete(key, &self.cx()).await
     }
 
     async fn ensure(
@@ -200,6 +175,26 @@ impl Cluster for Pass<'_> {
         };
         self.call(at, call).await.into_iter().flatten().map(GroupId).collect()
     }
+}
+
+/// Applies the settings of a table to those of its partitions that this node leads. Returns the groups that have applied them.
+pub(crate) async fn apply_settings(
+    node: &Inner,
+    groups: &[u64],
+    settings: &TableSettings,
+    timeout: Duration,
+) -> Vec<u64> {
+    let cx = node.background_context(timeout);
+    let configured = groups.iter().copied().map(|group| {
+        let (cx, request) = (&cx, PartitionRequest::Configure(settings.clone()));
+        async move {
+            let replica = node.replicas.get(GroupId(group))?;
+            let done = node.service.write_here(&replica, request, cx).await;
+            matches!(done, Attempt::Done(Ok(PartitionOutcome::Done))).then_some(group)
+        }
+    });
+    let configured = futures::stream::iter(configured).buffer_unordered(PARTITIONS_AT_ONCE);
+    configured.filter_map(std::future::ready).collect().await
 }
 
 /// Limits the work of this node to the time that another node has.

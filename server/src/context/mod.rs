@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use stator_consensus::{GroupId, NodeId};
 use stator_model::limits::PAGE_BYTES_MAX;
+pub(crate) use stator_replicas::reads::Freshness;
 
 /// How many bytes of the client's largest message are reserved for keys, positions in streams, and field tags.
 const RESERVED_BYTES: usize = 128 << 10;
@@ -16,21 +17,6 @@ const RESERVED_BYTES: usize = 128 << 10;
 /// The longest deadline of a request, unless the node's own setting is longer. A request that waits, for example for a quorum, uses
 /// memory and a place in admission control.
 pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// How fresh a read must be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Freshness {
-    /// It returns every write that was answered before the read arrived. Only the leader serves it.
-    Strong,
-    /// It may return older data. Any replica serves it.
-    Eventual,
-}
-
-impl Freshness {
-    pub(crate) const fn of(consistent_read: bool) -> Self {
-        if consistent_read { Self::Strong } else { Self::Eventual }
-    }
-}
 
 /// The context of a request.
 #[derive(Clone, Debug)]

@@ -48,7 +48,7 @@ impl ReconcileTask for IndexTask {
 
 /// Does the next step for each index. Returns whether nothing is left to do.
 async fn update_all_indexes(node: &Inner) -> Result<bool> {
-    let tables = node.service.table_records(&node.background_context(CATALOG_TIMEOUT)).await?;
+    let tables = node.service.records(&node.background_context(CATALOG_TIMEOUT)).tables().await?;
     let mut is_done = true;
     for table in &tables {
         let step = match table.settings.index_of {
@@ -85,7 +85,8 @@ async fn delete_unused_entries(
     }
     let deleting = TableRecord { status: TableStatus::Deleting, ..entries.clone() };
     node.service
-        .catalog_change(entries, &deleting, &node.background_context(CATALOG_TIMEOUT))
+        .records(&node.background_context(CATALOG_TIMEOUT))
+        .change(entries, &deleting)
         .await?;
     Ok(false)
 }
@@ -123,7 +124,7 @@ async fn update_indexes_of(
         // The partitions do not need to know this change, so the version of the settings stays.
         let settings = SettingsRecord { indexes, ..table.settings.clone() };
         let new = TableRecord { settings, ..table.clone() };
-        node.service.catalog_change(table, &new, &node.background_context(CATALOG_TIMEOUT)).await?;
+        node.service.records(&node.background_context(CATALOG_TIMEOUT)).change(table, &new).await?;
         return Ok(false);
     }
     Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))

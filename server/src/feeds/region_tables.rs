@@ -71,7 +71,7 @@ impl ReconcileTask for RegionTask {
 /// Does the next step for each table that is in several regions. Returns whether nothing is left to do.
 async fn update_regions(node: &Inner, seen: &mut BTreeMap<u32, TableProgress>) -> Result<bool> {
     let cx = node.background_context(CATALOG_TIMEOUT);
-    let tables = node.service.table_records(&cx).await?;
+    let tables = node.service.records(&cx).tables().await?;
     let tables: Vec<_> = tables
         .into_iter()
         .filter(|table| table.settings.regions.is_some() && table.status == TableStatus::Active)
@@ -167,7 +167,7 @@ async fn update_table_regions(
     }
     let settings = table.settings.with_regions(new);
     let cx = node.background_context(CATALOG_TIMEOUT);
-    node.service.catalog_change(table, &TableRecord { settings, ..table.clone() }, &cx).await?;
+    node.service.records(&cx).change(table, &TableRecord { settings, ..table.clone() }).await?;
     Ok(false)
 }
 
@@ -226,7 +226,8 @@ async fn delete_here(
     let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
     if node
         .service
-        .catalog_change(table, &deleting, &node.background_context(CATALOG_TIMEOUT))
+        .records(&node.background_context(CATALOG_TIMEOUT))
+        .change(table, &deleting)
         .await?
     {
         tracing::info!(
@@ -257,8 +258,11 @@ async fn send_regions(
         replicas: replicas_to_wire(&regions.replicas),
         identity: regions.identity,
     };
-    let reply =
-        node.feeds.links.call(endpoints, REGION_TIMEOUT, request, RemoteNode::share_table).await?;
+    let reply = node
+        .regions
+        .links
+        .call(endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
+        .await?;
     let answer: v1::ShareTableResponse = reply.answer;
     replicas_from_wire(&answer.replicas).ok_or_else(|| {
         Error::internal("the other region sent a setting that this version does not support")
@@ -294,7 +298,7 @@ pub(crate) async fn share_table(
             if new != *known && record.status == TableStatus::Active {
                 let settings = record.settings.with_regions(new.clone());
                 let changed = TableRecord { settings, ..record.clone() };
-                if !node.service.catalog_change(record, &changed, cx).await? {
+                if !node.service.records(cx).change(record, &changed).await? {
                     return Err(busy(&record.name));
                 }
                 new

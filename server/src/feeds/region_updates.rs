@@ -81,7 +81,7 @@ async fn describe_table_in(
     table: &str,
 ) -> Result<Option<v1::TableDescription>> {
     let message = v1::DescribeTableRequest { table_name: table.to_owned() };
-    let links = &node.feeds.links;
+    let links = &node.regions.links;
     match links.call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::describe_table).await {
         Ok(reply) => Ok(reply.answer.table),
         Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
@@ -95,7 +95,7 @@ async fn describe_table_in(
 /// `ValidationException` if `region` does not know one of them.
 async fn check_all_known(node: &Inner, region: &RegionRecord, others: Vec<&String>) -> Result<()> {
     let message = v1::ListRegionsRequest {};
-    let links = &node.feeds.links;
+    let links = &node.regions.links;
     let reply =
         links.call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::list_regions).await?;
     let answer: v1::ListRegionsResponse = reply.answer;

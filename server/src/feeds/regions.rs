@@ -55,7 +55,7 @@ fn is_endpoint(endpoint: &str) -> bool {
 
 /// Lists the regions that this cluster knows. Its own is among them once it knows another one.
 pub(crate) async fn region_records(node: &Inner, cx: &CallContext) -> Result<Vec<RegionRecord>> {
-    let items = node.service.catalog_list("region", None, None, cx).await?;
+    let items = node.service.records(cx).list("region", None, None).await?;
     items.iter().map(RegionRecord::from_item).collect()
 }
 
@@ -66,7 +66,8 @@ pub(crate) async fn region_records(node: &Inner, cx: &CallContext) -> Result<Vec
 pub(crate) async fn find_region(node: &Inner, name: &str) -> Result<RegionRecord> {
     let found = node
         .service
-        .catalog_get(record_key("region", name), &node.background_context(TIMEOUT))
+        .records(&node.background_context(TIMEOUT))
+        .get(record_key("region", name))
         .await?;
     let found = found.map(|item| RegionRecord::from_item(&item)).transpose()?;
     found.filter(|region| !region.is_own).ok_or_else(|| {
@@ -81,7 +82,7 @@ pub(crate) async fn own_region(node: &Inner, cx: &CallContext) -> Result<RegionR
     let known = region_records(node, cx).await?.into_iter().find(|region| region.is_own);
     let name = known.map_or_else(|| node.config.region.clone(), |region| region.name);
     check_name(&name)?;
-    let nodes = node.service.node_records(cx).await?;
+    let nodes = node.service.records(cx).nodes().await?;
     let endpoints = nodes.iter().take(ENDPOINTS_MAX).map(|it| format!("http://{}", it.address));
     let cluster_id = node.peers.as_ref().and_then(|peers| peers.cluster_id());
     let cluster_id = cluster_id.ok_or_else(|| {
@@ -113,7 +114,7 @@ pub(crate) async fn add_region(
         )));
     }
     let meet = v1::MeetRequest { region_name: name, from: Some(describe(&own)) };
-    let reply = node.feeds.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
+    let reply = node.regions.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
     // Nothing was written here, and the other cluster can be introduced again.
     let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
     let answer: v1::MeetResponse = reply.answer;
@@ -176,8 +177,8 @@ async fn store_region(
             ),
         ));
     }
-    node.service.catalog_put(&own.to_item(), cx).await?;
-    node.service.catalog_put(&region.to_item(), cx).await
+    node.service.records(cx).put(&own.to_item()).await?;
+    node.service.records(cx).put(&region.to_item()).await
 }
 
 pub(crate) async fn list_regions(
@@ -199,7 +200,7 @@ pub(crate) async fn remove_region(
         let regions = table.settings.regions.as_ref();
         regions.is_some_and(|regions| regions.others().any(|(region, _)| *region == name))
     };
-    let tables = node.service.table_records(cx).await?;
+    let tables = node.service.records(cx).tables().await?;
     let tables: Vec<&TableRecord> = tables.iter().filter(is_in).collect();
     if !tables.is_empty() && !request.is_lost {
         let names: Vec<&str> = tables.iter().take(10).map(|table| &table.name[..]).collect();
@@ -217,11 +218,11 @@ pub(crate) async fn remove_region(
         let regions = regions.without_lost(&name, node.clock.wall_ms());
         let settings = table.settings.with_regions(regions);
         let new = TableRecord { settings, ..table.clone() };
-        if !node.service.catalog_change(table, &new, cx).await? {
+        if !node.service.records(cx).change(table, &new).await? {
             let what = format!("The table {} was changed at the same time: try again", table.name);
             return Err(Error::new(ErrorKind::ResourceInUse, what));
         }
     }
-    node.service.catalog_delete(record_key("region", &name), cx).await?;
+    node.service.records(cx).delete(record_key("region", &name)).await?;
     Ok(v1::RemoveRegionResponse {})
 }

@@ -38,9 +38,9 @@ use super::admission::{Admission as _, ClientAdmission};
 use super::answers::{self, Outgoing, Reservation};
 use super::client::reserve_answer;
 use super::connections::ConnectionState;
-use crate::blocking::run_blocking;
 use crate::dynamodb::{Call, ClientInfo, Refusal};
 use crate::node::Inner;
+use crate::runtime::run_blocking;
 use crate::signature;
 
 const TARGET: &str = "x-amz-target";

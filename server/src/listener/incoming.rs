@@ -23,8 +23,8 @@ use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
 use super::lane;
 use super::messages;
-use crate::fatal::fatal_on_panic;
 use crate::node::Inner;
+use crate::runtime::fatal_on_panic;
 
 /// The pause after the operating system could not accept a connection, for example because too many files are open.
 const PAUSE: Duration = Duration::from_millis(50);

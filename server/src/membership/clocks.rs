@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_consensus::NodeId;
 
-use crate::blocking::run_blocking;
 use crate::clock::cluster::ClockReport;
 use crate::clock::steady::Steady;
 use crate::node::Inner;
+use crate::runtime::run_blocking;
 
 /// How often to compare the clocks.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);

@@ -142,7 +142,7 @@ pub(super) async fn agree_on_cluster(node: &Inner, cx: &CallContext) -> Result<(
         return Ok(());
     }
     let key = record_key("cluster", "cluster");
-    let mut record = node.service.catalog_get(key.clone(), cx).await?;
+    let mut record = node.service.records(cx).get(key.clone()).await?;
     if record.is_none() {
         let mut new = key.clone();
         new.insert(
@@ -158,8 +158,8 @@ pub(super) async fn agree_on_cluster(node: &Inner, cx: &CallContext) -> Result<(
             let list = node.config.initial_nodes.iter().map(|node| node.as_str().into());
             new.insert("initial_nodes".into(), AttributeValue::L(list.collect()));
         }
-        node.service.catalog_create(&new, cx).await?;
-        record = node.service.catalog_get(key, cx).await?;
+        node.service.records(cx).create(&new).await?;
+        record = node.service.records(cx).get(key).await?;
     }
     let record = record.unwrap_or_default();
     format::check(node, &record)?;

@@ -97,7 +97,7 @@ pub(crate) async fn add_node(
     if let Some(why) = check_request(&request, founding::lengths(node)) {
         return Err(Error::new(ErrorKind::Validation, why));
     }
-    let others = node.service.node_records(cx).await?;
+    let others = node.service.records(cx).nodes().await?;
     let is_taken = |node: &&NodeRecord| {
         node.address == request.address && node.incarnation != request.incarnation
     };
@@ -123,7 +123,7 @@ pub(crate) async fn add_node(
         version: request.version,
         incarnation: request.incarnation,
     };
-    node.service.catalog_put(&record.to_item(), cx).await?;
+    node.service.records(cx).put(&record.to_item()).await?;
     let catalog_nodes = node.catalog.nodes().filter_map(|id| {
         let address = address_of(node, id)?;
         Some(wire::NodeAddress { node_id: id.0, address })
@@ -135,16 +135,16 @@ pub(crate) async fn add_node(
 async fn id_for(node: &Inner, incarnation: u64, cx: &CallContext) -> Result<NodeId> {
     let key = record_key("joined", &format!("{incarnation:016x}"));
     let number_of = |item: &Item, name: &str| item.get(name)?.as_n()?.to_u64();
-    if node.service.catalog_get(key.clone(), cx).await?.is_none() {
-        let cluster = node.service.catalog_get(record_key("cluster", "cluster"), cx).await?;
+    if node.service.records(cx).get(key.clone()).await?.is_none() {
+        let cluster = node.service.records(cx).get(record_key("cluster", "cluster")).await?;
         let founders = cluster.and_then(|cluster| number_of(&cluster, "founders"));
         let founders = founders.unwrap_or(node.catalog.founders() as u64);
-        let id = founders + node.service.catalog_next_id("node", cx).await?;
+        let id = founders + node.service.records(cx).next_id("node").await?;
         let mut joined = key.clone();
         joined.insert("node".into(), AttributeValue::N(Number::from(id)));
-        node.service.catalog_create(&joined, cx).await?;
+        node.service.records(cx).create(&joined).await?;
     }
-    let joined = node.service.catalog_get(key, cx).await?;
+    let joined = node.service.records(cx).get(key).await?;
     let id = joined.and_then(|joined| number_of(&joined, "node"));
     id.map(NodeId)
         .ok_or_else(|| Error::internal("the catalog did not return the new node's number"))

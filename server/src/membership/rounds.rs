@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::api::{Query, QueryAnswer};
-use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_storage::partition::query;
 use tokio::time::Instant;
@@ -84,7 +83,7 @@ async fn round(node: &Inner, cx: &CallContext) -> Result<()> {
     founding::agree_on_cluster(node, cx).await?;
     store_own_record(node, cx).await?;
     if let Some(peers) = &node.peers {
-        for record in node.service.node_records(cx).await? {
+        for record in node.service.records(cx).nodes().await? {
             peers.set_address(record.id, &record.address);
             peers.set_incarnation(record.id, record.incarnation);
         }
@@ -92,13 +91,14 @@ async fn round(node: &Inner, cx: &CallContext) -> Result<()> {
             tracing::warn!(%error, "cannot store the identities of the catalog's nodes");
         }
     }
-    create_missed_replicas(node, cx).await
+    node.lifecycle.create_missed_replicas(&node.service.records(cx).tables().await?).await;
+    Ok(())
 }
 
 /// Stores the record of this node in the catalog. A node with the same id and another data directory is another node, and must not vote for it (R8).
 async fn store_own_record(node: &Inner, cx: &CallContext) -> Result<()> {
     let own = &node.record;
-    let known = node.service.catalog_get(record_key("node", &own.id.to_string()), cx).await?;
+    let known = node.service.records(cx).get(record_key("node", &own.id.to_string())).await?;
     let known = known.map(|item| NodeRecord::from_item(&item)).transpose()?;
     if let Some(known) = &known
         && known.incarnation != own.incarnation
@@ -108,7 +108,7 @@ async fn store_own_record(node: &Inner, cx: &CallContext) -> Result<()> {
         return Err(Error::internal(what));
     }
     if known.as_ref() != Some(own) {
-        node.service.catalog_put(&own.to_item(), cx).await?;
+        node.service.records(cx).put(&own.to_item()).await?;
     }
     Ok(())
 }
@@ -127,34 +127,6 @@ pub(super) fn known_by_another_directory(node: &Inner) -> String {
          data{advice}",
         node.own
     )
-}
-
-/// Creates the replicas that were assigned to this node while it was down.
-async fn create_missed_replicas(node: &Inner, cx: &CallContext) -> Result<()> {
-    for table in node.service.table_records(cx).await? {
-        if table.status == TableStatus::Deleting {
-            continue;
-        }
-        for partition in &table.partitions {
-            let is_assigned = partition.members.iter().any(|member| member.node == node.own);
-            if !is_assigned
-                || node.replicas.get(partition.group).is_some()
-                || node.replicas.has_failed(partition.group)
-            {
-                continue;
-            }
-            // Only the first replica of a new group starts an election at once.
-            let is_new_group = table.status == TableStatus::Creating;
-            if let Err(why) = node.lifecycle.create_replica(&table, partition, is_new_group).await {
-                tracing::warn!(
-                    group = partition.group.0,
-                    why,
-                    "cannot create a replica that is assigned to this node"
-                );
-            }
-        }
-    }
-    Ok(())
 }
 
 /// The addresses of the other nodes with replicas of the catalog.

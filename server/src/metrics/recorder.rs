@@ -30,4 +30,12 @@ impl Recorder for Metrics {
     fn snapshot(&self, step: SnapshotStep) {
         Self::snapshot(self, step);
     }
+
+    fn expired(&self, items: usize, late: Duration) {
+        Self::expired(self, items, late);
+    }
+
+    fn change_logs(&self, bytes: u64) {
+        Self::change_logs(self, bytes);
+    }
 }

@@ -7,8 +7,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
-
-use crate::feeds::Receiver;
+use stator_replicas::feeds::Receiver;
 
 /// A table and a region.
 type Labels = [(&'static str, String); 2];

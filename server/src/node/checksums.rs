@@ -5,8 +5,8 @@ use std::sync::Arc;
 use stator_storage::partition::{PartitionChecksum, checksum};
 
 use super::Node;
-use crate::blocking::run_blocking;
 use crate::metrics::Metrics;
+use crate::runtime::run_blocking;
 
 /// The checksum of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,20 +1,22 @@
 //! Starts the loops of a node, and the writer of its log: each on a thread of its own, or as a task of a simulation.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use stator_machine::Machine;
-use stator_replicas::Fatal;
 use stator_replicas::component::{Component, FatalOnPanic, spawn};
-use stator_replicas::mailbox::{Drained, Inbox};
+use stator_replicas::mailbox::{Drained, Inbox, Mailbox, mailbox};
+use stator_replicas::wiring::Loops;
+use stator_replicas::{Fatal, Resources};
 use stator_storage::disk::Disk;
 use stator_storage::log::{Log, LogOptions, LogWriter, Recovery, SegmentFiller, WriterStep};
 use tokio::time::timeout;
 
-use crate::blocking::run_blocking;
 use crate::clock::Clock;
+use crate::runtime::run_blocking;
 
 /// A loop that ends when its mailbox is closed and empty.
 pub(super) enum RunningLoop {
@@ -22,14 +24,27 @@ pub(super) enum RunningLoop {
     Task(tokio::task::JoinHandle<()>),
 }
 
-/// Starts a component of the node.
-pub(super) fn start<C: Component>(
+/// Starts the loops. Closing the returned mailbox stops the flusher, which receives no messages.
+pub(super) fn start_all(
+    loops: Loops,
+    node: &Resources,
+) -> io::Result<(Vec<RunningLoop>, Mailbox<Infallible>)> {
+    let (flusher, flusher_inbox) = mailbox(1);
+    let running = vec![
+        start("stator-host-0", loops.host, loops.host_inbox, node)?,
+        start("stator-apply-0", loops.applier, loops.apply_inbox, node)?,
+        start("stator-flush", loops.flusher, flusher_inbox, node)?,
+    ];
+    Ok((running, flusher))
+}
+
+fn start<C: Component>(
     name: &str,
     component: C,
     inbox: Inbox<C::Event>,
-    clock: Arc<dyn Clock>,
-    fatal: Fatal,
+    node: &Resources,
 ) -> io::Result<RunningLoop> {
+    let (clock, fatal) = (node.runtime.clock.clone(), node.fatal.clone());
     if stator_machine::simulated().is_none() {
         return spawn(name.to_owned(), component, inbox, clock, fatal).map(RunningLoop::Thread);
     }

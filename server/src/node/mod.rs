@@ -4,7 +4,7 @@
 //! listener ──▶ serve ──▶ routing ──▶ other nodes           membership: which nodes belong to the cluster
 //!                │  └──▶ replicas on this node             catalog:    tables, and the tasks of the catalog's leader
 //!                └ admission: refuses what is too much     feeds:      global indexes and other regions
-//!                                                          upkeep:     expiry, old changes, disks, leaders
+//!                                                          upkeep:     disks, balance of leaders
 //! ```
 //! A node starts in an order in which it checks everything before it changes anything: sockets, data directory, log and engine, replicas, threads,
 //! listeners. [`Node::shutdown`] stops it in the reverse order.
@@ -15,6 +15,7 @@ mod checksums;
 mod loops;
 mod metered_disk;
 mod open;
+pub(crate) mod rebuild;
 mod shutdown;
 mod sockets;
 pub(crate) mod start;
@@ -22,7 +23,6 @@ pub(crate) mod state;
 mod storage;
 mod stored_replicas;
 mod tasks;
-mod threads;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -32,10 +32,12 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
-use stator_replicas::Replicas;
-use stator_replicas::damage::Inspector;
 use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::mailbox::Mailbox;
+use stator_replicas::wiring::LoopHandles;
+use stator_replicas::{Replicas, Resources};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
 use tokio::sync::Notify;
@@ -48,13 +50,12 @@ use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::dir::DataDir;
-use crate::feeds::Feeds;
+use crate::feeds::OtherRegions;
 use crate::membership::founding;
 use crate::membership::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::node::state::NodeState;
 use crate::peers::Peers;
-use crate::replica_lifecycle::ReplicaLifecycle;
 use crate::serve::Service;
 use crate::snapshots::ReceivedSnapshots;
 use crate::telemetry::{RequestIds, SlowLog};
@@ -82,7 +83,8 @@ pub(crate) struct Inner {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<Log>,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) lifecycle: Arc<ReplicaLifecycle>,
+    pub(crate) loops: LoopHandles,
+    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) request_ids: RequestIds,
     pub(crate) slow_log: SlowLog,
@@ -94,12 +96,14 @@ pub(crate) struct Inner {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) service: Arc<Service>,
-    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) feeds: Arc<FeedProgress>,
+    pub(crate) regions: Arc<OtherRegions>,
     pub(crate) verify: Verify,
     pub(crate) snapshots: ReceivedSnapshots,
     pub(crate) disk_pace: DiskPace,
     pub(crate) disk_space: Arc<DiskSpace>,
-    pub(crate) damage: Arc<Inspector>,
+    /// Where the damaged engine was moved, if this start has begun a rebuild.
+    old_engine: Option<std::path::PathBuf>,
     /// Notified when a read or a merge finds damaged data in the engine.
     pub(crate) damage_found: Arc<Notify>,
     _scratch: Option<tempfile::TempDir>,
@@ -107,6 +111,8 @@ pub(crate) struct Inner {
 
 /// A running node.
 pub struct Node {
+    // Before `inner`, so that the log and the engine are closed when `inner` is dropped.
+    pub(crate) resources: Arc<Resources>,
     pub(crate) inner: Arc<Inner>,
     threads: Vec<RunningLoop>,
     /// Closing it ends the flusher.
@@ -232,7 +238,7 @@ impl Node {
     /// The path of the old engine, if the engine is being rebuilt from other nodes.
     #[must_use]
     pub fn former_engine(&self) -> Option<&std::path::Path> {
-        self.inner.lifecycle.rebuild.old_engine()
+        self.inner.old_engine.as_deref()
     }
 
     /// Why the node is not ready to serve; empty if it is.

@@ -6,7 +6,7 @@ use stator_consensus::Event;
 
 use super::Node;
 use super::loops::{self, RunningLoop};
-use crate::blocking::run_blocking;
+use crate::runtime::run_blocking;
 
 /// How long a node tries to hand over its leaderships before it stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,12 +56,8 @@ impl Node {
     /// Makes the loops end after their remaining work.
     fn close_mailboxes(&mut self) -> Vec<RunningLoop> {
         self.flusher.close();
-        for host in &self.inner.lifecycle.hosts {
-            host.close();
-        }
-        for applier in &self.inner.lifecycle.appliers {
-            applier.0.close();
-        }
+        self.inner.loops.host.close();
+        self.inner.loops.applier.0.close();
         std::mem::take(&mut self.threads)
     }
 }

@@ -5,20 +5,23 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use stator_consensus::{Event, NodeId};
 #[cfg(feature = "grpc")]
 use stator_machine::net::TcpListener;
 use stator_machine::random;
-use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
-use stator_replicas::host::NoPeers;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::host::{NoPeers, Outbound};
 use stator_replicas::inventory::Inventory;
 use stator_replicas::lifecycle::Lifecycle;
-use stator_replicas::views::Views;
+use stator_replicas::runtime::Runtime;
+use stator_replicas::wiring::{BatchSizes, LoopOptions, connect};
+use stator_replicas::{Replicas, Resources};
 use stator_storage::Error;
 use stator_storage::engine::{Engine, noted_damage};
-use stator_storage::partition::KnownItems;
+use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Notify;
 
 use super::open::{OpenContext, open, refuse_losses};
@@ -26,10 +29,8 @@ use super::sockets::Sockets;
 use super::state::NodeState;
 use super::storage::{FileStorage, Storage};
 use super::stored_replicas::resume;
-use super::threads::Parts;
-use super::{Inner, Node};
+use super::{Inner, Node, loops, rebuild};
 use crate::admission::{Admission, AdmissionContext};
-use crate::blocking::run_blocking;
 use crate::catalog::records::NodeRecord;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
@@ -38,20 +39,22 @@ use crate::clock::steady::Steady;
 use crate::config::{EngineKind, NodeConfig};
 use crate::dir::{CatalogMember, DataDir, Mode};
 use crate::faults::Faults;
-use crate::feeds::Feeds;
+use crate::feeds::OtherRegions;
 use crate::membership::identity::{self, NodeIdentity};
 use crate::membership::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::peers::introduction::OwnIdentity;
 use crate::peers::{PeerContext, Peers};
-use crate::replica_lifecycle::rebuild::{self, Rebuild};
-use crate::replica_lifecycle::{Locks, ReplicaLifecycle};
 use crate::routing::{Router, RoutingState};
+use crate::runtime::{TokioExecutor, run_blocking};
 use crate::serve::Service;
 use crate::snapshots::ReceivedSnapshots;
 use crate::telemetry::{RequestIds, SlowLog};
 use crate::upkeep::disk_pace::DiskPace;
 use crate::verify::Verify;
+
+/// How often the engine is flushed.
+const FLUSH_EVERY: Duration = Duration::from_millis(500);
 
 /// Why a node cannot start, in one line for an operator.
 #[derive(Debug)]
@@ -183,9 +186,6 @@ impl Node {
         faults.follow(&fails).map_err(refused)?;
         let (orders, snapshot_orders) = tokio::sync::mpsc::unbounded_channel();
         let snapshots = stores.snapshots.map(Arc::new);
-        if let Some(snapshots) = &snapshots {
-            snapshots.retain(|group| found.knows(group));
-        }
         let path = dir.as_ref().map(|dir| dir.path().to_owned());
         let disk_space = DiskSpace::new(path, config.min_free.bytes(), clock.clone());
         let disk_space = disk_space.with_free_bytes(move |dir| faults.free_bytes(dir));
@@ -211,53 +211,47 @@ impl Node {
             };
             Peers::new(own, identity.cluster_id.clone(), context)
         });
-        let views = Arc::new(Views::default());
-        let parts = Parts {
-            config: &config,
-            log: &stores.log,
-            engine: &stores.engine,
-            replicas: &replicas,
-            metrics: &metrics,
-            clock: &clock,
-            snapshots: &snapshots,
-            disk_space: &disk_space,
-            views: &views,
-            outbound: match &peers {
-                Some(peers) => peers.clone(),
-                None => Arc::new(NoPeers),
-            },
-            fatal: fails,
-        };
-        let threads = parts.spawn().map_err(refused)?;
-
-        let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
-        let known_items = Arc::new(KnownItems::new(known_bytes, [random(), random()]));
-        let groups = Lifecycle {
+        let own = identity.own;
+        let executor = Arc::new(TokioExecutor(state.clone()));
+        let resources = Arc::new(Resources {
+            own,
+            runtime: Runtime { executor, clock: clock.clone() },
             engine: stores.engine.clone(),
             log: stores.log.clone(),
-            known_items,
             replicas: replicas.clone(),
-            host: threads.hosts[0].clone(),
-            applier: threads.appliers[0].clone(),
+            disk_space: disk_space.clone(),
+            snapshots: snapshots.clone(),
+            recorder: metrics.clone(),
+            fatal: fails,
+            batches: BatchSizes::default(),
+        });
+        let is_engine_damaged =
+            dir.as_ref().is_some_and(|dir| noted_damage(&dir.engine()).is_some());
+        let options = LoopOptions {
+            consensus: config.consensus(),
+            batch_bytes_max: config.memory_plan().log_buffers,
+            flush_every: FLUSH_EVERY,
+            is_engine_damaged,
         };
-        let own = identity.own;
+        let outbound: Arc<dyn Outbound> = match &peers {
+            Some(peers) => peers.clone(),
+            None => Arc::new(NoPeers),
+        };
+        let (connected, handles) = connect(&resources, &options, outbound);
+        let (threads, flusher) = loops::start_all(connected, &resources).map_err(refused)?;
+
         let config = Arc::new(config);
         let catalog = Arc::new(Catalog::new(&catalog));
         let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
-        let feeds = Arc::<Feeds>::default();
-        let lifecycle = Arc::new(ReplicaLifecycle {
-            own,
-            engine: stores.engine.clone(),
-            replicas: replicas.clone(),
-            groups,
-            hosts: threads.hosts,
-            appliers: threads.appliers,
-            snapshots: snapshots.clone(),
-            tables: catalog.tables.clone(),
-            rebuild: Rebuild::new(is_rebuilt, stores.old_engine, &found.lost),
-            state: state.clone(),
-            locks: Locks::default(),
-        });
+        let feeds = Arc::<FeedProgress>::default();
+        let regions = Arc::<OtherRegions>::default();
+        let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
+        let known_items = KnownItems::new(known_bytes, [random(), random()]);
+        let tables = catalog.tables.clone();
+        // Another table may soon have the name of a removed one.
+        let on_removal = move |spec: &PartitionSpec| tables.remove(&spec.table_name);
+        let lifecycle =
+            Arc::new(Lifecycle::new(resources.clone(), &handles, known_items, on_removal));
         let router = Arc::new(Router {
             own,
             replicas: replicas.clone(),
@@ -291,7 +285,7 @@ impl Node {
             lifecycle: lifecycle.clone(),
             disk_space: disk_space.clone(),
             catalog: catalog.clone(),
-            feeds: feeds.clone(),
+            regions: regions.clone(),
             router,
             admission: admission.clone(),
             metrics: metrics.clone(),
@@ -324,33 +318,34 @@ impl Node {
             admission,
             service,
             feeds,
-            verify: Verify::new(config.scrub_rate.bytes(), views),
+            verify: Verify::new(config.scrub_rate.bytes(), handles.views.clone()),
+            regions,
+            loops: handles,
             snapshots: ReceivedSnapshots::new(snapshots),
             disk_pace: DiskPace::new(stores.syncs),
             disk_space,
-            damage: threads.damage,
+            old_engine: stores.old_engine,
             damage_found,
             _scratch: stores.scratch,
             config,
         });
         let mut node = Self {
             inner: inner.clone(),
-            threads: threads.running,
-            flusher: threads.flusher,
+            resources,
+            threads,
+            flusher,
             tasks: Vec::new(),
             listening: None,
             admin: None,
             http: None,
         };
-        resume(&inner, &identity.catalog, found).await.map_err(refused)?;
+        resume(&inner, &identity.catalog, found, is_rebuilt).await.map_err(refused)?;
         #[cfg(feature = "grpc")]
         if let Some(sockets) = sockets {
             node.open_listeners(sockets)?;
         }
         // The others did not agree to a rebuild when the node started.
-        if !is_rebuilt
-            && inner.dir.as_ref().is_some_and(|dir| noted_damage(&dir.engine()).is_some())
-        {
+        if !is_rebuilt && is_engine_damaged {
             inner.damage_found.notify_one();
         }
         node.begin_tasks(snapshot_orders);

@@ -2,7 +2,6 @@
 
 use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
-use stator_replicas::lifecycle::free_at_once;
 
 use super::Inner;
 use crate::dir::CatalogMember;
@@ -13,6 +12,7 @@ pub(super) async fn resume(
     node: &Inner,
     catalog: &[CatalogMember],
     inventory: Inventory,
+    is_rebuilt: bool,
 ) -> Result<(), String> {
     if let Some(peers) = &node.peers {
         for member in catalog {
@@ -23,35 +23,7 @@ pub(super) async fn resume(
             }
         }
     }
-    for group in inventory.removed {
-        node.replicas.note_gone(group);
-    }
-    // The log has recorded their removal.
-    let mut deletions = inventory.delete;
-    free_at_once(node.engine.as_ref(), &mut deletions);
-    for deletion in deletions {
-        node.replicas.note_gone(deletion.group());
-        node.lifecycle.delete_in_background(deletion);
-    }
-    for (group, why) in inventory.failed {
-        tracing::error!(
-            group = group.0,
-            why,
-            "a replica is damaged and was not started; the other replicas serve"
-        );
-        node.replicas.failed(group, why);
-    }
-    for found in inventory.start {
-        let group = found.spec.group;
-        if let Err(why) = node.lifecycle.start_replica(found.spec, found.recovered, found.fresh) {
-            tracing::error!(
-                group = group.0,
-                why,
-                "cannot start a replica; the other replicas serve"
-            );
-            node.replicas.failed(group, why);
-        }
-    }
+    node.lifecycle.resume(inventory, is_rebuilt);
     // Before other nodes can connect.
     rounds::load_nodes(node).map_err(|error| error.to_string())?;
     if founding::must_meet(node) {

@@ -1,21 +1,27 @@
 //! The background tasks of a node.
 
+use std::sync::Arc;
+
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_replicas::runtime::until;
+use stator_replicas::snapshots::outgoing::{self, Order};
+use stator_replicas::upkeep::Upkeep;
+use stator_replicas::upkeep::changes::ChangeRetention;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Node;
 use crate::catalog::replicas::ReplicaTask;
 use crate::catalog::{format, reconcile_loop};
-use crate::fatal::fatal_on_panic;
+use crate::feeds::FeedRoutes;
 use crate::feeds::index_tables::IndexTask;
 #[cfg(feature = "grpc")]
 use crate::feeds::region_tables::RegionTask;
-use crate::feeds::{sending, tombstones};
 use crate::membership::{clocks, rounds};
-use crate::replica_lifecycle::rebuild;
-use crate::snapshots::send::{self, Order};
-use crate::upkeep::{balance, changes, damage, disk_pace, expiry, reclaim};
+use crate::node::rebuild;
+use crate::runtime::fatal_on_panic;
+use crate::snapshots::send::SnapshotSender;
+use crate::upkeep::{balance, damage, disk_pace, reclaim};
 use crate::verify;
 
 impl Node {
@@ -23,7 +29,20 @@ impl Node {
     pub(super) fn begin_tasks(&mut self, snapshot_orders: UnboundedReceiver<Order>) {
         let node = || self.inner.clone();
         let has_peers = self.inner.peers.is_some();
-        let snapshots = send::run(node(), snapshot_orders);
+        let config = &self.inner.config;
+        let sender = SnapshotSender::new(self.inner.peers.clone(), config.snapshot_rate.bytes());
+        let applier = self.inner.loops.applier.clone();
+        let snapshots =
+            outgoing::run(self.resources.clone(), applier, Arc::new(sender), snapshot_orders);
+        let upkeep = Upkeep {
+            node: self.resources.clone(),
+            service: node(),
+            feeds: self.inner.feeds.clone(),
+            retention: ChangeRetention {
+                age: config.stream_retention,
+                budget_bytes: config.change_log_budget.bytes(),
+            },
+        };
         let mut tasks: Vec<(&'static str, BoxFuture<'static, ()>)> = vec![
             ("the sending of snapshots", snapshots.boxed()),
             ("the membership", rounds::run(node()).boxed()),
@@ -33,10 +52,6 @@ impl Node {
             ("the search for damage", damage::run(node()).boxed()),
             ("the freeing of disk space", reclaim::run(node()).boxed()),
             ("the verification", verify::run(node()).boxed()),
-            ("the trimming of changes", changes::run(node()).boxed()),
-            ("the expiry of items", expiry::run(node()).boxed()),
-            ("the removal of tombstones", tombstones::run(node()).boxed()),
-            ("the feeds", sending::run(node()).boxed()),
             // These run on the node that leads the catalog.
             (
                 "the control of replicas",
@@ -44,6 +59,7 @@ impl Node {
             ),
             ("the control of indexes", reconcile_loop::run(node(), IndexTask).boxed()),
         ];
+        tasks.extend(upkeep.tasks(Arc::new(FeedRoutes { node: node() })));
         if has_peers {
             #[cfg(feature = "grpc")]
             tasks.push((
@@ -66,11 +82,7 @@ impl Node {
     ) {
         let inner = self.inner.clone();
         self.tasks.push(tokio::spawn(fatal_on_panic(inner.state.fatal(), what, async move {
-            tokio::select! {
-                biased;
-                () = task => {}
-                () = inner.state.stopping() => {}
-            }
+            until(inner.state.stopping(), task).await;
         })));
     }
 

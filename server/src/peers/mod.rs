@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use stator_consensus::{GroupId, NodeId, PeerMessage, ReplicaId};
+use stator_consensus::{NodeId, PeerMessage};
+use stator_replicas::snapshots::outgoing::{Order, Orders};
 use tokio::sync::Notify;
 
 pub(crate) use self::calls::{CallFailure, Failed};
@@ -39,9 +40,8 @@ use self::peer::Peer;
 use self::queue::{Pool, Pushed, Queue};
 use self::tickets::Tickets;
 use crate::clock::cluster::ClusterClock;
-use crate::fatal::fatal_on_panic;
 use crate::metrics::Metrics;
-use crate::snapshots::send::{Order, Orders};
+use crate::runtime::fatal_on_panic;
 use stator_replicas::Fatal;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::host::Outbound;
@@ -390,16 +390,9 @@ impl Outbound for Peers {
 
     // Errors do not matter: the receiver is dropped only when the node stops.
 
-    fn send_snapshot(&self, node: NodeId, message: PeerMessage) {
-        let _ = self.snapshots.send(Order::Announced { node, message });
-    }
-
-    fn snapshot_wanted(&self, group: GroupId, to: ReplicaId) {
-        let _ = self.snapshots.send(Order::Wanted { group, to });
-    }
-
-    fn snapshot_over(&self, group: GroupId) {
-        let _ = self.snapshots.send(Order::Over { group });
+    fn order_snapshot(&self, order: Order) {
+        // This fails only while the node is stopping.
+        let _ = self.snapshots.send(order);
     }
 }
 

@@ -5,9 +5,9 @@ use stator_model::Item;
 use stator_model::api::{BatchGetItem, KeysAndAttributes, Query, Scan};
 
 use super::*;
-use crate::blocking::run_blocking;
 use crate::config::NodeConfig;
 use crate::node::Node;
+use crate::runtime::run_blocking;
 use crate::testing::{new_table, start_cluster};
 
 async fn node() -> Node {

@@ -1,10 +1,14 @@
 //! Serves requests from the replicas on this node: writes through the thread that drives the partition, reads from the engine.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::reads::{NotRead, ReadRequest};
 use stator_replicas::{Claim, HostEvent, Replica, Token};
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
@@ -17,8 +21,6 @@ use crate::mailbox::Refused;
 use crate::routing::{Attempt, not_here};
 use crate::serve::Service;
 
-/// How often a read is repeated because the replica's data was replaced meanwhile. Then another node is tried.
-const READ_ATTEMPTS: usize = 8;
 /// How long a read waits for an engine that has no space to apply the entries that the read needs.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -71,56 +73,19 @@ impl Service {
     }
 
     /// Reads from the engine of this node.
-    #[expect(
-        clippy::manual_async_fn,
-        reason = "the future of an `async fn` has its arguments twice"
-    )]
-    pub(crate) fn read_here<T, F: Future<Output = Result<T, ReadError>> + Send>(
-        &self,
-        replica: &Replica,
+    pub(crate) fn read_here<'a, T, F: Future<Output = Result<T, ReadError>> + Send>(
+        &'a self,
+        replica: &'a Replica,
         freshness: Freshness,
-        cx: &CallContext,
+        cx: &'a CallContext,
         read: impl Fn() -> F + Send + Sync,
     ) -> impl Future<Output = Attempt<T>> {
-        async move {
-            if replica.compared.is_suspect() {
-                return Attempt::NotHere(None);
-            }
-            for attempt in 0..READ_ATTEMPTS {
-                // The lease is checked again after the read, in the same term. If it holds then, no other node has led since the request
-                // arrived, so the first check may use the time of arrival.
-                let now_ns = if attempt == 0 { cx.came_ns } else { self.clock.monotonic_ns() };
-                let lease = match freshness {
-                    Freshness::Strong => replica.view.begin(now_ns),
-                    Freshness::Eventual => None,
-                };
-                if freshness == Freshness::Strong && lease.is_none() {
-                    // Boxed, because this is rare.
-                    match Box::pin(self.confirm_leadership(replica, cx)).await {
-                        Attempt::Done(Ok(())) => {}
-                        Attempt::Done(Err(error)) => return Attempt::Done(Err(error)),
-                        Attempt::NotHere(leader) => return Attempt::NotHere(leader),
-                        Attempt::NoAnswer(node) => return Attempt::NoAnswer(node),
-                        Attempt::StaleRoute => return Attempt::StaleRoute,
-                    }
-                }
-                let unleased = replica.view.begin_unleased();
-                let (Some(data), Some(unleased)) = (replica.data.note(), unleased) else {
-                    return Attempt::NotHere(replica.view.leader());
-                };
-                let result = read().await;
-                // The result counts only if the data was not replaced, and if the lease still holds (R5).
-                let is_valid = replica.data.holds(data)
-                    && match lease {
-                        Some(lease) => replica.view.holds(lease, self.clock.monotonic_ns()),
-                        None => replica.view.holds_unleased(unleased),
-                    };
-                if is_valid {
-                    return self.check_read(replica, result);
-                }
-            }
-            Attempt::NotHere(replica.view.leader())
-        }
+        let request = LocalRead { service: self, cx };
+        replica.read_checked(freshness, request, read).map(move |read| match read {
+            Ok(result) => self.check_read(replica, result),
+            Err(NotRead::Elsewhere(leader)) => Attempt::NotHere(leader),
+            Err(NotRead::Unconfirmed(refusal)) => refusal.then(|never| match never {}),
+        })
     }
 
     fn check_read<T>(&self, replica: &Replica, result: Result<T, ReadError>) -> Attempt<T> {
@@ -141,7 +106,11 @@ impl Service {
     }
 
     /// Confirms with a majority that this node still leads the partition.
-    async fn confirm_leadership(&self, replica: &Replica, cx: &CallContext) -> Attempt<()> {
+    async fn confirm_leadership(
+        &self,
+        replica: &Replica,
+        cx: &CallContext,
+    ) -> Result<(), Attempt<Infallible>> {
         self.metrics.read_index();
         let (group, deadline_ns) = (replica.spec.group, cx.deadline_ns);
         let reply = self.ask_host(replica, cx, |token| Event::Read { group, deadline_ns, token });
@@ -152,8 +121,8 @@ impl Service {
                 Error::new(ErrorKind::Unavailable, why).with_retry(Retry::After(RETRY_AFTER)),
             ),
         };
-        match reply {
-            HostReply::Answer(HostAnswer::MayRead) => Attempt::Done(Ok(())),
+        Err(match reply {
+            HostReply::Answer(HostAnswer::MayRead) => return Ok(()),
             HostReply::Answer(HostAnswer::Refused(refusal)) => refused(&refusal),
             HostReply::Answer(HostAnswer::Outcome(_)) | HostReply::Dropped { .. } => {
                 Attempt::NotHere(None)
@@ -162,7 +131,7 @@ impl Service {
                 Attempt::Done(Err(Error::new(ErrorKind::DeadlineExceeded, "The request timed out")))
             }
             HostReply::NotSent(error) => Attempt::Done(Err(error)),
-        }
+        })
     }
 
     /// Resolves with the reason once the engine has had no space to apply entries for a moment. Reads that need these entries fail early.
@@ -198,6 +167,31 @@ impl Service {
             Ok(Err(_)) => HostReply::Dropped { has_begun: !claim.take() },
             Err(_) => HostReply::TimedOut { has_begun: !claim.take() },
         }
+    }
+}
+
+/// A request that reads from a replica on this node.
+struct LocalRead<'a> {
+    service: &'a Service,
+    cx: &'a CallContext,
+}
+
+impl ReadRequest for LocalRead<'_> {
+    type Error = Attempt<Infallible>;
+
+    fn arrived_ns(&self) -> u64 {
+        self.cx.came_ns
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.service.clock.monotonic_ns()
+    }
+
+    fn confirm_leadership<'a>(
+        &'a self,
+        replica: &'a Replica,
+    ) -> BoxFuture<'a, Result<(), Self::Error>> {
+        self.service.confirm_leadership(replica, self.cx).boxed()
     }
 }
 

@@ -50,7 +50,11 @@ impl Service {
                     if merged.source.is_some() && !replica.spec.is_index() {
                         let (table, region) = (&request.table_name, &request.region_name);
                         self.metrics.conflicts(table, region, merged.conflicts);
-                        self.feeds.check_remote_clock(self.clock.as_ref(), &self.metrics, request);
+                        self.regions.check_remote_clock(
+                            self.clock.as_ref(),
+                            &self.metrics,
+                            request,
+                        );
                     }
                     Ok(answer(merged))
                 }

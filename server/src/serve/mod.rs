@@ -19,6 +19,7 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 use stator_model::{Answer, Error, ErrorKind, Request, Result};
 use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::{Replica, Replicas};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
@@ -34,10 +35,9 @@ use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::CallContext;
-use crate::feeds::Feeds;
+use crate::feeds::OtherRegions;
 use crate::metrics::{Metrics, Outcome, RequestGuard, RequestKind};
 use crate::node::Inner;
-use crate::replica_lifecycle::ReplicaLifecycle;
 use crate::routing::Router;
 
 /// Reads and writes items, streams and the catalog's records, on whichever node they are.
@@ -48,10 +48,10 @@ pub(crate) struct Service {
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) lifecycle: Arc<ReplicaLifecycle>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) regions: Arc<OtherRegions>,
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) metrics: Arc<Metrics>,

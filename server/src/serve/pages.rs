@@ -23,10 +23,10 @@ use stator_storage::engine::Engine;
 use stator_storage::partition::read::{Expired, ReadError};
 use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
 
-use crate::blocking::run_blocking;
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Located, PartitionCall, not_here};
+use crate::runtime::run_blocking;
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
 use stator_replicas::Replica;

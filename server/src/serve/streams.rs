@@ -44,7 +44,7 @@ impl Service {
     ) -> Result<ListStreamsAnswer> {
         let tables = match &request.table_name {
             Some(name) => self.table_record(name, cx).await?.into_iter().collect(),
-            None => self.table_records(cx).await?,
+            None => self.records(cx).tables().await?,
         };
         let start = request.exclusive_start_stream_arn.as_deref().map(str::parse::<StreamArn>);
         let start = start.transpose().map_err(|_| Error::validation("Invalid StreamArn"))?;
@@ -185,16 +185,20 @@ impl Service {
         request: &GetRecords,
         cx: &CallContext,
     ) -> Result<GetRecordsAnswer> {
-        let mut answer = self.records(request, cx).await?;
+        let mut answer = self.read_records(request, cx).await?;
         let count = |answer: &GetRecordsAnswer| answer.records.len().try_into().unwrap_or(u32::MAX);
         while let Some(limit) = cx.shorter_page(bytes_of(&answer.records), count(&answer)) {
             let shorter = GetRecords { limit: Some(limit), ..request.clone() };
-            answer = self.records(&shorter, cx).await?;
+            answer = self.read_records(&shorter, cx).await?;
         }
         Ok(answer)
     }
 
-    async fn records(&self, request: &GetRecords, cx: &CallContext) -> Result<GetRecordsAnswer> {
+    async fn read_records(
+        &self,
+        request: &GetRecords,
+        cx: &CallContext,
+    ) -> Result<GetRecordsAnswer> {
         let place: ShardIterator = request
             .shard_iterator
             .parse()

@@ -10,7 +10,7 @@
 //!                                                            the file is deleted
 //! ```
 //!
-//! - [`send`]: the transfers of this node, a few at a time. `turns`: limits how many. `source`: reads the frames. `pace`: limits
+//! - [`send`]: streams the frames by gRPC, a few snapshots at a time. `turns`: limits how many. `pace`: limits
 //!   the rate.
 //! - [`receive`]: receives the frames. [`stator_replicas::snapshots`] stores and installs them.
 //!
@@ -29,7 +29,6 @@ pub(crate) mod pace;
 #[cfg(feature = "grpc")]
 pub(crate) mod receive;
 pub(crate) mod send;
-mod source;
 mod turns;
 
 use std::sync::Arc;

@@ -21,8 +21,8 @@ use tonic::Status;
 use super::files::{Announced, Begun, Rejected, SnapshotFiles};
 use super::incoming::Incoming;
 use super::{FORMAT, FRAME_BYTES_MAX, Name};
-use crate::blocking::run_blocking;
 use crate::node::Inner;
+use crate::runtime::run_blocking;
 
 /// How long to wait for the next frame.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

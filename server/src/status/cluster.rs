@@ -83,8 +83,8 @@ pub(crate) async fn describe_cluster(
     let cx = &cx.for_at_most(CATALOG_TIMEOUT, node.clock.monotonic_ns());
     let known = async {
         Ok::<_, Error>((
-            node.service.node_records(cx).await?,
-            node.service.table_records(cx).await?,
+            node.service.records(cx).nodes().await?,
+            node.service.records(cx).tables().await?,
         ))
     };
     let (records, tables) = known.await.unwrap_or_else(|_| (known_nodes(node), Vec::new()));
@@ -162,17 +162,14 @@ pub(crate) fn gather(node: &Inner) {
         behind: states().map(|state| state.behind as u64).sum(),
     });
     node.metrics.ready(node.unready().is_empty());
-    node.metrics.lags(node.feeds.lags(node));
+    node.metrics.lags(node.feeds.lags(&node.replicas, node.clock.wall_ms()));
     let differing = replicas.iter().filter(|replica| replica.compared.last().differs).count();
     node.metrics.differing(differing as u64);
     node.metrics.log(&node.log.stats(), node.config.log_budget.bytes());
     node.metrics.disk_slow(node.disk_pace.is_slow());
     node.metrics.engine(node.engine.size());
-    for (number, host) in node.lifecycle.hosts.iter().enumerate() {
-        node.metrics.mailbox(number, host.len());
-    }
-    let waiting: usize = node.lifecycle.appliers.iter().map(|applier| applier.0.len()).sum();
-    node.metrics.apply_backlog(waiting + node.replicas.held_up());
+    node.metrics.mailbox(0, node.loops.host.len());
+    node.metrics.apply_backlog(node.loops.applier.0.len() + node.replicas.held_up());
     if let Some(dir) = &node.dir
         && let Ok(free) = crate::dir::free_bytes(dir.path())
     {

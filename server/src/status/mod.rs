@@ -10,17 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_consensus::NodeId;
+use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
+use stator_proto::v1::RegionLag;
 use stator_replicas::Replica;
+use stator_replicas::feeds::Receiver;
 use stator_storage::partition::{AppliedRecord, Counters};
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::partitions::Statuses;
-use crate::blocking::run_blocking;
 use crate::catalog::records::{CATALOG_GROUP, TableRecord};
 use crate::node::Inner;
 use crate::peers::CallFailure;
+use crate::runtime::run_blocking;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,7 +47,7 @@ pub(crate) async fn statuses_here(node: &Inner, wanted: &[u64]) -> Vec<wire::Gro
         ..wire::GroupStatus::default()
     });
     // Only the log knows these groups until the node has read the catalog.
-    let lost = node.lifecycle.rebuild.lost().into_iter().map(|group| wire::GroupStatus {
+    let lost = node.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
         group: group.0,
         role: wire::ReplicaRole::Lacking.into(),
         ..wire::GroupStatus::default()
@@ -104,11 +106,21 @@ fn status_of(node: &Inner, replica: &Replica, counters: Counters) -> wire::Group
         log_sync_us: node.disk_pace.recent_us(),
         is_seeded: leads && node.feeds.replication_state(spec.group).is_seeded,
         is_told: leads && node.feeds.replication_state(spec.group).is_replicated,
-        region_lags: if leads { node.feeds.region_lags_of(node, spec.group) } else { Vec::new() },
+        region_lags: if leads { region_lags(node, spec.group) } else { Vec::new() },
         compared_at: compared.index,
         differs: compared.differs,
         suspects: compared.suspects,
     }
+}
+
+/// Returns the lag of each other region behind a partition.
+fn region_lags(node: &Inner, group: GroupId) -> Vec<RegionLag> {
+    let lags = node.feeds.lags_of(group, node.clock.wall_ms()).into_iter();
+    let of_regions = lags.filter_map(|(to, lag_ms)| match to {
+        Receiver::Region(name) => Some(RegionLag { region_name: name.as_str().to_owned(), lag_ms }),
+        Receiver::Index(_) => None,
+    });
+    of_regions.collect()
 }
 
 /// Returns the states of the replicas on any node: of these groups, or of all if the list is empty.

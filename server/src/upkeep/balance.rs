@@ -198,8 +198,13 @@ mod tests {
     use crate::config::NodeConfig;
     use crate::mailbox::{Inbox, mailbox};
     use crate::node::Node;
-    use crate::replica_lifecycle::tests::{group, spec};
+    use crate::testing::spec;
+    use stator_consensus::GroupId;
     use stator_replicas::HostEvent;
+
+    const fn group(number: u64) -> GroupId {
+        GroupId(9 << 32 | number)
+    }
 
     fn follower(replica_id: u64, applied_index: u64) -> GroupStatus {
         let role = ReplicaRole::Follower.into();
@@ -221,7 +226,8 @@ mod tests {
         let catalog = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
         let (host, inbox) = mailbox(1000);
         for (number, home) in (0..).zip(homes) {
-            let mut spec = spec(number);
+            let mut spec = Arc::unwrap_or_clone(spec(1));
+            spec.group = group(number);
             let members = [(2, *home), (1, 1), (3, 5 - *home)];
             spec.members = members.map(|(replica, node)| Member { replica, node }).to_vec();
             node.inner.replicas.insert(Arc::new(Replica {

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::blocking::run_blocking;
 use crate::dir::DataDir;
 use crate::node::Inner;
+use crate::node::rebuild;
+use crate::node::rebuild::AGREE_TIMEOUT;
 use crate::node::start::{StartError, refused};
-use crate::replica_lifecycle::rebuild;
-use crate::replica_lifecycle::rebuild::AGREE_TIMEOUT;
+use crate::runtime::run_blocking;
 use stator_replicas::damage::{DamagedFile, with_remedy};
 
 /// How often to ask the other nodes.
@@ -49,7 +49,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
 }
 
 async fn find(node: &Inner) -> Option<DamagedFile> {
-    let inspector = node.damage.clone();
+    let inspector = node.loops.damage.clone();
     run_blocking(move || inspector.find()).await.ok().flatten()
 }
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 use stator_storage::{Error, Result};
 use tokio::time::Instant;
 
-use crate::blocking::run_blocking;
 use crate::dir::ASIDE;
 use crate::node::Inner;
+use crate::runtime::run_blocking;
 
 /// How often to ask the engine, if there was nothing to do.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
         // Steps may follow each other within milliseconds.
         let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
         // A rebuild needs space for the data from the other nodes, which have agreed that they have all of it.
-        let is_needed = match node.lifecycle.rebuild.is_active() {
+        let is_needed = match node.lifecycle.is_rebuilding() {
             true => !node.disk_space.is_ample(),
             false => is_short,
         };

@@ -14,9 +14,9 @@ use stator_storage::partition::AppliedRecord;
 
 use super::schedule::{LastComparison, Schedule};
 use super::verdict::Verdict;
-use crate::blocking::run_blocking;
 use crate::node::Inner;
 use crate::routing::Attempt;
+use crate::runtime::run_blocking;
 use crate::snapshots::pace::Pace;
 use crate::verify::compare::{compare_replicas, record_result, send_comparison};
 use stator_replicas::Replica;

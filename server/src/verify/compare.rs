@@ -121,7 +121,7 @@ async fn checksum_now(
     asked: &wire::SumReplicaRequest,
 ) -> Result<ChecksumResult, String> {
     let group = replica.spec.group;
-    let view = node.lifecycle.applier_of(group).with(group, PartitionApplier::view).await?;
+    let view = node.loops.applier.with(group, PartitionApplier::view).await?;
     let view = view.ok_or("it does not have all its data yet")?;
     compute_checksum(node, replica, view, asked).await
 }

@@ -9,8 +9,8 @@ use stator_storage::partition::{
 };
 
 use super::verdict::ChecksumResult;
-use crate::blocking::run_blocking;
 use crate::node::Inner;
+use crate::runtime::run_blocking;
 use stator_replicas::Replica;
 use stator_replicas::views::VIEW_LIFETIME;
 use tokio::time::Instant;
@@ -92,7 +92,7 @@ pub(super) async fn compute_checksum(
             Ok(None) => {
                 let group = replica.spec.group;
                 let finish = move |applier: &PartitionApplier| back.finish(applier);
-                let finished = node.lifecycle.applier_of(group).with(group, finish).await?;
+                let finished = node.loops.applier.with(group, finish).await?;
                 // A reopened engine may have lost some of the data that was read.
                 if !replica.data.holds(noted) {
                     return Err("its data was replaced during the comparison".to_owned());

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 
 use stator_consensus::GroupId;
 use stator_model::schema::TableStatus;
-use stator_storage::partition::PartitionSpec;
+use stator_storage::partition::spec::list_specs;
+use stator_storage::partition::{self, AppliedRecord, PartitionSpec, ReplicaState};
 
 use super::Holds;
 use crate::items::{Shape, founded, node_id};
+use crate::world::World;
 use stator_catalog::records::TableRecord;
 
 /// Who is rid of what for good.
@@ -31,12 +33,7 @@ impl Tables {
 }
 
 /// In the end.
-pub(crate) fn settled(
-    node: usize,
-    shape: Shape,
-    held: &[PartitionSpec],
-    tables: &[TableRecord],
-) -> Holds {
+fn settled(node: usize, shape: Shape, held: &[PartitionSpec], tables: &[TableRecord]) -> Holds {
     if let Some(table) = tables.iter().find(|table| table.status != TableStatus::Active) {
         return Err(format!("table {} of id {} stays {:?}", table.name, table.id, table.status));
     }
@@ -54,4 +51,45 @@ pub(crate) fn settled(
         return Ok(());
     }
     Err(format!("node {node} holds replicas of {held:?}, and the catalog says {wanted:?}"))
+}
+
+impl World {
+    /// In the end each node holds what the catalog says, and nothing else.
+    pub(crate) fn table_holds(&self) -> Holds {
+        for node in 0..self.nodes.len() {
+            let engine = self.nodes[node].engine.as_ref();
+            let mut held = list_specs(engine).map_err(|error| error.to_string())?;
+            // The last steps of a deletion are lost with an engine that fails before it was flushed: the node's next start goes on.
+            held.retain(|spec| {
+                let record = AppliedRecord::read(engine, spec.group);
+                !record.is_ok_and(|it| it.is_some_and(|it| it.state == ReplicaState::Deleting))
+            });
+            let tables = self.tables_in_the_end(node);
+            let tables = tables.map_err(|what| format!("on node {node}: {what}"))?;
+            settled(node, self.plan.shape, &held, &tables)?;
+        }
+        Ok(())
+    }
+
+    /// The tables that the catalog's replica on a node knows in the end.
+    fn tables_in_the_end(&self, node: usize) -> Result<Vec<TableRecord>, String> {
+        let engine = self.nodes[node].engine.as_ref();
+        let spec = crate::items::catalog_spec(node, self.plan.shape);
+        let read = |kind: &str| {
+            let query = stator_catalog::requests::page(kind, None, None);
+            let query = query.prepare(&stator_catalog::records::catalog_schema());
+            let query = query.map_err(|error| error.to_string())?;
+            let page = partition::query(engine, &spec, &query, &mut || false);
+            let items = page.map_err(|error| format!("{error:?}"))?.items;
+            let items = items.iter().map(stator_model::EncodedItem::decode);
+            items.collect::<stator_model::Result<Vec<_>>>().map_err(|error| error.to_string())
+        };
+        let dropped = read("dropped")?.len();
+        if dropped > 0 {
+            return Err(format!("{dropped} deleted tables are not done with"));
+        }
+        let tables = read("table")?.iter().map(TableRecord::from_item).collect();
+        let tables: stator_model::Result<Vec<TableRecord>> = tables;
+        tables.map_err(|error| error.to_string())
+    }
 }

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Each crate, and those of the project's own that it may use. What may use all is not here.
-const ARROWS: [(&str, &[&str]); 8] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("model", &[]),
-    ("proto", &["model"]),
+    ("machine", &[]),
+    ("proto", &["machine", "model"]),
     ("storage", &["model"]),
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
-    ("replicas", &["consensus", "storage", "model"]),
-    ("client", &["proto", "model"]),
-    ("server", &["catalog", "replicas", "consensus", "storage", "proto", "model"]),
+    ("replicas", &["catalog", "consensus", "storage", "model"]),
+    ("client", &["proto", "machine", "model"]),
+    ("server", &["catalog", "replicas", "consensus", "storage", "proto", "machine", "model"]),
 ];
 
 /// Crates that only these may use, and what for. The root's only use of gRPC is in the bench's targets.
@@ -20,7 +21,7 @@ const KEPT: [(&[&str], &[&str]); 5] = [
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
-    (&["tokio", "tokio-stream"], &["replicas", "sim", "client", "server", "root"]),
+    (&["tokio", "tokio-stream"], &["machine", "replicas", "sim", "client", "server", "root"]),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];
 

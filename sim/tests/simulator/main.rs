@@ -5,7 +5,6 @@
 mod arrows;
 mod replay;
 mod seeds;
-mod twins;
 
 #[cfg(feature = "mutations")]
 mod mutations;

@@ -134,6 +134,7 @@ mutations! {
     items_known_from_a_former_leadership => KnownForEver,
     a_snapshot_that_waits_for_a_full_log => SnapshotBlocked,
     an_engine_that_cannot_be_flushed => FlushFailureIgnored,
+    a_version_that_is_not_delivered => VersionNotDelivered,
     an_answer_before_the_commit => AnswerAtOnce,
     an_uncertain_write_said_to_be_undone => UncertainAsFailed,
 }

@@ -75,7 +75,7 @@ async fn there_are_2500_tables_and_no_more() {
     // What exists is said to exist, and what goes makes room.
     let refused = create_table(&node.inner, &named("table-0"), &cx).await.expect_err("it exists");
     assert_eq!(refused.kind(), ErrorKind::ResourceInUse);
-    node.inner.service.catalog_delete(record_key("table", "table-0"), &cx).await.expect("deleted");
+    node.inner.service.records(&cx).delete(record_key("table", "table-0")).await.expect("deleted");
     create_table(&node.inner, &named("one-more"), &cx).await.expect("there is room");
     node.shutdown().await;
 }
@@ -87,7 +87,7 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
     // The node writes its own record again now and then, so that a try may come too late.
     let refused = loop {
         let own = record_key("node", &node.id().to_string());
-        node.inner.service.catalog_delete(own, &cx).await.expect("deleted");
+        node.inner.service.records(&cx).delete(own).await.expect("deleted");
         match candidates(&node.inner, &[], &cx).await {
             Ok(_) => assert!(!cx.left(node.inner.clock.monotonic_ns()).is_zero(), "in vain"),
             Err(refused) => break refused,
@@ -110,9 +110,9 @@ async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
     let other = TableRecord { status: TableStatus::Updating, ..record.clone() };
-    assert!(node.inner.service.catalog_change(&record, &other, &cx).await.expect("an answer"));
+    assert!(node.inner.service.records(&cx).change(&record, &other).await.expect("an answer"));
     let protected = TableRecord { deletion_protection: true, ..record.clone() };
-    assert!(!node.inner.service.catalog_change(&record, &protected, &cx).await.expect("an answer"));
+    assert!(!node.inner.service.records(&cx).change(&record, &protected).await.expect("an answer"));
 }
 
 /// As an older version does, which does not know them.
@@ -134,16 +134,16 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     assert_eq!(record.options, options);
     let known = TableRecord { options: None, ..record.clone() };
     let protected = TableRecord { deletion_protection: true, ..known.clone() };
-    assert!(node.inner.service.catalog_change(&known, &protected, &cx).await.expect("an answer"));
+    assert!(node.inner.service.records(&cx).change(&known, &protected).await.expect("an answer"));
     let record = existing_table(&node.inner, "one", &cx).await.expect("it is there");
     assert_eq!((record.deletion_protection, &record.options), (true, &options));
     // Of two who change them at once one is refused.
     let tagged = |tags: &str| TableRecord { options: Some(tags.to_owned()), ..record.clone() };
     assert!(
-        node.inner.service.catalog_change(&record, &tagged("{}"), &cx).await.expect("an answer")
+        node.inner.service.records(&cx).change(&record, &tagged("{}")).await.expect("an answer")
     );
     assert!(
-        !node.inner.service.catalog_change(&record, &tagged("{ }"), &cx).await.expect("an answer")
+        !node.inner.service.records(&cx).change(&record, &tagged("{ }")).await.expect("an answer")
     );
     node.shutdown().await;
 }

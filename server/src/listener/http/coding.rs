@@ -11,8 +11,8 @@ use stator_model::Error;
 use stator_model::limits::BATCH_BYTES_MAX;
 use tokio::sync::Semaphore;
 
-use crate::blocking::run_blocking;
 use crate::dynamodb::Refusal;
+use crate::runtime::run_blocking;
 
 /// A shorter answer is not compressed: it fits into a few packets, and the time to compress it is longer than the time it saves.
 const COMPRESSED_MIN: usize = 4 << 10;

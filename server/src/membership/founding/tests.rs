@@ -242,11 +242,11 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     node.wait_ready(PATIENCE).await.expect("ready");
     let cx = node.inner.background_context(PATIENCE);
     let key = record_key("cluster", "cluster");
-    let mut record = node.inner.service.catalog_get(key, &cx).await.expect("read").expect("there");
+    let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
     let told = describe_cluster(&node.inner, &cx).await;
     assert_eq!(told.format_version, format::NEWEST);
     record.insert("format_version".into(), AttributeValue::from(5));
-    node.inner.service.catalog_put(&record, &cx).await.expect("written");
+    node.inner.service.records(&cx).put(&record).await.expect("written");
     node.shutdown().await;
 
     let node = Node::embedded(config, false).await.expect("opened");

@@ -7,12 +7,12 @@ use stator_storage::partition::{PartitionApplier, initialise};
 
 use super::*;
 use crate::admission::{LOGS_FULL, RETRY_AFTER};
-use crate::blocking::run_blocking;
 use crate::config::NodeConfig;
 use crate::context::Freshness;
 use crate::mailbox::{Inbox, mailbox};
 use crate::node::{Inner, Node};
 use crate::routing::Attempt;
+use crate::runtime::run_blocking;
 use crate::testing::{TERM, new_table, spec, start_cluster};
 use stator_replicas::comparison::Compared;
 
@@ -206,7 +206,7 @@ async fn data_that_change_hands_all_the_time_are_read_elsewhere() {
         });
         let (attempt, count) = read.await;
         assert!(matches!(attempt, Attempt::NotHere(_)), "{freshness:?}");
-        assert_eq!(count, READ_ATTEMPTS);
+        assert_eq!(count, usize::from(stator_replicas::reads::READ_ATTEMPTS));
     }
 }
 

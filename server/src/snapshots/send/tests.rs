@@ -1,14 +1,16 @@
 use std::collections::BTreeSet;
 
+use stator_consensus::{Event, GroupId, ReplicaId};
 use stator_model::api::PutItem;
 use stator_model::{AttributeValue, EncodedItem, Item};
+use stator_replicas::HostEvent;
+use stator_replicas::snapshots::outgoing::FRAMES_PER_REPORT;
 
 use super::*;
 use crate::config::NodeConfig;
 use crate::mailbox::Inbox;
 use crate::node::Node;
 use crate::testing::{new_table, replace_host};
-use stator_replicas::HostEvent;
 
 const TO: ReplicaId = ReplicaId(99);
 
@@ -61,24 +63,19 @@ fn words(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
     events.iter().filter(|event| is_word(event)).count()
 }
 
-fn transfer(node: &Node, group: GroupId) -> Transfer {
-    Transfer {
-        node: node.inner.clone(),
-        pace: Arc::new(Pace::new(u64::MAX)),
-        group,
-        to: TO,
-        given_up: Arc::default(),
-        told: AtomicU64::new(0),
-    }
+async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, Transfer, Source) {
+    let applier = &node.inner.loops.applier;
+    let source = Source::begin(&node.resources, applier.clone(), group, 1).await.expect("begun");
+    let (transfer, _) = Transfer::new(node.resources.clone(), applier.clone(), group, TO);
+    (SnapshotSender::new(None, u64::MAX), transfer, source)
 }
 
 #[tokio::test]
 async fn the_host_hears_of_what_is_sent_for_the_first_time() {
     let (node, group) = node(20).await;
     let mut inbox = observe_host(&node, group);
-    let transfer = transfer(&node, group);
-    let applier = node.inner.lifecycle.applier_of(group);
-    let mut source = Source::begin(applier, group, 1).await.expect("begun");
+    let (sender, transfer, mut source) = begin(&node, group).await;
+    let stream = SnapshotStream { sender: &sender, transfer: &transfer };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
 
     // Frame by frame: it is told while the transfer goes on, not at its end.
@@ -97,19 +94,19 @@ async fn the_host_hears_of_what_is_sent_for_the_first_time() {
     };
     let turns = Turns::new(1, Duration::MAX);
     let mut turn = turns.turn();
-    let feed = transfer.feed(&mut source, &mut turn, frames, &header, 0);
+    let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
     let (fed, last) = tokio::join!(feed, taken);
     fed.expect("sent");
-    assert!(last >= 2 * FRAMES_PER_WORD, "{last} frames");
-    assert_eq!(told.len() as u64 + words(&mut inbox, group) as u64, last / FRAMES_PER_WORD);
+    assert!(last >= 2 * FRAMES_PER_REPORT, "{last} frames");
+    assert_eq!(told.len() as u64 + words(&mut inbox, group) as u64, last / FRAMES_PER_REPORT);
     let first = told.first().expect("told before the end");
-    assert!((FRAMES_PER_WORD..=FRAMES_PER_WORD + 2).contains(first), "{told:?}");
+    assert!((FRAMES_PER_REPORT..=FRAMES_PER_REPORT + 2).contains(first), "{told:?}");
 
     // A stream that broke is resumed: what went once already is no way forward.
-    for from in [0, FRAMES_PER_WORD, last] {
+    for from in [0, FRAMES_PER_REPORT, last] {
         let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
         let taken = async { while sent.recv().await.is_some() {} };
-        let feed = transfer.feed(&mut source, &mut turn, frames, &header, from);
+        let feed = stream.feed(&mut source, &mut turn, frames, &header, from);
         let (fed, ()) = tokio::join!(feed, taken);
         fed.expect("sent once more");
         assert_eq!(words(&mut inbox, group), 0, "from {from}");
@@ -119,9 +116,8 @@ async fn the_host_hears_of_what_is_sent_for_the_first_time() {
 #[tokio::test]
 async fn a_slow_receiver_lets_others_have_a_turn() {
     let (node, group) = node(4).await;
-    let transfer = transfer(&node, group);
-    let mut source =
-        Source::begin(node.inner.lifecycle.applier_of(group), group, 1).await.expect("begun");
+    let (sender, transfer, mut source) = begin(&node, group).await;
+    let stream = SnapshotStream { sender: &sender, transfer: &transfer };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
     // So that a receiver is slow at once.
     let turns = Turns::new(1, Duration::ZERO);
@@ -132,7 +128,7 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     // As long as nobody waits it goes on.
     let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
     let taken = async { while sent.recv().await.is_some() {} };
-    let feed = transfer.feed(&mut source, &mut turn, frames, &header, 0);
+    let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
     tokio::join!(feed, taken).0.expect("sent to the end");
     assert!(turn.held.is_some());
 
@@ -149,7 +145,7 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
         other.take(TURN_TIMEOUT).await.expect("it is given up");
         other
     };
-    let feed = transfer.feed(&mut source, &mut turn, frames, &header, 0);
+    let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
     let (other, fed, count) = tokio::join!(other_has_it, feed, taken);
     fed.expect_err("it is to be resumed");
     assert_eq!(count, 2, "the header and a frame");

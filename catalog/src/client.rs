@@ -1,0 +1,130 @@
+//! Reads and writes the catalog's records, by requests like those for any other table.
+//!
+//! Each write names the expected state of the record, so that two writers never undo each other's changes.
+
+use futures::future::BoxFuture;
+use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, UpdateItem};
+use stator_model::{EncodedItem, Error, Item, Result};
+
+use crate::reconcile::Records;
+use crate::records::{
+    NodeRecord, PartitionRecord, TableRecord, dropped_from_item, dropped_to_item, record_key,
+};
+use crate::requests::{self, held};
+
+/// The item that a request returns, if any.
+pub type ItemFuture<'a> = BoxFuture<'a, Result<Option<EncodedItem>>>;
+
+/// Sends requests to the catalog's leader.
+pub trait CatalogTransport: Sync {
+    fn get(&self, request: GetItem) -> ItemFuture<'_>;
+    fn put(&self, request: PutItem) -> ItemFuture<'_>;
+    fn update(&self, request: UpdateItem) -> ItemFuture<'_>;
+    fn delete(&self, request: DeleteItem) -> ItemFuture<'_>;
+    fn query(&self, request: Query) -> BoxFuture<'_, Result<QueryAnswer>>;
+}
+
+/// A client of the catalog.
+pub struct CatalogClient<T>(pub T);
+
+impl<T: CatalogTransport> CatalogClient<T> {
+    /// Reads a record.
+    pub async fn get(&self, key: Item) -> Result<Option<Item>> {
+        self.0.get(requests::get(key)).await?.map(|item| item.decode()).transpose()
+    }
+
+    /// Creates a record. Returns false if it exists.
+    pub async fn create(&self, item: &Item) -> Result<bool> {
+        held(self.0.put(requests::create(item)).await)
+    }
+
+    /// Writes a record, whether it exists or not.
+    pub async fn put(&self, item: &Item) -> Result<()> {
+        self.0.put(requests::put(item)).await.map(drop)
+    }
+
+    /// Changes a table's record. Returns false if the record is not `from` any more, or belongs to another table of the same name.
+    pub async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
+        held(self.0.update(requests::change(from, to)).await)
+    }
+
+    /// Deletes a record.
+    pub async fn delete(&self, key: Item) -> Result<()> {
+        self.0.delete(requests::delete(key)).await.map(drop)
+    }
+
+    /// Returns a new id. Ids are never reused.
+    pub async fn next_id(&self, kind: &str) -> Result<u64> {
+        requests::given(self.0.update(requests::next_id(kind)).await?)
+    }
+
+    /// Returns the id for a new table.
+    pub async fn next_table_id(&self) -> Result<u32> {
+        let id = self.next_id("table").await?;
+        u32::try_from(id).map_err(|_| Error::internal("the table ids are used up"))
+    }
+
+    /// Lists the records of a kind in the order of their ids, from the one after `after` on.
+    pub async fn list(
+        &self,
+        kind: &str,
+        after: Option<&str>,
+        limit: Option<usize>,
+    ) -> Result<Vec<Item>> {
+        let mut found = Vec::new();
+        let mut start = after.map(|id| record_key(kind, id));
+        loop {
+            let left = limit.map(|limit| limit.saturating_sub(found.len()));
+            if left == Some(0) {
+                return Ok(found);
+            }
+            let limit = left.and_then(|left| u32::try_from(left).ok());
+            let page = self.0.query(requests::page(kind, start, limit)).await?;
+            for item in page.items {
+                found.push(item.decode()?);
+            }
+            start = page.last_evaluated_key;
+            if start.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Lists the records of all tables, including those for the entries of global indexes.
+    pub async fn tables(&self) -> Result<Vec<TableRecord>> {
+        let mut items = self.list("table", None, None).await?;
+        items.extend(self.list("index", None, None).await?);
+        items.iter().map(TableRecord::from_item).collect()
+    }
+
+    /// Lists the records of all nodes.
+    pub async fn nodes(&self) -> Result<Vec<NodeRecord>> {
+        self.list("node", None, None).await?.iter().map(NodeRecord::from_item).collect()
+    }
+}
+
+impl<T: CatalogTransport> Records for CatalogClient<T> {
+    async fn tables(&self) -> Result<Vec<TableRecord>> {
+        Self::tables(self).await
+    }
+
+    async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {
+        self.list("dropped", None, None).await?.iter().map(dropped_from_item).collect()
+    }
+
+    async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
+        Self::change(self, from, to).await
+    }
+
+    async fn note_dropped(&self, table: &TableRecord) -> Result<()> {
+        self.put(&dropped_to_item(table)).await
+    }
+
+    async fn free_name(&self, table: &TableRecord) -> Result<()> {
+        held(self.0.delete(requests::free_name(table)).await).map(drop)
+    }
+
+    async fn forget_dropped(&self, id: u32) -> Result<()> {
+        self.delete(record_key("dropped", &id.to_string())).await
+    }
+}

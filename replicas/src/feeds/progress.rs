@@ -1,0 +1,177 @@
+//! Tracks how far global indexes and other regions have received the partitions that this node leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use stator_consensus::GroupId;
+use stator_storage::item::Region;
+use stator_storage::partition::{OtherRegion, TableIndex};
+
+use crate::Replicas;
+
+/// The state of a node's feeds.
+#[derive(Default)]
+pub struct FeedProgress {
+    /// The progress of the feeds from partitions that this node leads.
+    pub(super) progress: Mutex<FeedStatuses>,
+    /// Held while a feed copies items to an index: one feed copies at a time, so that clients hardly notice it.
+    pub(super) copying: tokio::sync::Mutex<()>,
+    /// The replication states of the partitions that this node leads.
+    pub(super) states: Mutex<BTreeMap<GroupId, ReplicationState>>,
+    /// The partitions that refuse writes until their indexes have caught up, and how many there are.
+    paused_writes: Mutex<BTreeSet<GroupId>>,
+    paused_writes_count: AtomicUsize,
+}
+
+/// What the leader of a partition knows about its replication with other regions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicationState {
+    /// Whether the initial sync from the other regions is complete.
+    pub is_seeded: bool,
+    /// Whether the other regions have received everything that was written here.
+    pub is_replicated: bool,
+}
+
+/// A region or index that receives a partition's writes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Receiver {
+    Region(Region),
+    Index(String),
+}
+
+/// The status of each feed, by its partition and receiver, then by the group that receives.
+type FeedStatuses = BTreeMap<(GroupId, Receiver), BTreeMap<u64, FeedStatus>>;
+
+/// The progress of a feed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FeedStatus {
+    /// The epoch of the region or index that the feed is for.
+    pub(crate) epoch: u64,
+    /// The receiver has all changes of the entries before this one.
+    pub(crate) next_entry: u64,
+    /// Everything that the feed will still send was written later than this; 0 if that is not known.
+    pub(crate) heard_until: u64,
+    /// When the oldest change was made that the receiver lacks, by this node's wall clock at that time.
+    pub(crate) oldest_ms: Option<u64>,
+    /// Whether the last read found nothing more to send.
+    pub(crate) is_all: bool,
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl FeedProgress {
+    /// How far another region has received a partition, which is the least that any of its partitions has. Unknown before all of them have
+    /// answered.
+    pub(crate) fn region_progress(&self, group: GroupId, other: &OtherRegion) -> FeedStatus {
+        self.progress_of(group, Receiver::Region(other.name), other.epoch)
+    }
+
+    /// How far a global index has received a partition.
+    pub(crate) fn index_progress(&self, group: GroupId, index: &TableIndex) -> FeedStatus {
+        self.progress_of(group, Receiver::Index(index.index.name.clone()), index.epoch)
+    }
+
+    fn progress_of(&self, group: GroupId, to: Receiver, epoch: u64) -> FeedStatus {
+        let feeds = lock(&self.progress);
+        let of_epoch = |status: &&FeedStatus| status.epoch == epoch;
+        let Some(targets) = feeds.get(&(group, to)) else { return FeedStatus::default() };
+        if targets.is_empty() || !targets.values().all(|status| of_epoch(&status)) {
+            return FeedStatus::default();
+        }
+        let first = |of: fn(&FeedStatus) -> u64| targets.values().map(of).min().unwrap_or(0);
+        FeedStatus {
+            epoch,
+            next_entry: first(|status| status.next_entry),
+            heard_until: first(|status| status.heard_until),
+            oldest_ms: targets.values().filter_map(|status| status.oldest_ms).min(),
+            is_all: targets.values().all(|status| status.is_all),
+        }
+    }
+
+    /// Returns the age of the oldest change that each receiver of a partition lacks, in milliseconds.
+    pub fn lags_of(&self, group: GroupId, now_ms: u64) -> Vec<(Receiver, u64)> {
+        let feeds = lock(&self.progress);
+        let of_group = feeds.range((group, Receiver::Region(Region::default()))..);
+        let of_group = of_group.take_while(|((of, _), _)| *of == group);
+        let lag = |((_, to), targets): (&(GroupId, Receiver), &BTreeMap<u64, FeedStatus>)| {
+            let oldest_ms = targets.values().filter_map(|status| status.oldest_ms).min();
+            let lag_ms = oldest_ms.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms));
+            (to.clone(), lag_ms)
+        };
+        of_group.map(lag).collect()
+    }
+
+    /// Returns the largest lag of each receiver behind the partitions of each table.
+    pub fn lags(&self, replicas: &Replicas, now_ms: u64) -> BTreeMap<(String, Receiver), u64> {
+        let mut lags = BTreeMap::new();
+        for replica in replicas.all() {
+            for (to, lag_ms) in self.lags_of(replica.spec.group, now_ms) {
+                let known = lags.entry((replica.spec.table_name.clone(), to)).or_insert(lag_ms);
+                *known = lag_ms.max(*known);
+            }
+        }
+        lags
+    }
+
+    /// Starts or ends refusing writes to a partition because its indexes lag.
+    pub(crate) fn set_write_paused(&self, group: GroupId, is_write_paused: bool) {
+        let mut paused_writes = lock(&self.paused_writes);
+        if is_write_paused {
+            paused_writes.insert(group)
+        } else {
+            paused_writes.remove(&group)
+        };
+        self.paused_writes_count.store(paused_writes.len(), Relaxed);
+    }
+
+    /// Whether any partition refuses writes because its indexes lag.
+    pub(crate) fn has_paused_writes(&self) -> bool {
+        self.paused_writes_count.load(Relaxed) > 0
+    }
+
+    /// Ends refusing writes to all partitions except these.
+    pub(crate) fn retain_paused_writes(&self, is_still: impl Fn(GroupId) -> bool) {
+        if self.has_paused_writes() {
+            let mut paused_writes = lock(&self.paused_writes);
+            paused_writes.retain(|group| is_still(*group));
+            self.paused_writes_count.store(paused_writes.len(), Relaxed);
+        }
+    }
+
+    /// Whether a partition refuses writes because its indexes lag.
+    pub fn is_write_paused(&self, group: GroupId) -> bool {
+        self.has_paused_writes() && lock(&self.paused_writes).contains(&group)
+    }
+
+    /// The replication state of a partition, if this node leads it.
+    pub fn replication_state(&self, group: GroupId) -> ReplicationState {
+        lock(&self.states).get(&group).copied().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_region_is_as_far_as_its_slowest_partition() {
+        let all = FeedProgress::default();
+        let eu = Region::new("eu").expect("a name");
+        let other = OtherRegion { name: eu, epoch: 7, is_new: false };
+        let progress = || all.region_progress(GroupId(1), &other);
+        assert_eq!(progress(), FeedStatus::default());
+        let status =
+            |next_entry| FeedStatus { epoch: 7, next_entry, heard_until: 3, ..Default::default() };
+        let feeds = |targets: BTreeMap<_, _>| {
+            lock(&all.progress).insert((GroupId(1), Receiver::Region(eu)), targets);
+        };
+        feeds([(4, status(9)), (5, status(12))].into());
+        assert_eq!(progress(), status(9));
+        feeds([(4, status(9)), (5, FeedStatus::default())].into());
+        assert_eq!(progress(), FeedStatus::default(), "one was not asked yet");
+    }
+}

@@ -1,0 +1,62 @@
+//! The progress of a feed, for the node's overview and metrics.
+
+use stator_storage::partition::{ChangePosition, FeedPlace, Source, change_log};
+
+use super::{Feeder, Target};
+use crate::feeds::progress::{FeedStatus, lock};
+
+impl Feeder {
+    pub(super) fn status(&self, known: Option<&Source>, oldest_ms: Option<u64>) -> FeedStatus {
+        let place = known.and_then(|known| FeedPlace::decode(known.place.clone()));
+        FeedStatus {
+            epoch: self.to.epoch,
+            next_entry: place.map_or(0, |place| place.next.index),
+            heard_until: known.map_or(0, |known| known.heard_until),
+            oldest_ms,
+            is_all: false,
+        }
+    }
+
+    /// Records when the oldest change was made that the receiver lacks, after its feed has failed.
+    pub(super) fn record_failure(&self) {
+        let (engine, group) = (self.node.engine.as_ref(), self.replica.spec.group);
+        let mut feeds = lock(&self.feeds.progress);
+        let feed = feeds.entry((group, self.to.name.clone())).or_default();
+        if feed.is_empty() {
+            // No partition of the receiver could be reached.
+            feed.insert(0, self.status(None, None));
+        }
+        for status in feed.values_mut().filter(|status| status.oldest_ms.is_none()) {
+            status.is_all = false;
+            // The lag of a partition that never reported its position counts from now.
+            status.oldest_ms = match status.next_entry {
+                0 => Some(self.node.runtime.clock.wall_ms()),
+                next => {
+                    let next = ChangePosition::of(next);
+                    let first = change_log::read(engine, group, next, u64::MAX, 1, 0);
+                    let first = first.ok().and_then(|read| read.changes.into_iter().next());
+                    first.map(|(_, change)| change.wall_ms)
+                }
+            };
+        }
+    }
+
+    /// Notes how far a partition has been updated. The time of its oldest missing change is kept until no change is missing.
+    pub(super) fn update_status(
+        &self,
+        target: &Target,
+        known: &Source,
+        oldest_ms: Option<u64>,
+        is_all: bool,
+    ) {
+        let mut feeds = lock(&self.feeds.progress);
+        let name = (self.replica.spec.group, self.to.name.clone());
+        let feed = feeds.entry(name).or_default();
+        let before = feed.get(&target.group).and_then(|before| before.oldest_ms);
+        let oldest_ms = if is_all { None } else { before.or(oldest_ms) };
+        let is_whole = known.is_whole || is_all;
+        let oldest_ms =
+            oldest_ms.or_else(|| (!is_whole).then(|| self.node.runtime.clock.wall_ms()));
+        feed.insert(target.group, FeedStatus { is_all, ..self.status(Some(known), oldest_ms) });
+    }
+}

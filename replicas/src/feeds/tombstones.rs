@@ -1,0 +1,121 @@
+//! Maintains partitions whose table is in several regions. The leader checks whether the initial sync is complete, and removes tombstones
+//! that no region needs.
+//!
+//! The tombstone of an item is needed while another region could send an older version of the item. It is not needed once the other region
+//! has sent everything that it had written until the deletion, and has received the deletion.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::GroupId;
+use stator_storage::partition::{
+    Heard, OtherRegion, PartitionRequest, Settings, Sources, source, tombstone,
+};
+
+use super::progress::{ReplicationState, lock};
+use crate::Replica;
+use crate::upkeep::Upkeep;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How many entries one pass writes for a partition.
+const ENTRIES_PER_PASS: usize = 20;
+
+/// The state of a partition after the last pass.
+#[derive(Clone, Debug, Default)]
+struct Progress {
+    applied: u64,
+    /// All tombstones up to this time were removed.
+    until: u64,
+    /// Where the next pass continues, and up to which time it removes tombstones.
+    rest: Option<(Bytes, u64)>,
+}
+
+/// Maintains the partitions that this node leads, until the task is cancelled.
+pub(crate) async fn run(upkeep: Arc<Upkeep>) {
+    let node = &upkeep.node;
+    let mut partitions: BTreeMap<GroupId, Progress> = BTreeMap::new();
+    loop {
+        node.runtime.sleep(POLL_INTERVAL).await;
+        let mut led = BTreeMap::new();
+        for replica in node.leaders() {
+            let group = replica.spec.group;
+            if group != CATALOG_GROUP {
+                let mut seen = partitions.remove(&group).unwrap_or_default();
+                maintain_partition(&upkeep, &replica, &mut seen).await;
+                led.insert(group, seen);
+            }
+        }
+        lock(&upkeep.feeds.states).retain(|group, _| led.contains_key(group));
+        partitions = led;
+    }
+}
+
+async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut Progress) {
+    let node = &upkeep.node;
+    let (spec, applied) = (&replica.spec, replica.view.applied());
+    let engine = node.engine.as_ref();
+    let read = Settings::read(engine, spec.group)
+        .and_then(|settings| Ok((settings, source::read(engine, spec)?)));
+    let Ok((settings, sources)) = read else { return };
+    let others = settings.regions.as_ref().map_or(&[][..], |regions| &regions.others);
+    // A table without settings is in no other region, and never was.
+    if settings.version == 0 || (others.is_empty() && applied == seen.applied) {
+        return;
+    }
+    seen.applied = applied;
+    let progress = |other| upkeep.feeds.region_progress(spec.group, other);
+    let is_replicated = others.iter().all(|other| progress(other).is_all);
+    let is_seeded = is_whole(&sources, others, replica);
+    lock(&upkeep.feeds.states).insert(spec.group, ReplicationState { is_seeded, is_replicated });
+    let heard = others.iter().map(|other| {
+        let Heard { until, knows, .. } = source::heard(&sources, other, spec);
+        until.min(knows).min(progress(other).heard_until)
+    });
+    let until = heard.min().unwrap_or(u64::MAX);
+    for _ in 0..ENTRIES_PER_PASS {
+        let is_due = until != seen.until || seen.rest.is_some();
+        if !is_due || !remove_tombstones(upkeep, replica, until, seen).await {
+            return;
+        }
+    }
+}
+
+/// Removes some tombstones. Returns whether there may be more.
+async fn remove_tombstones(
+    upkeep: &Upkeep,
+    replica: &Arc<Replica>,
+    until: u64,
+    seen: &mut Progress,
+) -> bool {
+    let node = &upkeep.node;
+    let (engine, spec) = (node.engine.clone(), replica.spec.clone());
+    let (after, until) = match seen.rest.take() {
+        Some((after, until)) => (Some(after), until),
+        None => (None, until),
+    };
+    let batch = node.batches.tombstones;
+    let found = node.runtime.run_blocking(move || {
+        tombstone::until(engine.as_ref(), &spec, after.as_ref(), until, batch)
+    });
+    let Ok(Ok((items, after))) = found.await else { return false };
+    if !items.is_empty() {
+        let request = PartitionRequest::Forget { items, until };
+        if !upkeep.service.write(replica, request).await {
+            return false;
+        }
+    }
+    match after {
+        Some(after) => seen.rest = Some((after, until)),
+        None => seen.until = until,
+    }
+    seen.rest.is_some()
+}
+
+/// Whether the initial sync is complete. New regions do not count: they have nothing that the others lack.
+fn is_whole(sources: &Sources, others: &[OtherRegion], replica: &Replica) -> bool {
+    let mut old = others.iter().filter(|other| !other.is_new);
+    old.all(|other| source::heard(sources, other, &replica.spec).is_whole)
+}

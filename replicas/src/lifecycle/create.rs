@@ -1,0 +1,153 @@
+//! Creates replicas on a running node.
+
+use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_consensus::group::FIRST_MARK;
+use stator_consensus::{GroupId, Recovered};
+use stator_model::schema::TableStatus;
+use stator_storage::engine::Engine;
+use stator_storage::machine::AppliedMark;
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::{PartitionSpec, initialise_all};
+
+use super::{Lifecycle, report_engine_failure};
+
+impl Lifecycle {
+    /// Describes the replica of a partition on this node.
+    ///
+    /// # Errors
+    /// The partition has no replica on this node.
+    pub fn spec(
+        &self,
+        table: &TableRecord,
+        partition: &PartitionRecord,
+    ) -> Result<PartitionSpec, String> {
+        let spec = table.replica_on(partition, self.node.own);
+        spec.ok_or_else(|| "this node is not a member of the partition".to_owned())
+    }
+
+    /// Creates the replica of a partition on this node, unless it exists.
+    pub async fn create_replica(
+        &self,
+        table: &TableRecord,
+        partition: &PartitionRecord,
+        is_new_group: bool,
+    ) -> Result<(), String> {
+        self.create_replicas(vec![self.spec(table, partition)?], is_new_group).await
+    }
+
+    /// Creates and starts the replicas that do not exist, with one flush for all of them.
+    ///
+    /// # Errors
+    /// Why a replica cannot be created. The others are created nevertheless.
+    pub async fn create_replicas(
+        &self,
+        specs: Vec<PartitionSpec>,
+        is_new_group: bool,
+    ) -> Result<(), String> {
+        let lock = self.change_lock.clone().lock_owned().await;
+        let mut refusal = None;
+        let (mut new, mut starts) = (Vec::new(), Vec::new());
+        for spec in specs {
+            let known = self.rebuild.recovered(spec.group);
+            match self.is_missing(spec.group, known.is_some()) {
+                Ok(true) => {
+                    // If the log knows the replica, its votes and entries count (R8), and its group is not new.
+                    let is_new_group = is_new_group && known.is_none();
+                    let recovered = known.unwrap_or_else(Recovered::fresh);
+                    let has_whole_log = recovered.applied == FIRST_MARK;
+                    new.push((spec.clone(), has_whole_log.then(|| first_mark(&spec))));
+                    starts.push((spec, recovered, is_new_group));
+                }
+                Ok(false) => {}
+                Err(why) => refusal = refusal.or(Some(why)),
+            }
+        }
+        if !new.is_empty() {
+            let engine = self.node.engine.clone();
+            // The lock is held until the engine has finished, even if the caller stops waiting.
+            let created =
+                self.node.runtime.run_blocking(move || (create(engine.as_ref(), &new), lock));
+            let (created, _lock) = created.await.map_err(|_| "the engine failed")?;
+            created
+                .inspect_err(|error| report_engine_failure(&self.applier, error))
+                .map_err(|error| error.to_string())?;
+            for (spec, recovered, is_new_group) in starts {
+                let group = spec.group;
+                match self.start_replica(spec, recovered, is_new_group) {
+                    Ok(()) => self.rebuild.remove_lost(group),
+                    Err(why) => refusal = refusal.or(Some(why)),
+                }
+            }
+        }
+        refusal.map_or(Ok(()), Err)
+    }
+
+    /// Creates the replicas of these tables that were assigned to this node while it was down.
+    pub async fn create_missed_replicas(&self, tables: &[TableRecord]) {
+        let replicas = &self.node.replicas;
+        for table in tables.iter().filter(|table| table.status != TableStatus::Deleting) {
+            for partition in &table.partitions {
+                let group = partition.group;
+                if replicas.get(group).is_some() || replicas.has_failed(group) {
+                    continue;
+                }
+                let Some(spec) = table.replica_on(partition, self.node.own) else { continue };
+                // Only the first replica of a new group starts an election at once.
+                let is_new_group = table.status == TableStatus::Creating;
+                if let Err(why) = self.create_replicas(vec![spec], is_new_group).await {
+                    let group = group.0;
+                    tracing::warn!(
+                        group,
+                        why,
+                        "cannot create a replica that is assigned to this node"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Whether this node must create a replica. Returns false if the replica runs already. `is_rebuilt` says that the node rebuilds its engine, so the replica
+    /// continues with its log.
+    ///
+    /// # Errors
+    /// The reason why the replica must not be created.
+    fn is_missing(&self, group: GroupId, is_rebuilt: bool) -> Result<bool, String> {
+        if self.node.replicas.get(group).is_some() {
+            return Ok(false);
+        }
+        if planted(Mutation::RemovedMadeAgain) {
+            return Ok(true);
+        }
+        if self.node.replicas.was_removed(group) {
+            return Err(format!("the replica of group {} was removed from this node", group.0));
+        }
+        // A replica that has voted or acknowledged anything must not begin again under its id (R8).
+        let is_known = self.node.log.mark(group).is_some() && !is_rebuilt;
+        if self.node.replicas.has_failed(group) || is_known {
+            return Err(format!(
+                "the replica of group {} existed here before, and its data is damaged or lost",
+                group.0
+            ));
+        }
+        Ok(true)
+    }
+}
+
+/// Creates replicas in the engine, with one flush for all. Start them only after that: a replica that is in the log but not in the engine looks like lost data.
+///
+/// # Errors
+/// The engine failed.
+pub fn create(
+    engine: &dyn Engine,
+    replicas: &[(PartitionSpec, Option<AppliedMark>)],
+) -> stator_storage::Result<()> {
+    initialise_all(engine, replicas)?;
+    engine.flush()
+}
+
+/// The last applied entry of a new partition's replicas: the artificial first one (R14).
+#[must_use]
+pub fn first_mark(spec: &PartitionSpec) -> AppliedMark {
+    let (index, term) = FIRST_MARK;
+    AppliedMark { index, term, voters: spec.replicas() }
+}

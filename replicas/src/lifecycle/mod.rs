@@ -1,0 +1,81 @@
+//! Creates, starts, stops and removes the replicas on this node.
+//!
+//! The node that leads the catalog orders replicas to be created and removed. A node that was down creates the replicas that it has missed by itself.
+//!
+//! - `create`: new replicas. `start`: starts them, and the stored ones when the node starts.
+//! - `removal`: removes replicas, and deletes their data.
+//! - [`rebuild`]: restores all replicas from other nodes after the engine was damaged.
+//!
+//! # Invariants
+//! - A removed replica is never created again, not even by an order that arrives late.
+//! - A replica that has voted or acknowledged an entry never starts without its log, because it could break its promises (R8).
+
+mod create;
+pub mod rebuild;
+mod removal;
+mod start;
+
+use std::sync::Arc;
+
+use stator_consensus::{Event, GroupId};
+use stator_storage::partition::{KnownItems, PartitionSpec};
+use tokio::sync::Mutex;
+
+pub use self::create::{create, first_mark};
+use self::rebuild::Rebuild;
+pub use self::start::group_spec;
+use crate::applier::is_engine_failure;
+use crate::wiring::LoopHandles;
+use crate::{ApplyEvent, ApplyMailbox, HostMailbox, Resources};
+
+/// Creates, starts and removes replicas.
+pub struct Lifecycle {
+    node: Arc<Resources>,
+    host: HostMailbox,
+    applier: ApplyMailbox,
+    known_items: Arc<KnownItems>,
+    on_removal: Box<dyn Fn(&PartitionSpec) + Send + Sync>,
+    rebuild: Rebuild,
+    /// Held while replicas are created or removed.
+    change_lock: Arc<Mutex<()>>,
+    /// Held while the data of a removed replica is deleted.
+    deletion_lock: Arc<Mutex<()>>,
+}
+
+impl Lifecycle {
+    /// `on_removal` is called before a running replica is removed.
+    pub fn new(
+        node: Arc<Resources>,
+        loops: &LoopHandles,
+        known_items: KnownItems,
+        on_removal: impl Fn(&PartitionSpec) + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            node,
+            host: loops.host.clone(),
+            applier: loops.applier.clone(),
+            known_items: Arc::new(known_items),
+            on_removal: Box::new(on_removal),
+            rebuild: Rebuild::default(),
+            change_lock: Arc::default(),
+            deletion_lock: Arc::default(),
+        }
+    }
+
+    /// Stops a replica because of a fault that was found outside its host.
+    pub fn stop_replica(&self, group: GroupId, reason: &str) {
+        tracing::error!(group = group.0, reason, "a replica stopped");
+        self.host.push(Event::Stop { group, reason: reason.to_owned() });
+        self.node.replicas.failed(group, reason.to_owned());
+    }
+}
+
+/// Has the applier reopen a failed engine. Otherwise the failure might not be noticed for a long time.
+fn report_engine_failure(applier: &ApplyMailbox, error: &stator_storage::Error) {
+    if is_engine_failure(error) {
+        applier.0.push(ApplyEvent::EngineFailed { reopened: None });
+    }
+}
+
+#[cfg(test)]
+mod tests;

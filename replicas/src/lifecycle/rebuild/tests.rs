@@ -1,0 +1,114 @@
+use std::sync::mpsc;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::group::FIRST_MARK;
+use stator_storage::log::{HardState, LogEntry, Mark, Record};
+use stator_storage::partition::{Member, PartitionSpec};
+use tokio::time::Instant;
+
+use super::*;
+use crate::ApplyEvent;
+use crate::lifecycle::tests::{self as replicas, TestNode};
+
+const GROUP: GroupId = replicas::group(0);
+/// The term that the replica has voted in last: no entry has it.
+const TERM: u64 = 9;
+
+/// What the log of a replica knows: four entries behind a mark, of which three are committed.
+fn known(mark: (u64, u64)) -> GroupRecovery {
+    GroupRecovery {
+        hard_state: HardState { term: TERM, vote: 2, commit: mark.0 + 3 },
+        mark: Mark { index: mark.0, term: mark.1 },
+        terms: vec![mark.1; 4],
+        tombstone: false,
+    }
+}
+
+/// A replica of three.
+fn spec() -> PartitionSpec {
+    let members = (1..=3).map(|id| Member { replica: id, node: id }).collect();
+    PartitionSpec { members, ..replicas::spec(0) }
+}
+
+#[test]
+fn a_replica_keeps_its_votes_and_its_entries_and_has_data_only_if_its_log_has_all() {
+    for (mark, applied) in [(FIRST_MARK, FIRST_MARK), ((500, 3), (0, 0))] {
+        let rebuild = Rebuild::default();
+        rebuild.set(true, BTreeMap::from([(GROUP, known(mark))]));
+        let found = rebuild.recovered(GROUP).expect("the log knows it");
+        assert_eq!((found.term, found.vote, found.commit), (TERM, 2, mark.0 + 3));
+        assert_eq!((found.mark, found.terms, found.applied), (mark, vec![mark.1; 4], applied));
+        assert!(rebuild.lost().keys().eq(&[GROUP]));
+        rebuild.remove_lost(GROUP);
+        assert!(rebuild.recovered(GROUP).is_none() && rebuild.lost().is_empty());
+    }
+}
+
+async fn wait_for(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !holds() {
+        assert!(Instant::now() < deadline, "{what} does not come");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+fn rebuilding_node() -> TestNode {
+    let node = TestNode::start();
+    node.rebuild.set(true, BTreeMap::new());
+    node
+}
+
+#[tokio::test]
+async fn nobody_reads_a_replica_before_it_is_where_it_was() {
+    let lifecycle = rebuilding_node();
+    let known = known(FIRST_MARK);
+    let mut records = vec![Record::Reset { group: GROUP, mark: known.mark }];
+    records.extend((FIRST_MARK.0 + 1..).zip(&known.terms).map(|(index, term)| {
+        let entry = LogEntry { index, term: *term, kind: 0, data: bytes::Bytes::new() };
+        Record::Entry { group: GROUP, entry }
+    }));
+    records.push(Record::HardState { group: GROUP, state: known.hard_state });
+    let (done, synced) = mpsc::channel();
+    lifecycle
+        .node
+        .log
+        .append(&records, move |result| done.send(result).expect("heard"))
+        .expect("taken");
+    synced.recv().expect("done").expect("synced");
+    lifecycle.rebuild.lost().insert(GROUP, known);
+    assert_eq!(lifecycle.replicas_without_data(), Some(1), "it has not begun");
+
+    // Nothing is applied for now.
+    let (go_on, wait) = mpsc::channel::<()>();
+    let hold = move |_: Option<&_>| {
+        // Its other side is dropped.
+        let _ = wait.recv();
+    };
+    lifecycle.applier.0.push(ApplyEvent::With { group: CATALOG_GROUP, act: Box::new(hold) });
+    lifecycle.create_replicas(vec![spec()], true).await.expect("begun");
+    let replica = lifecycle.node.replicas.get(GROUP).expect("it runs");
+    assert!(replica.data.note().is_none(), "what it holds is older than what was read here");
+    assert_eq!(lifecycle.replicas_without_data(), Some(1));
+    drop(go_on);
+    wait_for("its data", || replica.data.note().is_some()).await;
+    assert_eq!(lifecycle.replicas_without_data(), Some(0));
+    // The host of a follower hears of it with the next thing that it has to do.
+    wait_for("word of it", || replica.view.applied() == FIRST_MARK.0 + 3).await;
+    wait_for("its state", || lifecycle.node.replicas.state(GROUP).is_some()).await;
+    let state = lifecycle.node.replicas.state(GROUP).expect("it was told");
+    assert_eq!((state.term, state.last_index), (TERM, FIRST_MARK.0 + 4), "its word holds");
+    let entries = lifecycle.node.log.entries(GROUP, FIRST_MARK.0 + 1..FIRST_MARK.0 + 5, u64::MAX);
+    assert_eq!(entries.expect("the log has them still").len(), 4);
+}
+
+#[tokio::test]
+async fn it_is_not_over_while_a_replica_has_failed_or_not_begun() {
+    let lifecycle = rebuilding_node();
+    assert_eq!(lifecycle.replicas_without_data(), Some(0));
+    lifecycle.rebuild.lost().insert(GROUP, known(FIRST_MARK));
+    assert_eq!(lifecycle.replicas_without_data(), Some(1));
+    lifecycle.node.replicas.note_gone(GROUP);
+    assert_eq!(lifecycle.replicas_without_data(), Some(0), "it was removed meanwhile");
+    lifecycle.node.replicas.failed(GroupId(8 << 32), "a test".to_owned());
+    assert_eq!(lifecycle.replicas_without_data(), Some(1));
+}

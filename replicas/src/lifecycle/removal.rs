@@ -1,0 +1,153 @@
+//! Removes replicas, and deletes their data in the background.
+
+use std::time::Duration;
+
+use stator_consensus::{Event, GroupId};
+use stator_storage::engine::Engine;
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::spec::list_specs;
+use stator_storage::partition::{Deletion, PartitionSpec, discard};
+use tokio::sync::oneshot;
+
+use super::{Lifecycle, report_engine_failure};
+use crate::{ApplyEvent, FatalOnPanic};
+
+/// How long a removal waits for entries that are being applied, and then for the log. The catalog's controller tries it again.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const LOG_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after each step of a deletion, and after an error.
+const STEP_PAUSE: Duration = Duration::from_millis(10);
+const ERROR_PAUSE: Duration = Duration::from_secs(1);
+
+/// A removal in progress.
+struct Removal {
+    /// Resolves when the applier has stopped working on the replica.
+    stopped: oneshot::Receiver<()>,
+    /// Resolves when the log has synced the replica's tombstone. Do not delete the data before that: a replica that is in the log but not in the engine looks like
+    /// lost data, and the log would keep its entries forever.
+    logged: oneshot::Receiver<()>,
+}
+
+impl Lifecycle {
+    /// Removes replicas for good, whether they run, have failed or never existed. After this returns, a crash does not restore them. If it
+    /// fails, the next call continues.
+    pub async fn remove_replicas(&self, mut groups: Vec<GroupId>) -> Result<(), String> {
+        let lock = self.change_lock.clone().lock_owned().await;
+        groups.retain(|group| !self.node.replicas.is_gone(*group));
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let removals: Vec<_> = groups.iter().map(|group| self.begin_removal(*group)).collect();
+        for Removal { stopped, logged } in removals {
+            let stopped = self.node.runtime.timeout(APPLY_TIMEOUT, stopped).await;
+            stopped
+                .ok_or("the replica did not stop in time")?
+                .map_err(|_| "the node is stopping")?;
+            let logged = self.node.runtime.timeout(LOG_TIMEOUT, logged).await;
+            logged
+                .ok_or("the log did not record the removal in time")?
+                .map_err(|_| "the node is stopping")?;
+        }
+        if let Some(snapshots) = &self.node.snapshots {
+            groups.iter().for_each(|group| snapshots.forget(*group));
+        }
+        let (engine, removed) = (self.node.engine.clone(), groups.clone());
+        let keys = self.node.batches.deleted_keys;
+        // The lock is held until the engine has finished, even if the caller stops waiting.
+        let begin = move || (begin_deletions(engine.as_ref(), &removed, keys), lock);
+        let deletions = self.node.runtime.run_blocking(begin);
+        let (deletions, _lock) = deletions.await.map_err(|_| "the engine failed")?;
+        let deletions = deletions.inspect_err(|error| report_engine_failure(&self.applier, error));
+        for deletion in deletions.map_err(|error| error.to_string())? {
+            self.delete_in_background(deletion);
+        }
+        groups.iter().for_each(|group| self.node.replicas.note_gone(*group));
+        Ok(())
+    }
+
+    fn begin_removal(&self, group: GroupId) -> Removal {
+        if let Some(replica) = self.node.replicas.get(group) {
+            (self.on_removal)(&replica.spec);
+        }
+        self.node.replicas.note_removed(group);
+        self.node.replicas.remove(group);
+        let mut logged = self.node.replicas.tombstone(group);
+        if planted(Mutation::DeletedBeforeTombstone) {
+            let (send, early) = oneshot::channel();
+            let _ = send.send(());
+            logged = early;
+        }
+        self.host.push(Event::Remove { group });
+        let (done, stopped) = oneshot::channel();
+        let done = Box::new(move || {
+            let _ = done.send(());
+        });
+        self.applier.0.push(ApplyEvent::Remove { group, done });
+        Removal { stopped, logged }
+    }
+
+    /// Deletes the data of a removed replica in small steps. One replica at a time, because deletions and the applied entries of all
+    /// replicas use the same lock of the engine.
+    pub(super) fn delete_in_background(&self, mut deletion: Deletion) {
+        let (node, applier) = (self.node.clone(), self.applier.clone());
+        let lock = self.deletion_lock.clone();
+        let deleting = async move {
+            let _guard = FatalOnPanic(node.fatal.clone());
+            let mut guard = lock.lock().await;
+            loop {
+                let (engine, keys) = (node.engine.clone(), node.batches.deleted_keys);
+                let step = node.runtime.run_blocking(move || {
+                    let is_done = deletion.step(engine.as_ref(), keys);
+                    (deletion, is_done)
+                });
+                let Ok((next, is_done)) = step.await else { return };
+                deletion = next;
+                match is_done {
+                    Ok(false) => node.runtime.sleep(STEP_PAUSE).await,
+                    Ok(true) => return,
+                    Err(error) => {
+                        tracing::error!(group = deletion.group().0, %error, "cannot delete the data of a removed replica");
+                        report_engine_failure(&applier, &error);
+                        // Other deletions can continue meanwhile.
+                        drop(guard);
+                        node.runtime.sleep(ERROR_PAUSE).await;
+                        guard = lock.lock().await;
+                    }
+                }
+            }
+        };
+        // If the node stops, the next start continues the deletion.
+        self.node.runtime.executor.spawn(Box::pin(deleting));
+    }
+}
+
+/// Deletes whole files of the removed replicas where possible. If that fails, all keys are deleted one by one.
+pub(super) fn free_at_once(engine: &dyn Engine, deletions: &mut [Deletion]) {
+    if let Err(error) = discard(engine, deletions) {
+        tracing::warn!(%error, "cannot delete the files of removed replicas at once: deleting their keys one by one");
+    }
+}
+
+/// Marks replicas as being deleted, and starts to delete them. Returns the unfinished deletions. The marks are flushed, so that a restart continues the deletions.
+///
+/// # Errors
+/// The engine failed.
+fn begin_deletions(
+    engine: &dyn Engine,
+    removed: &[GroupId],
+    keys_per_step: usize,
+) -> stator_storage::Result<Vec<Deletion>> {
+    let is_removed = |spec: &PartitionSpec| removed.contains(&spec.group);
+    let (removed, held): (Vec<_>, Vec<_>) = list_specs(engine)?.into_iter().partition(is_removed);
+    let mut left: Vec<_> = removed.into_iter().map(|spec| Deletion::new(&held, spec)).collect();
+    left.iter().try_for_each(|deletion| deletion.mark(engine))?;
+    engine.flush()?;
+    free_at_once(engine, &mut left);
+    let mut deleted = Vec::new();
+    for deletion in &mut left {
+        deleted.push(deletion.step(engine, keys_per_step)?);
+    }
+    let mut deleted = deleted.into_iter();
+    left.retain(|_| deleted.next() == Some(false));
+    Ok(left)
+}

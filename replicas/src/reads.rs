@@ -1,0 +1,122 @@
+//! Decides whether the result of a read may be returned (R5).
+//!
+//! ```text
+//! lease valid? ──▶ data complete? ──▶ read the engine ──▶ same lease, same data? ──▶ answer
+//!     └─ no ─▶ a majority confirms ─┘                          └─ no ─▶ start again
+//! ```
+//! An eventually consistent read skips the lease, and checks only the data.
+
+use futures::future::BoxFuture;
+use stator_consensus::NodeId;
+use stator_consensus::lease::ReadTicket;
+use stator_storage::mutation::{Mutation, planted};
+use stator_storage::partition::generation::GenerationTicket;
+
+use crate::Replica;
+
+/// How often a read starts again because the lease ended or the data was replaced. Then another node is tried.
+pub const READ_ATTEMPTS: u8 = 8;
+
+/// How fresh a read must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// It returns every write that was answered before the read arrived. Only the leader serves it.
+    Strong,
+    /// It may return older data. Any replica serves it.
+    Eventual,
+}
+
+impl Freshness {
+    #[must_use]
+    pub const fn of(consistent_read: bool) -> Self {
+        if consistent_read { Self::Strong } else { Self::Eventual }
+    }
+}
+
+/// The request that a read belongs to.
+pub trait ReadRequest {
+    /// Why a majority has not confirmed the leader.
+    type Error;
+
+    /// When the request arrived, by the node's monotonic clock.
+    fn arrived_ns(&self) -> u64;
+    /// The current time by that clock.
+    fn now_ns(&self) -> u64;
+    /// Sends [`Event::Read`](stator_consensus::Event::Read) to the replica's host, and waits for the answer.
+    fn confirm_leadership<'a>(
+        &'a self,
+        replica: &'a Replica,
+    ) -> BoxFuture<'a, Result<(), Self::Error>>;
+}
+
+/// Why a replica has not served a read.
+pub enum NotRead<E> {
+    /// Another replica has to serve it. Contains the leader's node, if known.
+    Elsewhere(Option<NodeId>),
+    /// A majority has not confirmed this replica as the leader.
+    Unconfirmed(E),
+}
+
+/// Identifies the data of a replica at the start of a read.
+#[derive(Clone, Copy)]
+struct DataTicket(GenerationTicket, ReadTicket);
+
+impl Replica {
+    /// Calls `read` until its result is as fresh as required.
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` has its arguments twice"
+    )]
+    pub fn read_checked<R: ReadRequest, F: Future>(
+        &self,
+        freshness: Freshness,
+        request: R,
+        read: impl Fn() -> F,
+    ) -> impl Future<Output = Result<F::Output, NotRead<R::Error>>> {
+        async move {
+            if self.compared.is_suspect() {
+                return Err(NotRead::Elsewhere(None));
+            }
+            for attempt in 0..READ_ATTEMPTS {
+                let mut lease = None;
+                if freshness == Freshness::Strong {
+                    // The lease is checked again after the read, in the same term. If it holds then, no other node has led since the request
+                    // arrived, so the first check may use the time of arrival.
+                    let now_ns = if attempt == 0 { request.arrived_ns() } else { request.now_ns() };
+                    lease = self.view.begin(now_ns);
+                    if lease.is_none() {
+                        request.confirm_leadership(self).await.map_err(NotRead::Unconfirmed)?;
+                    }
+                }
+                let is_unchecked = planted(match freshness {
+                    Freshness::Strong => Mutation::NoSecondLook,
+                    Freshness::Eventual => Mutation::EventualUnchecked,
+                });
+                let Some(data) = self.data_ticket() else { break };
+                let result = read().await;
+                let has_lease = lease.is_none_or(|lease| self.view.holds(lease, request.now_ns()));
+                if has_lease && self.has_same_data(data) || is_unchecked {
+                    return Ok(result);
+                }
+            }
+            Err(NotRead::Elsewhere(self.view.leader()))
+        }
+    }
+
+    /// Does an eventually consistent read, once. Returns `None` if the data cannot be read, or was replaced during the read.
+    pub fn read<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
+        let data = self.data_ticket().filter(|_| !self.compared.is_suspect())?;
+        read().filter(|_| self.has_same_data(data))
+    }
+
+    /// Returns `None` while the data is incomplete.
+    #[inline]
+    fn data_ticket(&self) -> Option<DataTicket> {
+        Some(DataTicket(self.data.note()?, self.view.begin_unleased()?))
+    }
+
+    #[inline]
+    fn has_same_data(&self, DataTicket(data, view): DataTicket) -> bool {
+        self.data.holds(data) && self.view.holds_unleased(view)
+    }
+}

@@ -1,0 +1,183 @@
+//! Runs one task for each snapshot that the host wants to send.
+//!
+//! A transfer begins when a follower needs a snapshot. It ends with a report to the host (R9), or when the host cancels it. A [`SnapshotTransport`] moves the
+//! frames.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use stator_consensus::{Event, GroupId, NodeId, PeerMessage, ReplicaId};
+use tokio::sync::{mpsc, oneshot};
+
+use super::source::Source;
+use crate::runtime::OwnedTask;
+use crate::{ApplyMailbox, Resources, SnapshotStep};
+
+/// How long the host may take to announce a snapshot that is prepared. Raft offers it with its next heartbeat.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often to report to the host that a transfer continues, in frames.
+pub const FRAMES_PER_REPORT: u64 = 8;
+
+/// An order of a host. Each host has at most one snapshot in progress for each group, which limits the queue.
+pub enum Order {
+    /// A follower needs a snapshot.
+    Wanted { group: GroupId, to: ReplicaId },
+    /// Send the snapshot with this message.
+    Announced { node: NodeId, message: PeerMessage },
+    /// Cancel the transfer.
+    Over { group: GroupId },
+}
+
+/// The queue of orders.
+pub type Orders = mpsc::UnboundedSender<Order>;
+
+/// Moves snapshots to other nodes.
+pub trait SnapshotTransport: Send + Sync + 'static {
+    /// Calls [`Transfer::prepare`], and sends the frames. Succeeds when the receiver has synced all of them.
+    fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>>;
+}
+
+/// The receiving node, and the Raft message that announces the snapshot.
+type Announcement = (NodeId, PeerMessage);
+
+/// Controls a transfer. Dropping it cancels the transfer without a report, because the host would assign the report to the next transfer.
+struct TransferHandle {
+    to: ReplicaId,
+    announce: Option<oneshot::Sender<Announcement>>,
+    is_cancelled: Arc<AtomicBool>,
+    _task: OwnedTask,
+}
+
+impl Drop for TransferHandle {
+    fn drop(&mut self) {
+        self.is_cancelled.store(true, Relaxed);
+    }
+}
+
+/// Carries out the host's orders until the task is cancelled.
+pub async fn run(
+    node: Arc<Resources>,
+    applier: ApplyMailbox,
+    transport: Arc<dyn SnapshotTransport>,
+    mut orders: mpsc::UnboundedReceiver<Order>,
+) {
+    let mut transfers = BTreeMap::new();
+    while let Some(order) = orders.recv().await {
+        match order {
+            Order::Wanted { group, to } => {
+                let (transfer, announce) = Transfer::new(node.clone(), applier.clone(), group, to);
+                let handle = TransferHandle {
+                    to,
+                    announce: Some(announce),
+                    is_cancelled: transfer.is_cancelled.clone(),
+                    _task: node.runtime.spawn_owned(transfer.run(transport.clone())),
+                };
+                transfers.insert(group, handle);
+            }
+            Order::Announced { node: to_node, message } => {
+                let (group, to) = (message.group, message.to);
+                let waiting = transfers.get_mut(&group).filter(|transfer| transfer.to == to);
+                let announce = waiting.and_then(|transfer| transfer.announce.take());
+                // The transfer has ended, so the follower must not wait for it.
+                if announce.is_none_or(|announce| announce.send((to_node, message)).is_err()) {
+                    node.replicas.tell(group, Event::SnapshotSent { group, to, arrived: false });
+                }
+            }
+            Order::Over { group } => drop(transfers.remove(&group)),
+        }
+    }
+}
+
+/// One snapshot for one follower. Dropping it reports the result to the host.
+pub struct Transfer {
+    node: Arc<Resources>,
+    applier: ApplyMailbox,
+    group: GroupId,
+    to: ReplicaId,
+    announced: oneshot::Receiver<Announcement>,
+    is_cancelled: Arc<AtomicBool>,
+    /// The last frame that was reported to the host.
+    reported: AtomicU64,
+    has_arrived: bool,
+}
+
+impl Transfer {
+    /// Returns a transfer, and the channel for the host's announcement.
+    pub fn new(
+        node: Arc<Resources>,
+        applier: ApplyMailbox,
+        group: GroupId,
+        to: ReplicaId,
+    ) -> (Self, oneshot::Sender<Announcement>) {
+        let (announce, announced) = oneshot::channel();
+        let (is_cancelled, reported, has_arrived) = Default::default();
+        (
+            Self { node, applier, group, to, announced, is_cancelled, reported, has_arrived },
+            announce,
+        )
+    }
+
+    async fn run(mut self, transport: Arc<dyn SnapshotTransport>) {
+        let replica = self.node.replicas.get(self.group);
+        let sent = if replica.is_some_and(|replica| replica.compared.is_suspect()) {
+            Err("this replica differs from the majority and cannot be copied".to_owned())
+        } else {
+            transport.send(&mut self).await
+        };
+        self.has_arrived = sent.is_ok();
+        let (group, to) = (self.group.0, self.to.0);
+        match sent {
+            Ok(()) => tracing::info!(group, to, "sent a snapshot"),
+            Err(why) => tracing::warn!(group, to, why, "cannot send a snapshot"),
+        }
+    }
+
+    /// Begins the snapshot with a random `id`, and waits until the host announces it. Call this once.
+    ///
+    /// # Errors
+    /// The replica cannot be read, or the snapshot is not needed any more.
+    pub async fn prepare(&mut self, id: u64) -> Result<(Source, NodeId, PeerMessage), String> {
+        let group = self.group;
+        let source = Source::begin(&self.node, self.applier.clone(), group, id).await?;
+        let (index, term) = (source.header.mark.index, source.header.mark.term);
+        tracing::info!(group = group.0, to = self.to.0, index, "preparing a snapshot");
+        let header = source.header.encode();
+        self.node.replicas.tell(group, Event::SnapshotPrepared { group, index, term, header });
+        let announced = self.node.runtime.timeout(ANNOUNCE_TIMEOUT, &mut self.announced).await;
+        let (to_node, message) = announced
+            .ok_or("the follower does not need the snapshot any more")?
+            .map_err(|_| "the node is stopping")?;
+        Ok((source, to_node, message))
+    }
+
+    /// Call this after each frame. It extends the host's timeout from time to time, but not for repeated frames.
+    pub fn frame_sent(&self, number: u64) {
+        let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
+        if is_due && self.reported.fetch_max(number, Relaxed) < number {
+            self.extend_timeout();
+        }
+    }
+
+    /// Reports to the host that the transfer continues.
+    pub fn extend_timeout(&self) {
+        let (group, to) = (self.group, self.to);
+        self.node.replicas.tell(group, Event::SnapshotGoesOn { group, to });
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        let (group, to, arrived) = (self.group, self.to, self.has_arrived);
+        self.node.recorder.snapshot(if arrived {
+            SnapshotStep::Sent
+        } else {
+            SnapshotStep::Failed
+        });
+        if !self.is_cancelled.load(Relaxed) {
+            self.node.replicas.tell(group, Event::SnapshotSent { group, to, arrived });
+        }
+    }
+}

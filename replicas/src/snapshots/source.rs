@@ -1,0 +1,108 @@
+//! Reads the frames of a snapshot from the engine.
+//!
+//! A snapshot begins, resumes and ends on the apply thread, where no batch is being written. Its chunks are read on other threads.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use stator_consensus::GroupId;
+use stator_storage::partition::snapshot::SnapshotFooter;
+use stator_storage::partition::{
+    PartitionApplier, SnapshotHeader, SnapshotPosition, SnapshotWriter,
+};
+
+use crate::runtime::{Instant, Runtime};
+use crate::{ApplyMailbox, Resources};
+
+/// How long a view of the engine is used, because the engine keeps all data that the view can see.
+const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// The frames of one snapshot, from any number on.
+pub struct Source {
+    runtime: Runtime,
+    chunk_bytes: usize,
+    applier: ApplyMailbox,
+    group: GroupId,
+    pub header: SnapshotHeader,
+    /// Reads the next chunk. `None` after a cancelled read.
+    writer: Option<(SnapshotWriter, Instant)>,
+    /// Where each chunk begins.
+    positions: Vec<SnapshotPosition>,
+}
+
+/// The next part of a snapshot.
+pub enum Next {
+    /// A frame.
+    Frame(Bytes),
+    /// There are no more frames. This is the applied index after the last one.
+    End(u64),
+}
+
+type Read<T> = Result<T, String>;
+
+impl Source {
+    /// Begins a snapshot of a group's replica as it is now.
+    pub async fn begin(
+        node: &Resources,
+        applier: ApplyMailbox,
+        group: GroupId,
+        id: u64,
+    ) -> Read<Self> {
+        let begin = move |applier: &PartitionApplier| applier.begin_snapshot(id);
+        let writer = applier.with(group, begin).await?;
+        let header = writer.header().clone();
+        let positions = vec![SnapshotPosition::default()];
+        let (runtime, chunk_bytes) = (node.runtime.clone(), node.batches.chunk_bytes);
+        let writer = Some((writer, runtime.now()));
+        Ok(Self { runtime, chunk_bytes, applier, group, header, writer, positions })
+    }
+
+    /// Reads the frame with this number. The header is number 0. Frames are read in order, but an earlier one can be read again.
+    pub async fn frame(&mut self, number: u64) -> Read<Next> {
+        let Some(chunk) = number.checked_sub(1) else {
+            return Ok(Next::Frame(self.header.encode()));
+        };
+        let chunk = usize::try_from(chunk).map_err(|_| "no such frame")?;
+        let (mut writer, opened) = self.writer_at(chunk).await?;
+        let chunk_bytes = self.chunk_bytes;
+        let read = self.runtime.run_blocking(move || {
+            let read = writer.next_chunk(chunk_bytes);
+            read.map(|frame| (writer, frame))
+        });
+        let (writer, frame) = read
+            .await
+            .map_err(|_| "the reader panicked".to_owned())?
+            .map_err(|error| error.to_string())?;
+        let Some(frame) = frame else { return self.end(writer).await };
+        self.positions.truncate(chunk + 1);
+        self.positions.push(writer.position().clone());
+        self.writer = Some((writer, opened));
+        Ok(Next::Frame(frame))
+    }
+
+    /// Returns a writer at the position of a chunk.
+    async fn writer_at(&mut self, chunk: usize) -> Read<(SnapshotWriter, Instant)> {
+        let position = self.positions.get(chunk).cloned().ok_or("a frame that was never sent")?;
+        if let Some((writer, opened)) = self.writer.take()
+            && *writer.position() == position
+            && self.runtime.since(opened) < VIEW_AGE_MAX
+        {
+            return Ok((writer, opened));
+        }
+        let header = self.header.clone();
+        let resume = move |applier: &PartitionApplier| applier.resume_snapshot(header, position);
+        Ok((self.applier.with(self.group, resume).await?, self.runtime.now()))
+    }
+
+    async fn end(&self, writer: SnapshotWriter) -> Read<Next> {
+        let finish = move |applier: &PartitionApplier| writer.finish(applier);
+        let footer = self.applier.with(self.group, finish).await?;
+        let footer = SnapshotFooter::decode(self.header.id, &footer);
+        footer.map(|footer| Next::End(footer.end_index)).map_err(|error| error.to_string())
+    }
+
+    /// Closes the view of the engine during a pause.
+    pub fn close_view(&mut self) {
+        self.writer = None;
+    }
+}

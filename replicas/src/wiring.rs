@@ -1,0 +1,174 @@
+//! Creates the loops of a node and connects them. The caller runs them: on threads, or step by step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::{Config, NodeId};
+use stator_storage::engine::Engine;
+use stator_storage::log::Log;
+use stator_storage::partition::snapshot::CHUNK_BYTES;
+
+use crate::applier::{ApplyEvent, ApplyLinks, ApplyLoop, ApplyMailbox};
+use crate::damage::Inspector;
+use crate::disk_space::DiskSpace;
+use crate::flusher::{EngineLosses, FlushLinks, FlushLoop};
+use crate::host::{HostEvent, HostLinks, HostLoop, HostMailbox, Outbound};
+use crate::mailbox::{Inbox, mailbox};
+use crate::runtime::Runtime;
+use crate::snapshots::files::SnapshotFiles;
+use crate::views::Views;
+use crate::{Fatal, Recorder, Replica, Replicas};
+
+/// The most requests and messages that can wait for a host.
+const HOST_WAITING_MAX: usize = 64 * 1024;
+
+/// The storage and services that the loops and tasks of a node share.
+pub struct Resources {
+    /// This node's id.
+    pub own: NodeId,
+    pub runtime: Runtime,
+    pub engine: Arc<dyn Engine>,
+    pub log: Arc<Log>,
+    pub replicas: Arc<Replicas>,
+    pub disk_space: Arc<DiskSpace>,
+    /// Received snapshots. `None` on a node that cannot receive any.
+    pub snapshots: Option<Arc<SnapshotFiles>>,
+    pub recorder: Arc<dyn Recorder>,
+    pub fatal: Fatal,
+    pub batches: BatchSizes,
+}
+
+impl Resources {
+    /// Whether a replica on this node leads its partition, as far as it knows.
+    pub(crate) fn leads(&self, replica: &Replica) -> bool {
+        replica.view.leader() == Some(self.own)
+    }
+
+    /// The replicas that lead their partitions.
+    pub(crate) fn leaders(&self) -> impl Iterator<Item = Arc<Replica>> + Send {
+        self.replicas.all().into_iter().filter(|replica| self.leads(replica))
+    }
+}
+
+/// How much work a background task does in one step. The simulator uses small values, so that faults fall between the steps.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchSizes {
+    /// Items that one entry expires, or adds to the expiry queue.
+    pub expired_items: usize,
+    /// About how many old changes one entry deletes.
+    pub trimmed_changes: usize,
+    /// Tombstones that one entry removes.
+    pub tombstones: usize,
+    /// Keys of a removed replica that one batch of the engine deletes.
+    pub deleted_keys: usize,
+    /// About the largest size of a feed's delivery.
+    pub delivery_bytes: usize,
+    /// About the size of a snapshot's chunk.
+    pub chunk_bytes: usize,
+}
+
+impl Default for BatchSizes {
+    fn default() -> Self {
+        Self {
+            expired_items: 256,
+            trimmed_changes: 1000,
+            tombstones: 1000,
+            deleted_keys: 2000,
+            delivery_bytes: 512 << 10,
+            chunk_bytes: CHUNK_BYTES,
+        }
+    }
+}
+
+/// The settings of the loops.
+#[derive(Clone, Copy)]
+pub struct LoopOptions {
+    pub consensus: Config,
+    /// The largest batch that the log accepts.
+    pub batch_bytes_max: u64,
+    /// How often the engine is flushed.
+    pub flush_every: Duration,
+    /// Whether an earlier run has found a damaged file in the engine.
+    pub is_engine_damaged: bool,
+}
+
+/// The loops of a node, before they run.
+pub struct Loops {
+    pub host: HostLoop,
+    pub host_inbox: Inbox<HostEvent>,
+    pub applier: ApplyLoop,
+    pub apply_inbox: Inbox<ApplyEvent>,
+    pub flusher: FlushLoop,
+}
+
+/// The mailboxes of the loops, and the state that they publish.
+pub struct LoopHandles {
+    pub host: HostMailbox,
+    pub applier: ApplyMailbox,
+    pub losses: Arc<EngineLosses>,
+    pub views: Arc<Views>,
+    pub damage: Arc<Inspector>,
+}
+
+/// Creates the loops. The host sends its messages to `outbound`.
+pub fn connect(
+    node: &Resources,
+    options: &LoopOptions,
+    outbound: Arc<dyn Outbound>,
+) -> (Loops, LoopHandles) {
+    let (host, host_inbox) = mailbox(HOST_WAITING_MAX);
+    let (applier, apply_inbox) = mailbox(usize::MAX);
+    node.replicas.set_hosts(vec![host.clone()]);
+    let handles = LoopHandles {
+        host,
+        applier: ApplyMailbox(applier),
+        losses: Arc::default(),
+        views: Arc::default(),
+        damage: Arc::new(Inspector::new(
+            node.engine.clone(),
+            node.replicas.clone(),
+            node.disk_space.clone(),
+            node.fatal.clone(),
+            options.is_engine_damaged.then(|| node.runtime.clock.monotonic_ns()),
+        )),
+    };
+    let host = HostLoop::new(HostLinks {
+        config: options.consensus,
+        mailbox: handles.host.clone(),
+        log: node.log.clone(),
+        applier: handles.applier.clone(),
+        outbound,
+        replicas: node.replicas.clone(),
+        disk_space: node.disk_space.clone(),
+        recorder: node.recorder.clone(),
+        catalog: CATALOG_GROUP,
+        batch_bytes_max: options.batch_bytes_max,
+        fatal: node.fatal.clone(),
+    });
+    let applier = ApplyLoop::new(ApplyLinks {
+        host: handles.host.clone(),
+        engine: node.engine.clone(),
+        log: node.log.clone(),
+        replicas: node.replicas.clone(),
+        fatal: node.fatal.clone(),
+        recorder: node.recorder.clone(),
+        snapshots: node.snapshots.clone(),
+        losses: handles.losses.clone(),
+        disk_space: node.disk_space.clone(),
+        views: handles.views.clone(),
+        damage: handles.damage.clone(),
+    });
+    let flusher = FlushLoop::new(FlushLinks {
+        every: options.flush_every,
+        engine: node.engine.clone(),
+        applier: handles.applier.clone(),
+        log: node.log.clone(),
+        replicas: node.replicas.clone(),
+        recorder: node.recorder.clone(),
+        snapshots: node.snapshots.clone(),
+        losses: handles.losses.clone(),
+        disk_space: node.disk_space.clone(),
+    });
+    (Loops { host, host_inbox, applier, apply_inbox, flusher }, handles)
+}

@@ -1,0 +1,188 @@
+//! Finds the partitions that a feed sends to, and calls them: those of an index by routing, those of another region by gRPC.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use stator_model::api::{ItemVersion, MergeItems, MergeItemsAnswer};
+use stator_model::{EncodedItem, Error, ErrorKind, Result};
+#[cfg(feature = "grpc")]
+use stator_proto::v1;
+use stator_replicas::Replica;
+use stator_replicas::feeds::{FeedTransport, ReadDelivery, Target};
+use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec};
+
+#[cfg(feature = "grpc")]
+use super::{links::RemoteNode, regions::find_region};
+use crate::catalog::indexes::entries_of;
+use crate::context::Freshness;
+use crate::node::Inner;
+use crate::routing::Attempt;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The transport of a node's feeds.
+pub(crate) struct FeedRoutes {
+    pub(crate) node: Arc<Inner>,
+}
+
+impl FeedTransport for FeedRoutes {
+    fn targets<'a>(
+        &'a self,
+        from: &'a PartitionSpec,
+        to: &'a Follower,
+    ) -> BoxFuture<'a, Result<Vec<Target>>> {
+        match to {
+            Follower::Index(index) => self.index_targets(from, &index.index.name).boxed(),
+            Follower::Region(name) => self.remote_targets(from, name.as_str()).boxed(),
+        }
+    }
+
+    fn read<'a>(
+        &'a self,
+        replica: &'a Replica,
+        read: ReadDelivery,
+    ) -> BoxFuture<'a, Result<Option<Delivery>>> {
+        Box::pin(async move {
+            let (service, cx) = (&self.node.service, self.node.background_context(READ_TIMEOUT));
+            let attempt = service.read_here(replica, Freshness::Strong, &cx, || {
+                let read = read.clone();
+                service.pooled(&cx, move || Ok(read()?))
+            });
+            match attempt.await {
+                Attempt::Done(read) => read,
+                _ => Err(Error::new(
+                    ErrorKind::Unavailable,
+                    "this node no longer leads the partition",
+                )),
+            }
+        })
+    }
+
+    fn deliver<'a>(
+        &'a self,
+        from: &'a PartitionSpec,
+        to: &'a Follower,
+        target: &'a mut Target,
+        merge: Merge,
+    ) -> BoxFuture<'a, Result<Merged>> {
+        Box::pin(async move {
+            let request = self.merge_request(from, to, target, merge);
+            let MergeItemsAnswer { source, taken, conflicts } = match to {
+                Follower::Region(_) => self.merge_remote(target, request).await?,
+                Follower::Index(_) => {
+                    let cx = self.node.background_context(ANSWER_TIMEOUT);
+                    self.node.service.merge_items(&request, &cx).await?
+                }
+            };
+            Ok(Merged { source, taken: taken as usize, conflicts })
+        })
+    }
+}
+
+impl FeedRoutes {
+    async fn index_targets(&self, from: &PartitionSpec, index: &str) -> Result<Vec<Target>> {
+        let name = entries_of(&from.table_name, index);
+        self.node.catalog.tables.remove(&name);
+        let cx = self.node.background_context(READ_TIMEOUT);
+        let table = self.node.service.table(&name, &cx).await?;
+        let targets = table.partitions().iter().map(|partition| Target {
+            group: partition.group.0,
+            hashes: partition.first_hash..=partition.last_hash,
+            endpoints: Vec::new(),
+        });
+        Ok(targets.collect())
+    }
+
+    fn merge_request(
+        &self,
+        from: &PartitionSpec,
+        to: &Follower,
+        target: &Target,
+        merge: Merge,
+    ) -> MergeItems {
+        let (table_name, schema) = match to {
+            Follower::Region(_) => (from.table_name.clone(), from.key_schema.clone()),
+            Follower::Index(to) => (
+                entries_of(&from.table_name, &to.index.name),
+                to.index.key_schema(&from.key_schema),
+            ),
+        };
+        let versions = merge.versions.into_iter().map(|version| ItemVersion {
+            is_deleted: version.item.is_none(),
+            item: version
+                .item
+                .unwrap_or_else(|| EncodedItem::encode(&version.key.to_attributes(&schema))),
+            time: version.stamp.time,
+            region_name: version.stamp.region.as_str().to_owned(),
+        });
+        MergeItems {
+            table_name,
+            partition: target.group,
+            region_name: merge.from.region.as_str().to_owned(),
+            source_partition: merge.from.group,
+            source: merge.source,
+            versions: versions.collect(),
+            wall_ms: self.node.clock.wall_ms(),
+        }
+    }
+}
+
+#[cfg(feature = "grpc")]
+impl FeedRoutes {
+    async fn remote_targets(&self, spec: &PartitionSpec, region: &str) -> Result<Vec<Target>> {
+        let region = find_region(&self.node, region).await?;
+        let message = v1::DescribeRoutesRequest { table_name: spec.table_name.clone() };
+        let links = &self.node.regions.links;
+        let reply = links
+            .call(&region.endpoints, ANSWER_TIMEOUT, message, RemoteNode::describe_routes)
+            .await?;
+        let routes: v1::DescribeRoutesResponse = reply.answer;
+        let endpoint_of = |leader: Option<u64>| {
+            let leader = routes.nodes.iter().find(|node| Some(node.node_id) == leader);
+            leader.map(|node| node.endpoint.clone())
+        };
+        let mut targets = Vec::new();
+        for partition in &routes.partitions {
+            let first = partition.first_hash.max(spec.hash_start);
+            let last = partition.last_hash.min(spec.hash_end);
+            if first <= last {
+                let leader = endpoint_of(partition.leader_node_id);
+                let endpoints = leader.into_iter().chain(region.endpoints.iter().cloned());
+                let endpoints = endpoints.collect();
+                targets.push(Target { group: partition.group, hashes: first..=last, endpoints });
+            }
+        }
+        Ok(targets)
+    }
+
+    async fn merge_remote(
+        &self,
+        target: &mut Target,
+        request: MergeItems,
+    ) -> Result<MergeItemsAnswer> {
+        let message = v1::MergeItemsRequest::from(request);
+        let links = &self.node.regions.links;
+        let reply =
+            links.call(&target.endpoints, ANSWER_TIMEOUT, message, RemoteNode::merge_items).await?;
+        if target.endpoints.first() != Some(&reply.endpoint) {
+            target.endpoints.retain(|endpoint| *endpoint != reply.endpoint);
+            target.endpoints.insert(0, reply.endpoint);
+        }
+        MergeItemsAnswer::try_from(reply.answer)
+    }
+}
+
+/// Without gRPC there are no other regions.
+#[cfg(not(feature = "grpc"))]
+impl FeedRoutes {
+    async fn remote_targets(&self, _: &PartitionSpec, _: &str) -> Result<Vec<Target>> {
+        Err(Error::internal("this build does not support regions: enable the feature `grpc`"))
+    }
+
+    async fn merge_remote(&self, _: &mut Target, _: MergeItems) -> Result<MergeItemsAnswer> {
+        Err(Error::internal("this build does not support regions: enable the feature `grpc`"))
+    }
+}

@@ -1,0 +1,62 @@
+//! Runs the tasks of a node on tokio, and work that may block on threads of its own.
+//!
+//! All blocking work of a node starts here, because a simulation has only one thread.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use stator_replicas::Fatal;
+use stator_replicas::runtime::{Executor, WorkFailed, until};
+
+use crate::node::state::NodeState;
+
+/// Runs the tasks of `stator-replicas` until the node stops.
+pub(crate) struct TokioExecutor(pub(crate) Arc<NodeState>);
+
+impl Executor for TokioExecutor {
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        tokio::time::sleep(duration).boxed()
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        let state = self.0.clone();
+        tokio::spawn(async move { until(state.stopping(), task).await });
+    }
+
+    fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        run_blocking(work).map(drop).boxed()
+    }
+}
+
+/// Runs work on a thread that may block, and returns its result. Work that has started also ends if nobody waits for it
+/// any more.
+#[expect(clippy::disallowed_methods, reason = "all other code uses this function")]
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, WorkFailed> {
+    let running = match stator_machine::simulated() {
+        None => tokio::task::spawn_blocking(work),
+        // Other tasks run before and after it, as they would beside a thread.
+        Some(machine) => tokio::spawn(async move {
+            machine.pause().await;
+            let result = work();
+            machine.pause().await;
+            result
+        }),
+    };
+    running.await.map_err(|_| WorkFailed)
+}
+
+/// Runs a task. If it panics, the node stops: otherwise the missing task would go unnoticed.
+pub(crate) async fn fatal_on_panic(
+    fatal: Fatal,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send,
+) {
+    if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+        fatal(format!("{name} panicked"));
+    }
+}
