@@ -21,7 +21,7 @@ const NUMBER_MAX: u64 = 1 << 62;
 /// raft-rs puts this in the context of vote requests that follow a leadership transfer.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
-type Checked = Result<(), &'static str>;
+type CheckResult = Result<(), &'static str>;
 
 /// Decodes and checks a message. The error says what is wrong with it.
 pub(crate) fn admit(
@@ -72,7 +72,7 @@ pub(crate) fn admit(
 }
 
 /// Checks that the entries are consecutive and do not contradict committed entries.
-fn check_append(message: &Message, raft: &Raft<Store>) -> Checked {
+fn check_append(message: &Message, raft: &Raft<Store>) -> CheckResult {
     // raft-rs reports term 0 for every index beyond its log, so entries after an entry of term 0 would seem to follow
     // it.
     if message.log_term == 0 {
@@ -97,7 +97,11 @@ fn check_append(message: &Message, raft: &Raft<Store>) -> Checked {
 
 /// Rejects an entry that differs from the committed one at the same index. Messages of earlier terms pass, because Raft
 /// ignores their content.
-fn check_committed(message: &Message, raft: &Raft<Store>, (index, term): (u64, u64)) -> Checked {
+fn check_committed(
+    message: &Message,
+    raft: &Raft<Store>,
+    (index, term): (u64, u64),
+) -> CheckResult {
     if message.term < raft.term {
         return Ok(());
     }
@@ -110,7 +114,7 @@ fn check_committed(message: &Message, raft: &Raft<Store>, (index, term): (u64, u
     Ok(())
 }
 
-fn check_heartbeat(message: &Message, raft: &Raft<Store>) -> Checked {
+fn check_heartbeat(message: &Message, raft: &Raft<Store>) -> CheckResult {
     // Raft answers a heartbeat of an earlier term but ignores its content.
     if message.term >= raft.term && message.commit > raft.raft_log.last_index() {
         return Err("its commit index is after the end of the log");
@@ -118,15 +122,15 @@ fn check_heartbeat(message: &Message, raft: &Raft<Store>) -> Checked {
     Ok(())
 }
 
-fn check_append_response(message: &Message, raft: &Raft<Store>) -> Checked {
-    let is_mine = message.term == raft.term && raft.state == StateRole::Leader;
+fn check_append_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
+    let is_for_current_term = message.term == raft.term && raft.state == StateRole::Leader;
     let last = raft.raft_log.last_index();
     if message.request_snapshot != 0
-        && (!message.reject || is_mine && message.request_snapshot > last)
+        && (!message.reject || is_for_current_term && message.request_snapshot > last)
     {
         return Err("it requests a snapshot of entries that were not sent");
     }
-    if is_mine && !message.reject && message.index > last {
+    if is_for_current_term && !message.reject && message.index > last {
         return Err("it acknowledges entries that were not sent");
     }
     Ok(())
@@ -134,27 +138,27 @@ fn check_append_response(message: &Message, raft: &Raft<Store>) -> Checked {
 
 /// raft-rs asserts that all entries are synced when a vote arrives. Vote requests leave only after that, so an earlier
 /// answer is invalid.
-fn check_vote_response(message: &Message, raft: &Raft<Store>) -> Checked {
+fn check_vote_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
     let log = &raft.raft_log;
-    let is_mine = message.term == raft.term && raft.state == StateRole::Candidate;
-    if is_mine && log.persisted != log.last_index() {
+    let is_for_current_term = message.term == raft.term && raft.state == StateRole::Candidate;
+    if is_for_current_term && log.persisted != log.last_index() {
         return Err("it answers a request that was not sent");
     }
     Ok(())
 }
 
-fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> Checked {
+fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> CheckResult {
     let metadata = message.get_snapshot().get_metadata();
     let conf_state = metadata.get_conf_state();
     let mut voters = conf_state.get_voters().to_vec();
     let mut members: Vec<u64> = spec.members.iter().map(|member| member.replica.0).collect();
     voters.sort_unstable();
     members.sort_unstable();
-    let is_plain = conf_state.get_learners().is_empty()
+    let has_only_voters = conf_state.get_learners().is_empty()
         && conf_state.get_voters_outgoing().is_empty()
         && conf_state.get_learners_next().is_empty()
         && !conf_state.auto_leave;
-    if voters != members || !is_plain {
+    if voters != members || !has_only_voters {
         return Err("its snapshot has other members than the group");
     }
     if metadata.index == 0 || metadata.term == 0 {

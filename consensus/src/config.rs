@@ -163,7 +163,7 @@ impl Config {
     /// Limits the entries in flight, so that they fit into a log of `log_bytes` bytes. `in_flight_bytes_min` is what a small log must allow.
     ///
     /// Entries that are proposed and not committed cannot be truncated. If those of a few leaders could fill the logs of all replicas,
-    /// no log would take what the others need to commit theirs.
+    /// no log would accept the entries that the other leaders need for a commit.
     #[must_use]
     pub fn within_log(self, log_bytes: u64, in_flight_bytes_min: usize) -> Self {
         let of_log = |part| usize::try_from(log_bytes / part).unwrap_or(usize::MAX);

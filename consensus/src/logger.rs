@@ -70,7 +70,7 @@ mod tests {
     /// Subscribes to the log lines of Raft, down to a level.
     struct Listener {
         down_to: tracing::Level,
-        heard: Arc<Mutex<Vec<tracing::Level>>>,
+        levels: Arc<Mutex<Vec<tracing::Level>>>,
     }
 
     impl Subscriber for Listener {
@@ -79,7 +79,7 @@ mod tests {
         }
 
         fn event(&self, event: &Event<'_>) {
-            self.heard.lock().expect("no panic").push(*event.metadata().level());
+            self.levels.lock().expect("no panic").push(*event.metadata().level());
         }
 
         fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -98,20 +98,20 @@ mod tests {
 
         // With a single subscriber, tracing may ask a thread of another test, which has none, whether a line is
         // enabled. A second subscriber prevents that.
-        let heard = Arc::default();
-        let _second = tracing::Dispatch::new(Listener { down_to: Level::ERROR, heard });
-        let heard_down_to = |down_to| {
-            let heard = Arc::<Mutex<Vec<_>>>::default();
-            let listener = Listener { down_to, heard: heard.clone() };
+        let levels = Arc::default();
+        let _second = tracing::Dispatch::new(Listener { down_to: Level::ERROR, levels });
+        let logged_down_to = |down_to| {
+            let levels = Arc::<Mutex<Vec<_>>>::default();
+            let listener = Listener { down_to, levels: levels.clone() };
             tracing::subscriber::with_default(listener, || {
                 let logger = logger(GroupId(7), ReplicaId(1));
                 slog::error!(logger, "an error");
                 slog::warn!(logger, "a warning"; "term" => 3);
                 slog::info!(logger, "a vote");
             });
-            heard.lock().expect("no panic").clone()
+            levels.lock().expect("no panic").clone()
         };
-        assert_eq!(heard_down_to(Level::DEBUG), [Level::ERROR, Level::WARN, Level::DEBUG]);
-        assert_eq!(heard_down_to(Level::WARN), [Level::ERROR, Level::WARN]);
+        assert_eq!(logged_down_to(Level::DEBUG), [Level::ERROR, Level::WARN, Level::DEBUG]);
+        assert_eq!(logged_down_to(Level::WARN), [Level::ERROR, Level::WARN]);
     }
 }

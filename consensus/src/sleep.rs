@@ -69,7 +69,7 @@ struct Peer {
     /// How many groups here have a replica there.
     groups: usize,
     /// The tick of its last message or ping; `None` once its silence has been reported.
-    heard: Option<u64>,
+    last_contact: Option<u64>,
 }
 
 /// The nodes that have replicas of the groups here.
@@ -81,7 +81,7 @@ pub(crate) struct Peers {
 impl Peers {
     /// Adds a group that has a replica on `node`.
     pub(crate) fn add_group(&mut self, node: NodeId, tick: u64) {
-        self.peers.entry(node).or_insert(Peer { groups: 0, heard: Some(tick) }).groups += 1;
+        self.peers.entry(node).or_insert(Peer { groups: 0, last_contact: Some(tick) }).groups += 1;
     }
 
     /// Removes a group that had a replica on `node`.
@@ -97,7 +97,7 @@ impl Peers {
     /// Records a message or ping of `node`.
     pub(crate) fn record_contact(&mut self, node: NodeId, tick: u64) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            peer.heard = Some(tick);
+            peer.last_contact = Some(tick);
         }
     }
 
@@ -109,8 +109,8 @@ impl Peers {
     pub(crate) fn take_silent(&mut self, tick: u64, silence_ticks: u64) -> Vec<NodeId> {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.peers {
-            if peer.heard.is_some_and(|heard| tick >= heard + silence_ticks) {
-                peer.heard = None;
+            if peer.last_contact.is_some_and(|last_contact| tick >= last_contact + silence_ticks) {
+                peer.last_contact = None;
                 silent.push(*node);
             }
         }

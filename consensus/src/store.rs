@@ -122,10 +122,10 @@ impl Store {
     /// Drops the content of the oldest cached entries, up to index `free`, until the cache is within `bytes_max`. Their
     /// terms are kept.
     pub(crate) fn shrink_cache(&mut self, bytes_max: usize, free: u64) {
-        while self.cache_bytes > bytes_max && self.forget_oldest(free) {}
+        while self.cache_bytes > bytes_max && self.evict_oldest(free) {}
     }
 
-    fn forget_oldest(&mut self, free: u64) -> bool {
+    fn evict_oldest(&mut self, free: u64) -> bool {
         if self.cache.front().is_none_or(|entry| entry.index > free) {
             return false;
         }
@@ -138,10 +138,10 @@ impl Store {
         if index > self.mark.0
             && let Some(term) = self.term_of(index)
         {
-            let gone = usize::try_from(index - self.mark.0).unwrap_or(usize::MAX);
-            self.terms.drain(..gone);
+            let truncated = usize::try_from(index - self.mark.0).unwrap_or(usize::MAX);
+            self.terms.drain(..truncated);
             self.mark = (index, term);
-            while self.forget_oldest(index) {}
+            while self.evict_oldest(index) {}
         }
         self.mark
     }

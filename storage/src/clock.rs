@@ -4,7 +4,7 @@ use std::time::Instant;
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the cores get the time as an argument; this is for the threads around them"
+    reason = "only paces disk work; deterministic code gets the time as an argument"
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()

@@ -12,7 +12,7 @@ mod real;
 pub use self::crash::{Crash, CrashDisk, Fault, FaultOp};
 pub use self::real::RealDisk;
 #[cfg(feature = "engine-fjall")]
-pub(crate) use self::real::leave_cache;
+pub(crate) use self::real::drop_page_cache;
 #[cfg(all(test, feature = "engine-fjall"))]
 pub(crate) use self::real::tests::read_from_disk;
 
@@ -52,7 +52,7 @@ pub trait Disk: Send + Sync + 'static {
 }
 
 /// An open file.
-#[expect(clippy::len_without_is_empty, reason = "nobody asks a file whether it is empty")]
+#[expect(clippy::len_without_is_empty, reason = "no caller needs `is_empty`")]
 pub trait DiskFile: Send + Sync {
     /// Reads up to `buf.len()` bytes at an offset; fewer only at the end of the file.
     ///

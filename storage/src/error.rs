@@ -37,7 +37,7 @@ pub enum Error {
         place: String,
         /// The offset in the file, in bytes; zero for a key.
         offset: u64,
-        /// What is wrong.
+        /// A description of the damage.
         message: String,
     },
     /// The data was written by a version of Stator that this one does not know.

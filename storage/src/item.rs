@@ -34,7 +34,7 @@ const WITH_REGION: u8 = 1;
 const WITH_SERIALIZED: u8 = 2;
 
 const CHECKED_FROM: usize = 6;
-const SMALLEST: usize = 14;
+const HEADER_BYTES_MIN: usize = 14;
 
 /// The name of a region: the cluster of a global table that wrote an item. Empty for writes of this cluster.
 ///
@@ -130,7 +130,7 @@ impl StoredItem {
         let item = self.item.as_bytes();
         let region = self.stamp.region.as_bytes();
         let mut flags = 0;
-        let mut size = SMALLEST + item.len();
+        let mut size = HEADER_BYTES_MIN + item.len();
         if self.serialized.is_some() {
             flags |= WITH_SERIALIZED;
             size += 8;
@@ -199,16 +199,16 @@ impl Header {
         let (time, mut rest) = bytes.split_first_chunk()?;
         let mut serialized = None;
         if flags & WITH_SERIALIZED != 0 {
-            let (at, behind) = rest.split_first_chunk()?;
+            let (at, after) = rest.split_first_chunk()?;
             serialized = Some(u64::from_be_bytes(*at));
-            rest = behind;
+            rest = after;
         }
         let mut region = Region::default();
         if flags & WITH_REGION != 0 {
-            let (&len, behind) = rest.split_first()?;
-            let (name, behind) = behind.split_at_checked(len.into())?;
+            let (&len, after) = rest.split_first()?;
+            let (name, after) = after.split_at_checked(len.into())?;
             region = Region::from_bytes(name)?;
-            rest = behind;
+            rest = after;
         }
         let stamp = Stamp { time: u64::from_be_bytes(*time), region };
         Some(Self { stamp, serialized, len: bytes.len() - rest.len() })

@@ -86,7 +86,7 @@ pub enum EngineKey {
         /// Its group.
         group: GroupId,
     },
-    /// What a partition stores besides its items.
+    /// The settings of a partition.
     Settings {
         /// Its group.
         group: GroupId,
@@ -237,7 +237,7 @@ impl EngineKey {
     /// of its table.
     ///
     /// # Errors
-    /// `Error::Corruption` if the bytes are no valid key.
+    /// `Error::Corruption` if the bytes are not a valid key.
     pub fn decode(bytes: &Bytes) -> Result<Self> {
         Self::parse(bytes).ok_or_else(|| {
             Error::corruption(format!("key {}", hex(bytes)), 0, "not a key of this keyspace")

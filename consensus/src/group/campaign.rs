@@ -24,7 +24,7 @@ impl<E: Evaluator, T> Group<E, T> {
     /// Whether to obey a leader's order to campaign at once. The promise does not matter here, because the leader
     /// itself releases the replica from it. But the order must come from the leader of this term (R3), and a leader
     /// needs its data.
-    pub(super) fn may_succeed(&self, cx: &Context<'_, E, T>, order: &Message) -> bool {
+    pub(super) fn may_accept_transfer(&self, cx: &Context<'_, E, T>, order: &Message) -> bool {
         let raft = &self.node.raft;
         (order.term, order.from) == (raft.term, raft.leader_id)
             && !cx.retiring

@@ -246,10 +246,10 @@ impl<E: Evaluator, T> Group<E, T> {
         }
         let bytes = data.len();
         let raft = &self.node.raft;
-        let is_entitled =
+        let may_propose =
             raft.state == StateRole::Leader && raft.term == term && raft.lead_transferee.is_none();
-        let is_entitled = is_entitled || planted(Mutation::NoAuthority);
-        let is_accepted = is_entitled && {
+        let may_propose = may_propose || planted(Mutation::NoAuthority);
+        let is_accepted = may_propose && {
             let entry = Entry { data, ..Entry::default() };
             let mut message = Message::default();
             message.set_msg_type(MessageType::MsgPropose);

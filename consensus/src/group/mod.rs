@@ -14,7 +14,7 @@
 //! # Invariants
 //! - Every token is answered exactly once, even if the replica stops on a fault. So tokens are always in a field of the
 //!   group, never only in a local variable, while the evaluator or raft-rs runs.
-//! - A replica campaigns only if `may_campaign` allows it, or `may_succeed` for a leadership transfer.
+//! - A replica campaigns only if `may_campaign` allows it, or `may_accept_transfer` for a leadership transfer.
 
 mod answers;
 mod campaign;
@@ -253,7 +253,7 @@ impl<E: Evaluator, T> Group<E, T> {
                 cx.effects.throttled_messages += 1;
                 return Ok(());
             }
-            MessageType::MsgTimeoutNow if !self.may_succeed(cx, &message) => return Ok(()),
+            MessageType::MsgTimeoutNow if !self.may_accept_transfer(cx, &message) => return Ok(()),
             MessageType::MsgAppendResponse if self.is_stale_rejection(&message) => return Ok(()),
             _ => {}
         }
@@ -273,9 +273,9 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Whether too many entries are left to apply, in this group or in all groups of the host.
     fn has_large_backlog(&self, cx: &Context<'_, E, T>) -> bool {
-        let of_all = cx.others.backlog.saturating_add(self.footprint().backlog);
+        let host_backlog = cx.others.backlog.saturating_add(self.footprint().backlog);
         self.apply_queue.bytes() > cx.config.apply_backlog_bytes_max
-            || of_all > cx.config.host_apply_backlog_bytes_max
+            || host_backlog > cx.config.host_apply_backlog_bytes_max
     }
 
     /// Whether a follower rejects entries after an index that it is known to have. raft-rs would believe such a late
@@ -316,8 +316,9 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Whether the passing of time may cause work: a lease to renew, a request to retry, memory to free.
     fn has_unfinished(&self, cx: &Context<'_, E, T>) -> bool {
-        let leads_calmly = |leading: Leading| leading.ready && !self.lease.needs_renewal(cx.now_ns);
-        !self.leading.is_none_or(leads_calmly)
+        let is_steady_leader =
+            |leading: Leading| leading.ready && !self.lease.needs_renewal(cx.now_ns);
+        !self.leading.is_none_or(is_steady_leader)
             || !self.is_idle()
             || self.eager
             || self.transfer.is_some()

@@ -90,7 +90,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if !self.sleep.asleep() {
             return;
         }
-        if !self.is_echo(message) {
+        if !self.predates_sleep(message) {
             cx.effects.wakes += 1;
             self.sleep.wake();
         } else if self.leading.is_some() {
@@ -101,7 +101,7 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Whether a message was in flight when the group went to sleep, and contains nothing new. If such messages woke
     /// replicas, a group might never sleep.
-    fn is_echo(&self, message: &Message) -> bool {
+    fn predates_sleep(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         if message.term != raft.term || !message.context.is_empty() {
             return false;

@@ -42,15 +42,15 @@ impl<E: Evaluator, T> Group<E, T> {
         let candidates = self.spec.members.iter().filter(|member| {
             member.replica != self.spec.replica && to.is_none_or(|to| to == member.replica)
         });
-        let able = candidates.filter_map(|member| {
+        let eligible = candidates.filter_map(|member| {
             let progress = self.node.raft.prs().get(member.replica.0)?;
             let has_data = progress.state != ProgressState::Snapshot
                 && progress.pending_request_snapshot == INVALID_INDEX;
-            let is_able = progress.recent_active && has_data;
+            let is_eligible = progress.recent_active && has_data;
             let is_untried = self.failed_target != Some(member.replica);
-            is_able.then_some((is_untried, progress.matched, member.replica))
+            is_eligible.then_some((is_untried, progress.matched, member.replica))
         });
-        if let Some((_, _, to)) = able.max() {
+        if let Some((_, _, to)) = eligible.max() {
             let election_ticks = cx.config.election_ticks as u64;
             let apply_until_tick = cx.tick + election_ticks;
             let until_tick = apply_until_tick + election_ticks;

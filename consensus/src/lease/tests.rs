@@ -10,8 +10,8 @@ fn a_lease_counts_from_its_request() {
     lease.begin_term(5);
     lease.grant(5, 100);
     assert!(lease.holds(799) && !lease.holds(800));
-    let ticket = lease.view().begin(799).expect("holds");
-    assert!(!lease.view().holds(ticket, 800), "time went by during the read");
+    let ticket = lease.view().begin(799).expect("the lease is valid");
+    assert!(!lease.view().holds(ticket, 800), "the lease expired during the read");
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_forbidden_lease_is_possible_again_in_the_next_term() {
     let mut lease = lease();
     lease.begin_term(5);
     lease.grant(5, 100);
-    let ticket = lease.view().begin(101).expect("holds");
+    let ticket = lease.view().begin(101).expect("the lease is valid");
     lease.forbid();
     lease.grant(5, 200);
     assert!(!lease.holds(201) && !lease.view().holds(ticket, 201));
@@ -42,7 +42,7 @@ fn replaced_data_is_not_read() {
     let mut lease = lease();
     lease.begin_term(5);
     lease.grant(5, 100);
-    let ticket = lease.view().begin(101).expect("holds");
+    let ticket = lease.view().begin(101).expect("the lease is valid");
     let unleased = lease.view().begin_unleased().expect("readable");
     lease.view().replace_data(40);
     assert!(!lease.view().holds(ticket, 102) && !lease.view().holds_unleased(unleased));

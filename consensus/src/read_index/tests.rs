@@ -8,13 +8,13 @@ fn no_index(_: &mut &str, _: &ReadIndexRequest) -> u64 {
 fn a_reader_that_arrives_late_waits_for_the_next_request() {
     let mut reads = ReadIndexQueue::new(4, |_| 1);
     reads.wait("early");
-    let first = reads.next_request(3, 100, 0).expect("asks");
+    let first = reads.next_request(3, 100, 0).expect("a request");
     reads.wait("late");
     assert_eq!(reads.next_request(3, 110, 1), None, "one in flight");
     reads.confirm(&first.context(), 20, no_index);
     assert!(reads.ready(19).is_empty());
     assert_eq!(reads.ready(20), ["early"]);
-    let second = reads.next_request(3, 120, 2).expect("asks");
+    let second = reads.next_request(3, 120, 2).expect("a request");
     reads.confirm(&second.context(), 20, no_index);
     assert_eq!(reads.bytes(), 1);
     assert_eq!(reads.ready(20), ["late"]);
@@ -25,8 +25,8 @@ fn a_reader_that_arrives_late_waits_for_the_next_request() {
 fn an_old_answer_confirms_nothing() {
     let mut reads = ReadIndexQueue::new(4, |_| 1);
     reads.wait("reader");
-    let lost = reads.next_request(3, 100, 0).expect("asks");
-    let again = reads.next_request(3, 300, 4).expect("asks again");
+    let lost = reads.next_request(3, 100, 0).expect("a request");
+    let again = reads.next_request(3, 300, 4).expect("a repeated request");
     assert_ne!(lost.context(), again.context());
     reads.confirm(&lost.context(), 20, no_index);
     assert!(reads.ready(20).is_empty());
@@ -38,15 +38,15 @@ fn an_old_answer_confirms_nothing() {
 fn expired_readers_are_removed_in_every_state() {
     let mut reads = ReadIndexQueue::new(4, |_| 1);
     reads.admit(50, "confirmed");
-    reads.wait("asked");
-    reads.next_request(3, 100, 0).expect("asks");
-    reads.wait("unasked");
-    reads.wait("patient");
-    let mut expired = reads.expire(|reader| *reader != "patient");
+    reads.wait("awaiting quorum");
+    reads.next_request(3, 100, 0).expect("a request");
+    reads.wait("queued");
+    reads.wait("not expired");
+    let mut expired = reads.expire(|reader| *reader != "not expired");
     expired.sort_unstable();
-    assert_eq!(expired, ["asked", "confirmed", "unasked"]);
+    assert_eq!(expired, ["awaiting quorum", "confirmed", "queued"]);
     assert_eq!((reads.len(), reads.bytes()), (1, 1));
-    assert_eq!(reads.abandon(), ["patient"]);
+    assert_eq!(reads.abandon(), ["not expired"]);
     assert_eq!(reads.bytes(), 0);
 }
 
@@ -54,7 +54,7 @@ fn expired_readers_are_removed_in_every_state() {
 fn a_reader_waits_for_its_additional_index() {
     let mut reads = ReadIndexQueue::new(4, |_| 1);
     reads.wait("outcome");
-    let request = reads.next_request(3, 100, 0).expect("asks");
+    let request = reads.next_request(3, 100, 0).expect("a request");
     reads.confirm(&request.context(), 20, |_, _| 25);
     assert!(reads.ready(24).is_empty());
     assert_eq!(reads.ready(25), ["outcome"]);

@@ -8,8 +8,8 @@ use crate::read_back::LogReader;
 #[derive(Default)]
 struct Disk {
     entries: Mutex<Vec<LogEntry>>,
-    asked: Mutex<Vec<Range<u64>>>,
-    fails: Mutex<Option<stator_storage::Error>>,
+    reads: Mutex<Vec<Range<u64>>>,
+    next_error: Mutex<Option<stator_storage::Error>>,
 }
 
 impl LogReader for Disk {
@@ -19,8 +19,8 @@ impl LogReader for Disk {
         range: Range<u64>,
         _bytes_max: u64,
     ) -> stator_storage::Result<Vec<LogEntry>> {
-        self.asked.lock().expect("lock").push(range.clone());
-        if let Some(error) = self.fails.lock().expect("lock").take() {
+        self.reads.lock().expect("lock").push(range.clone());
+        if let Some(error) = self.next_error.lock().expect("lock").take() {
             return Err(error);
         }
         let entries = self.entries.lock().expect("lock");
@@ -47,7 +47,7 @@ fn indexes(entries: &[Entry]) -> Vec<u64> {
 
 fn all(store: &Store, low: u64, high: u64, bytes_max: u64) -> Vec<u64> {
     let entries = store.entries(low, high, bytes_max, GetEntriesContext::empty(false));
-    indexes(&entries.expect("there"))
+    indexes(&entries.expect("the entries exist"))
 }
 
 #[test]
@@ -72,7 +72,9 @@ fn an_overwritten_tail_is_not_read_from_the_log() {
     store.append(vec![entry(13, 7, 100)]);
     assert_eq!((store.last(), store.term_of(13)), (13, Some(7)));
     store.shrink_cache(0, 12);
-    let read = store.entries(12, 14, u64::MAX, GetEntriesContext::empty(false)).expect("there");
+    let read = store
+        .entries(12, 14, u64::MAX, GetEntriesContext::empty(false))
+        .expect("the entries exist");
     assert_eq!(read.iter().map(|entry| entry.term).collect::<Vec<_>>(), [6, 7]);
 }
 
@@ -129,9 +131,9 @@ fn a_failed_read_is_retried_and_damage_is_not() {
     let disk = Arc::new(Disk::default());
     let reader = LimitedLogReader::new(disk.clone());
     let [store] = lagging(&reader, &disk);
-    let fail = |error| *disk.fails.lock().expect("lock") = Some(error);
+    let fail = |error| *disk.next_error.lock().expect("lock") = Some(error);
     reader.begin_turn(1, 150);
-    fail(stator_storage::Error::io("reading", &std::io::Error::other("a hiccup")));
+    fail(stator_storage::Error::io("reading", &std::io::Error::other("a temporary error")));
     assert_eq!(for_follower(&store, 11), None);
     reader.begin_turn(2, 150);
     assert_eq!(for_follower(&store, 11), Some(vec![11]));
@@ -148,10 +150,10 @@ fn a_ready_reads_nothing_back() {
         Store::new(GroupId(1), LimitedLogReader::new(disk.clone()), (10, 5), &[5, 5, 6], vec![1]);
     store.set_listing(true);
     assert_eq!(all(&store, 11, 14, 100), [11, 12, 13]);
-    assert!(disk.asked.lock().expect("lock").is_empty());
+    assert!(disk.reads.lock().expect("lock").is_empty());
     store.set_listing(false);
     sync(&disk, &[entry(11, 5, 1), entry(12, 5, 1), entry(13, 6, 1)]);
-    assert_eq!(store.committed(11, 14, u64::MAX).expect("there").0.len(), 3);
+    assert_eq!(store.committed(11, 14, u64::MAX).expect("the entries exist").0.len(), 3);
 }
 
 #[test]
@@ -159,7 +161,7 @@ fn truncation_keeps_later_entries() {
     let (mut store, _) = store();
     store.append((11..=14).map(|index| entry(index, index, 10)).collect());
     assert_eq!(store.truncate(12), (12, 12));
-    assert_eq!(store.truncate(11), (12, 12), "never back");
+    assert_eq!(store.truncate(11), (12, 12), "the mark never moves back");
     assert_eq!((store.term_of(11), store.term_of(12), store.last()), (None, Some(12), 14));
     assert_eq!(store.cache_bytes(), 20);
     assert_eq!(all(&store, 13, 15, u64::MAX), [13, 14]);
@@ -168,14 +170,14 @@ fn truncation_keeps_later_entries() {
 #[test]
 fn a_snapshot_is_offered_only_to_its_receiver() {
     let (mut store, _) = store();
-    store.snapshot(0, 3).expect_err("none yet");
+    store.snapshot(0, 3).expect_err("no snapshot is offered yet");
     assert_eq!((store.take_snapshot_needed_by(), store.take_snapshot_needed_by()), (Some(3), None));
     let mut snapshot = Snapshot::default();
     snapshot.mut_metadata().index = 12;
     store.offer(Some((3, snapshot)));
-    store.snapshot(0, 2).expect_err("another's");
+    store.snapshot(0, 2).expect_err("the snapshot is for another replica");
     assert_eq!(store.snapshot(0, 3).expect("offered").get_metadata().index, 12);
     store.append((11..=14).map(|index| entry(index, 6, 10)).collect());
     store.truncate(13);
-    store.snapshot(0, 3).expect_err("too old by now");
+    store.snapshot(0, 3).expect_err("the log is truncated past the snapshot");
 }

@@ -24,7 +24,7 @@ impl GroupLog {
     }
 
     /// Applies a record. Panics if the real log would refuse it.
-    fn take(&mut self, record: &Record) {
+    fn apply(&mut self, record: &Record) {
         assert!(!self.tombstone, "a record after the tombstone: {record:?}");
         match record {
             Record::Entry { entry, .. } => {
@@ -58,8 +58,8 @@ struct State {
 }
 
 impl State {
-    fn take(&mut self, record: &Record) {
-        self.groups.entry(record.group()).or_default().take(record);
+    fn apply(&mut self, record: &Record) {
+        self.groups.entry(record.group()).or_default().apply(record);
     }
 }
 
@@ -67,7 +67,7 @@ impl State {
 struct Inner {
     synced: State,
     /// Includes everything that was staged.
-    front: State,
+    with_staged: State,
     staged: VecDeque<(u64, Vec<Record>)>,
 }
 
@@ -84,7 +84,7 @@ impl Disk {
         // Like the real log, writes hard states last, so that a commit index never names an entry that is not written.
         records.sort_by_key(|record| matches!(record, Record::HardState { .. }));
         self.with(|inner| {
-            records.iter().for_each(|record| inner.front.take(record));
+            records.iter().for_each(|record| inner.with_staged.apply(record));
             inner.staged.push_back((turn, records));
         });
     }
@@ -92,8 +92,8 @@ impl Disk {
     pub(crate) fn sync(&self, turn: u64) {
         self.with(|inner| {
             while inner.staged.front().is_some_and(|(staged, _)| *staged <= turn) {
-                let (_, records) = inner.staged.pop_front().expect("there is one");
-                records.iter().for_each(|record| inner.synced.take(record));
+                let (_, records) = inner.staged.pop_front().expect("the queue is not empty");
+                records.iter().for_each(|record| inner.synced.apply(record));
             }
         });
     }
@@ -108,8 +108,8 @@ impl Disk {
         self.with(|inner| {
             let staged = std::mem::take(&mut inner.staged);
             let records = staged.into_iter().flat_map(|(_, records)| records);
-            records.take(kept).for_each(|record| inner.synced.take(&record));
-            inner.front = inner.synced.clone();
+            records.take(kept).for_each(|record| inner.synced.apply(&record));
+            inner.with_staged = inner.synced.clone();
         });
     }
 

@@ -20,20 +20,20 @@ use stator_consensus::{
 use stator_storage::log::Record;
 
 use crate::disk::Disk;
-use crate::toy::{Engine, Evaluating, Outcome, Request, SharedEngine, open};
+use crate::toy::{Engine, Outcome, Request, SharedEngine, ToyEvaluator, open};
 use crate::world::MS;
 
 const GROUP: GroupId = GroupId(1);
 
-struct Stage {
-    host: Host<Evaluating, String>,
+struct ScriptedHost {
+    host: Host<ToyEvaluator, String>,
     engine: SharedEngine,
     view: Arc<ReplicaView>,
     members: Vec<Member>,
     disk: Disk,
 }
 
-impl Stage {
+impl ScriptedHost {
     fn new() -> Self {
         let disk = Disk::default();
         Self {
@@ -46,7 +46,7 @@ impl Stage {
     }
 
     /// Parses an event.
-    fn event(&mut self, words: &str) -> Event<Evaluating, String> {
+    fn event(&mut self, words: &str) -> Event<ToyEvaluator, String> {
         let mut words = words.split_whitespace();
         let kind = words.next().expect("an event");
         let rest: Vec<&str> = words.collect();
@@ -81,14 +81,14 @@ impl Stage {
         }
     }
 
-    fn start(&mut self, voters: u64) -> Event<Evaluating, String> {
+    fn start(&mut self, voters: u64) -> Event<ToyEvaluator, String> {
         let member = |id| Member { replica: ReplicaId(id), node: NodeId(id) };
         self.members = (1..=voters).map(member).collect();
         Event::Start(Box::new(StartGroup {
             spec: GroupSpec { group: GROUP, replica: ReplicaId(1), members: self.members.clone() },
             recovered: Recovered::fresh(),
             fresh: true,
-            evaluator: Evaluating::new(self.engine.clone(), self.view.clone()),
+            evaluator: ToyEvaluator::new(self.engine.clone(), self.view.clone()),
             view: self.view.clone(),
         }))
     }
@@ -120,7 +120,7 @@ impl Stage {
                 (name, _) => panic!("no such field: {name}"),
             }
         }
-        let payload = message.write_to_bytes().expect("small").into();
+        let payload = message.write_to_bytes().expect("the message can be encoded").into();
         let (from, to) = (ReplicaId(from), ReplicaId(1));
         PeerMessage { group: GROUP, from, to, class: Class::Control, payload }
     }
@@ -144,7 +144,7 @@ impl Stage {
         })
     }
 
-    fn show(&self, effects: &Effects<Evaluating, String>, lines: &mut Vec<String>) {
+    fn show(&self, effects: &Effects<ToyEvaluator, String>, lines: &mut Vec<String>) {
         for record in &effects.log {
             lines.push(match record {
                 Record::Entry { entry, .. } => {
@@ -194,7 +194,7 @@ fn number(text: &str) -> u64 {
 
 fn show_message(to: NodeId, peer: &PeerMessage) -> String {
     let mut message = Message::default();
-    message.merge_from_bytes(&peer.payload).expect("ours");
+    message.merge_from_bytes(&peer.payload).expect("a valid Raft message");
     let mut text = format!("to {to} {:?} term {}", message.get_msg_type(), message.term);
     if message.get_msg_type() == MessageType::MsgAppend {
         let count = message.entries.len();
@@ -213,12 +213,12 @@ fn show_message(to: NodeId, peer: &PeerMessage) -> String {
 fn play(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cluster/golden").join(name);
     let script = std::fs::read_to_string(&path).expect("the script is there");
-    let mut stage = Stage::new();
+    let mut host = ScriptedHost::new();
     let mut played = String::new();
     for line in script.lines().filter(|line| !line.starts_with("  ")) {
         let _ = writeln!(played, "{line}");
         if let Some((time, words)) = line.split_once(' ').filter(|_| !line.starts_with('#')) {
-            played += &stage.turn(number(time), words);
+            played += &host.turn(number(time), words);
         }
     }
     if std::env::var_os("STATOR_BLESS").is_some() {
@@ -239,7 +239,7 @@ fn a_group_of_three_puts() {
 
 #[test]
 fn a_late_rejection_is_ignored() {
-    play("overtaken.txt");
+    play("late_rejection.txt");
 }
 
 #[test]

@@ -12,16 +12,16 @@ use crate::node::Token;
 use crate::toy::{Outcome, Request};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum OpKind {
     Write(u64),
     Read,
     Other,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum OpResult {
     Done,
-    Saw(u64),
+    Value(u64),
     Refused(Refusal),
     /// The node crashed.
     Lost,
@@ -32,9 +32,9 @@ pub(crate) struct Operation {
     pub(crate) node: u64,
     pub(crate) group: GroupId,
     pub(crate) key: u8,
-    pub(crate) kind: Kind,
+    pub(crate) kind: OpKind,
     pub(crate) begun: u64,
-    pub(crate) end: Option<(u64, End)>,
+    pub(crate) end: Option<(u64, OpResult)>,
 }
 
 #[derive(Debug, Default)]
@@ -54,15 +54,15 @@ impl History {
         let (key, kind) = match *request {
             Request::Put { key, value }
             | Request::Big { key, value, .. }
-            | Request::Answered { key, value, .. }
-            | Request::Grown { key, value, .. } => (key, Kind::Write(value)),
+            | Request::LargeOutcome { key, value, .. }
+            | Request::Underestimated { key, value, .. } => (key, OpKind::Write(value)),
             // These conditions are meant to fail, so they are reads.
-            Request::PutIf { key, expected: u64::MAX, .. } => (key, Kind::Read),
-            Request::PutIf { key, value, .. } => (key, Kind::Write(value)),
+            Request::PutIf { key, expected: u64::MAX, .. } => (key, OpKind::Read),
+            Request::PutIf { key, value, .. } => (key, OpKind::Write(value)),
             Request::Fail { .. }
             | Request::Unreadable
             | Request::ReplaceData
-            | Request::AnswerOnly { .. } => (0, Kind::Other),
+            | Request::OutcomeOnly { .. } => (0, OpKind::Other),
         };
         let operation = Operation { node, group, key, kind, begun: now, end: None };
         self.operations.insert(token, operation);
@@ -76,7 +76,7 @@ impl History {
         key: u8,
         now: u64,
     ) {
-        let operation = Operation { node, group, key, kind: Kind::Read, begun: now, end: None };
+        let operation = Operation { node, group, key, kind: OpKind::Read, begun: now, end: None };
         self.operations.insert(token, operation);
     }
 
@@ -84,15 +84,15 @@ impl History {
         self.operations[&token].group
     }
 
-    pub(crate) fn end(&self, token: Token) -> Option<&End> {
+    pub(crate) fn result(&self, token: Token) -> Option<&OpResult> {
         self.operations[&token].end.as_ref().map(|(_, end)| end)
     }
 
-    fn finish(&mut self, token: Token, end: End, now: u64) {
-        let operation = self.operations.get_mut(&token).expect("nobody else is answered");
+    fn finish(&mut self, token: Token, end: OpResult, now: u64) {
+        let operation = self.operations.get_mut(&token).expect("the token belongs to an operation");
         match &operation.end {
             // The node crashed while the answer was in flight.
-            Some((_, End::Lost)) => {}
+            Some((_, OpResult::Lost)) => {}
             Some(before) => panic!("{token} is answered twice: {before:?}, then {end:?}"),
             None => operation.end = Some((now, end)),
         }
@@ -100,28 +100,28 @@ impl History {
 
     pub(crate) fn answer(&mut self, token: Token, outcome: &Outcome, now: u64) {
         let end = match (outcome, &self.operations[&token].kind) {
-            (Outcome::ConditionFailed(value), Kind::Read) => End::Saw(*value),
+            (Outcome::ConditionFailed(value), OpKind::Read) => OpResult::Value(*value),
             (Outcome::ConditionFailed(value), _) => {
                 panic!("the condition of a write failed: {value}")
             }
-            (Outcome::Done | Outcome::Large(_), _) => End::Done,
+            (Outcome::Done | Outcome::Large(_), _) => OpResult::Done,
         };
         self.finish(token, end, now);
     }
 
     pub(crate) fn observe(&mut self, token: Token, value: u64, now: u64) {
-        self.finish(token, End::Saw(value), now);
+        self.finish(token, OpResult::Value(value), now);
     }
 
     pub(crate) fn refuse(&mut self, token: Token, refusal: Refusal, now: u64) {
-        self.finish(token, End::Refused(refusal), now);
+        self.finish(token, OpResult::Refused(refusal), now);
     }
 
     /// The node has crashed, so its answers are lost.
     pub(crate) fn lose(&mut self, node: u64, now: u64) {
         for operation in self.operations.values_mut() {
             if operation.node == node && operation.end.is_none() {
-                operation.end = Some((now, End::Lost));
+                operation.end = Some((now, OpResult::Lost));
             }
         }
     }
@@ -148,21 +148,21 @@ impl History {
 
 fn check_register(register: (GroupId, u8), operations: &[&Operation]) {
     let mut acknowledged: Vec<(u64, u64)> = Vec::new();
-    let mut asked: Vec<(u64, u64)> = Vec::new();
+    let mut requested: Vec<(u64, u64)> = Vec::new();
     let mut observed: Vec<(u64, u64)> = Vec::new();
     for operation in operations {
         match (&operation.kind, &operation.end) {
-            (Kind::Write(value), Some((at, End::Done))) => acknowledged.push((*at, *value)),
-            (Kind::Read, Some((at, End::Saw(value)))) => observed.push((*at, *value)),
+            (OpKind::Write(value), Some((at, OpResult::Done))) => acknowledged.push((*at, *value)),
+            (OpKind::Read, Some((at, OpResult::Value(value)))) => observed.push((*at, *value)),
             _ => {}
         }
         // Nobody may see a write that was certainly not applied.
-        let surely_not = matches!(
+        let is_not_applied = matches!(
             &operation.end,
-            Some((_, End::Refused(refusal))) if *refusal != Refusal::Uncertain
+            Some((_, OpResult::Refused(refusal))) if *refusal != Refusal::Uncertain
         );
-        if let (Kind::Write(value), false) = (&operation.kind, surely_not) {
-            asked.push((operation.begun, *value));
+        if let (OpKind::Write(value), false) = (&operation.kind, is_not_applied) {
+            requested.push((operation.begun, *value));
         }
     }
     let newest = |of: &[(u64, u64)], before: u64| {
@@ -170,20 +170,21 @@ fn check_register(register: (GroupId, u8), operations: &[&Operation]) {
         earlier.map(|(_, value)| *value).max().unwrap_or(0)
     };
     for operation in operations {
-        let (Kind::Read, Some((at, End::Saw(value)))) = (&operation.kind, &operation.end) else {
+        let (OpKind::Read, Some((at, OpResult::Value(value)))) = (&operation.kind, &operation.end)
+        else {
             continue;
         };
         let floor = newest(&acknowledged, operation.begun).max(newest(&observed, operation.begun));
         assert!(*value >= floor, "{register:?}: a stale {value} after {floor}: {operation:?}");
-        let is_known = *value == 0 || asked.iter().any(|(begun, of)| of == value && begun < at);
-        assert!(is_known, "{register:?}: {value} from nowhere: {operation:?}");
+        let is_known = *value == 0 || requested.iter().any(|(begun, of)| of == value && begun < at);
+        assert!(is_known, "{register:?}: {value} was never written: {operation:?}");
     }
 }
 
 mod tests {
     use super::*;
 
-    fn history(operations: &[(Kind, u64, u64, End)]) -> History {
+    fn history(operations: &[(OpKind, u64, u64, OpResult)]) -> History {
         let operations = operations.iter().cloned().map(|(kind, begun, ended, end)| Operation {
             node: 1,
             group: GroupId(1),
@@ -198,10 +199,10 @@ mod tests {
     #[test]
     fn a_linearizable_history_passes() {
         history(&[
-            (Kind::Write(1), 0, 10, End::Done),
-            (Kind::Read, 5, 12, End::Saw(0)),
-            (Kind::Write(2), 11, 20, End::Lost),
-            (Kind::Read, 30, 40, End::Saw(2)),
+            (OpKind::Write(1), 0, 10, OpResult::Done),
+            (OpKind::Read, 5, 12, OpResult::Value(0)),
+            (OpKind::Write(2), 11, 20, OpResult::Lost),
+            (OpKind::Read, 30, 40, OpResult::Value(2)),
         ])
         .check();
     }
@@ -209,27 +210,31 @@ mod tests {
     #[test]
     #[should_panic(expected = "a stale 0 after 1")]
     fn a_stale_read_is_refused() {
-        history(&[(Kind::Write(1), 0, 10, End::Done), (Kind::Read, 11, 12, End::Saw(0))]).check();
+        history(&[
+            (OpKind::Write(1), 0, 10, OpResult::Done),
+            (OpKind::Read, 11, 12, OpResult::Value(0)),
+        ])
+        .check();
     }
 
     #[test]
     #[should_panic(expected = "a stale 1 after 2")]
     fn a_read_older_than_the_one_before_is_refused() {
         history(&[
-            (Kind::Write(1), 0, 10, End::Done),
-            (Kind::Write(2), 11, 20, End::Lost),
-            (Kind::Read, 21, 22, End::Saw(2)),
-            (Kind::Read, 23, 24, End::Saw(1)),
+            (OpKind::Write(1), 0, 10, OpResult::Done),
+            (OpKind::Write(2), 11, 20, OpResult::Lost),
+            (OpKind::Read, 21, 22, OpResult::Value(2)),
+            (OpKind::Read, 23, 24, OpResult::Value(1)),
         ])
         .check();
     }
 
     #[test]
-    #[should_panic(expected = "3 from nowhere")]
+    #[should_panic(expected = "3 was never written")]
     fn a_write_that_was_certainly_not_applied_is_not_seen() {
         history(&[
-            (Kind::Write(3), 0, 10, End::Refused(Refusal::Throttled)),
-            (Kind::Read, 11, 12, End::Saw(3)),
+            (OpKind::Write(3), 0, 10, OpResult::Refused(Refusal::Throttled)),
+            (OpKind::Read, 11, 12, OpResult::Value(3)),
         ])
         .check();
     }

@@ -5,9 +5,9 @@ use protobuf::{Message as _, ProtobufEnum as _};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use stator_consensus::{Class, Config, Event, NodeId, PeerMessage, ReplicaId};
 
-use crate::history::End;
-use crate::stories::{GROUP, await_lease, put, put_done};
-use crate::world::{MS, Rng, SECOND, Weather, World};
+use crate::helpers::{GROUP, await_lease, put, put_and_wait};
+use crate::history::OpResult;
+use crate::world::{Conditions, MS, Rng, SECOND, World};
 
 fn wrap(from: u64, to: u64, message: &mut Message) -> PeerMessage {
     (message.from, message.to) = (100 + from, 100 + to);
@@ -16,7 +16,7 @@ fn wrap(from: u64, to: u64, message: &mut Message) -> PeerMessage {
         from: ReplicaId(100 + from),
         to: ReplicaId(100 + to),
         class: Class::Control,
-        payload: Bytes::from(message.write_to_bytes().expect("small")),
+        payload: Bytes::from(message.write_to_bytes().expect("the message can be encoded")),
     }
 }
 
@@ -28,41 +28,41 @@ fn message(kind: MessageType, term: u64) -> Message {
 }
 
 fn inject(world: &mut World, to: u64, message: PeerMessage) {
-    world.tell(to, Event::Message(message));
+    world.send_event(to, Event::Message(message));
     world.run(5 * MS);
 }
 
 fn term(world: &World) -> u64 {
-    world.status(1, GROUP).expect("there").term
+    world.status(1, GROUP).expect("the replica exists").term
 }
 
 fn settled(seed: u64) -> World {
     let config = Config { sleep_ticks: 0, ..Config::default() };
     let mut world = World::with_group(3, seed, config);
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.run(SECOND);
     world
 }
 
 /// The messages of a normal run.
-fn harvest() -> Vec<(u64, PeerMessage)> {
+fn sample_messages() -> Vec<(u64, PeerMessage)> {
     let mut world = World::with_group(3, 1, Config { truncate_entries: 8, ..Config::default() });
-    world.keeps_messages = true;
+    world.records_messages = true;
     for value in 1..=60 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
         if value == 10 {
             world.crash(3);
         }
     }
     world.run(SECOND);
     for id in [1, 2] {
-        world.tell(id, Event::Pressure { group: GROUP, index: 30 });
+        world.send_event(id, Event::Pressure { group: GROUP, index: 30 });
     }
     world.boot(3);
     world.run(SECOND);
-    world.tell(1, Event::HandOver { group: GROUP, to: None });
+    world.send_event(1, Event::HandOver { group: GROUP, to: None });
     world.run(SECOND);
-    world.kept.clone()
+    world.recorded_messages.clone()
 }
 
 fn mutate(rng: &mut Rng, message: &PeerMessage) -> PeerMessage {
@@ -127,24 +127,28 @@ fn mutate(rng: &mut Rng, message: &PeerMessage) -> PeerMessage {
             _ => raft_message.term = near(rng, raft_message.term),
         }
     }
-    PeerMessage { payload: raft_message.write_to_bytes().expect("small").into(), ..message.clone() }
+    PeerMessage {
+        payload: raft_message.write_to_bytes().expect("the message can be encoded").into(),
+        ..message.clone()
+    }
 }
 
 #[test]
 fn mutated_messages_stop_no_replica() {
-    let harvest = harvest();
-    assert!(harvest.len() > 300);
+    let sample_messages = sample_messages();
+    assert!(sample_messages.len() > 300);
     let (mut refused, mut sent) = (0, 0);
     for seed in 0..60 {
         let mut rng = Rng::new(seed);
         let mut world = World::with_group(3, seed, Config::default());
-        world.weather = Weather { sync: (MS, 30 * MS), ..Weather::default() };
-        world.is_hostile = true;
+        world.conditions = Conditions { sync: (MS, 30 * MS), ..Conditions::default() };
+        world.has_forged_messages = true;
         world.run(100 * MS);
         for _ in 0..150 {
-            let (to, message) = harvest[rng.range(0, harvest.len() as u64) as usize].clone();
+            let (to, message) =
+                sample_messages[rng.range(0, sample_messages.len() as u64) as usize].clone();
             let message = mutate(&mut rng, &message);
-            world.tell(to, Event::Message(message));
+            world.send_event(to, Event::Message(message));
             sent += 1;
             if rng.one_in(4) {
                 put(&mut world, to, rng.next());
@@ -167,11 +171,11 @@ fn random_bytes_stop_no_replica() {
         let (group, from, to) =
             (GROUP, ReplicaId(rng.range(99, 105)), ReplicaId(rng.range(99, 105)));
         let message = PeerMessage { group, from, to, class, payload: payload.into() };
-        world.tell(1, Event::Message(message));
+        world.send_event(1, Event::Message(message));
     }
     world.run(SECOND);
     assert!(world.counts.refused > 1000);
-    put_done(&mut world, 2);
+    put_and_wait(&mut world, 2);
     world.check();
 }
 
@@ -182,7 +186,7 @@ fn a_commit_beyond_the_log_is_refused() {
     heartbeat.commit = 1000;
     inject(&mut world, 2, wrap(1, 2, &mut heartbeat));
     assert_eq!(world.counts.refused, 1);
-    put_done(&mut world, 2);
+    put_and_wait(&mut world, 2);
     world.check();
 }
 
@@ -190,7 +194,7 @@ fn a_commit_beyond_the_log_is_refused() {
 #[test]
 fn proposals_reads_and_transfers_from_peers_are_refused() {
     let mut world = settled(4);
-    let last = world.status(1, GROUP).expect("there").last_index;
+    let last = world.status(1, GROUP).expect("the replica exists").last_index;
     let kinds = [
         MessageType::MsgPropose,
         MessageType::MsgReadIndex,
@@ -212,7 +216,11 @@ fn proposals_reads_and_transfers_from_peers_are_refused() {
         inject(&mut world, 1, wrap(2, 1, &mut request));
         assert_eq!(world.counts.refused, count, "{kind:?}");
     }
-    assert_eq!(world.status(1, GROUP).expect("there").last_index, last, "nothing was proposed");
+    assert_eq!(
+        world.status(1, GROUP).expect("the replica exists").last_index,
+        last,
+        "nothing was proposed"
+    );
     assert_eq!(world.counts.transfers, 0);
     world.check();
 }
@@ -228,13 +236,13 @@ fn a_promise_outlives_a_higher_term() {
     rejection.reject = true;
     world.isolate(1);
     inject(&mut world, 2, wrap(3, 2, &mut rejection));
-    assert_eq!(world.status(2, GROUP).expect("there").leader, None);
+    assert_eq!(world.status(2, GROUP).expect("the replica exists").leader, None);
     let mut vote_request = message(MessageType::MsgRequestVote, before + 4);
     (vote_request.index, vote_request.log_term) = (1000, before + 3);
     inject(&mut world, 2, wrap(3, 2, &mut vote_request));
     assert_eq!(world.counts.promises_kept, 1);
     assert_eq!(
-        world.status(2, GROUP).expect("there").term,
+        world.status(2, GROUP).expect("the replica exists").term,
         before + 3,
         "no vote in the later term"
     );
@@ -253,7 +261,7 @@ fn a_deposed_leader_holds_no_lease() {
     inject(&mut world, 1, wrap(3, 1, &mut rejection));
     let clock = world.nodes[&1].clock(world.now);
     assert!(world.nodes[&1].views[&GROUP].begin(clock).is_none());
-    put_done(&mut world, 2);
+    put_and_wait(&mut world, 2);
     world.check();
 }
 
@@ -271,24 +279,32 @@ fn a_promise_outlives_a_restart() {
     (vote_request.index, vote_request.log_term) = (1000, before + 1);
     inject(&mut world, 2, wrap(3, 2, &mut vote_request));
     assert_eq!(world.counts.promises_kept, 1);
-    assert_eq!(world.status(2, GROUP).expect("there").term, before, "no vote in the later term");
+    assert_eq!(
+        world.status(2, GROUP).expect("the replica exists").term,
+        before,
+        "no vote in the later term"
+    );
 }
 
-/// R2: nor does the replica campaign, however fast its ticks come.
+/// R2: a replica does not campaign during its promise, however fast its ticks come.
 #[test]
 fn a_promise_forbids_campaigning() {
     let mut world = settled(11);
     world.isolate(2);
     for _ in 0..60 {
-        world.tell(2, Event::Tick);
+        world.send_event(2, Event::Tick);
         world.run(MS);
     }
-    assert_eq!(world.status(2, GROUP).expect("there").leader, Some(NodeId(1)));
+    assert_eq!(world.status(2, GROUP).expect("the replica exists").leader, Some(NodeId(1)));
     world.run(SECOND);
-    assert_eq!(world.status(2, GROUP).expect("there").leader, None, "now it does");
+    assert_eq!(
+        world.status(2, GROUP).expect("the replica exists").leader,
+        None,
+        "it campaigns after the promise expires"
+    );
 }
 
-/// R2: only the vote requests of a leadership transfer pass.
+/// R2: during a promise, a replica accepts only the vote requests of a leadership transfer.
 #[test]
 fn a_transfer_overrides_the_promise() {
     let mut world = settled(7);
@@ -301,7 +317,7 @@ fn a_transfer_overrides_the_promise() {
     inject(&mut world, 2, wrap(3, 2, &mut pre_vote_request));
     assert_eq!(world.counts.promises_kept, 1, "a transfer asks without a pre-vote");
     inject(&mut world, 2, wrap(3, 2, &mut vote_request));
-    assert_eq!(world.status(2, GROUP).expect("there").term, before + 1);
+    assert_eq!(world.status(2, GROUP).expect("the replica exists").term, before + 1);
 }
 
 /// R3: an order to campaign is ignored if it is of an earlier term, or does not come from the leader.
@@ -317,7 +333,7 @@ fn a_stale_order_to_campaign_is_dropped() {
     assert_eq!((term(&world), world.leader(GROUP)), (before, Some(1)));
     let mut order = message(MessageType::MsgTimeoutNow, before);
     inject(&mut world, 2, wrap(1, 2, &mut order));
-    assert_eq!(world.status(2, GROUP).expect("there").leader, Some(NodeId(2)));
+    assert_eq!(world.status(2, GROUP).expect("the replica exists").leader, Some(NodeId(2)));
 }
 
 /// R5: a repeated old answer confirms nothing new. An isolated leader gets its last answers again and again. Its lease
@@ -325,11 +341,11 @@ fn a_stale_order_to_campaign_is_dropped() {
 #[test]
 fn repeated_answers_do_not_extend_a_lease() {
     let mut world = settled(9);
-    world.keeps_messages = true;
+    world.records_messages = true;
     world.run(SECOND);
-    world.keeps_messages = false;
+    world.records_messages = false;
     let answers: Vec<PeerMessage> = world
-        .kept
+        .recorded_messages
         .iter()
         .filter(|(to, message)| *to == 1 && message.class == Class::Control)
         .map(|(_, message)| message.clone())
@@ -339,23 +355,23 @@ fn repeated_answers_do_not_extend_a_lease() {
     world.run(50 * MS);
     world.read(1, GROUP, 1);
     for _ in 0..40 {
-        answers.iter().for_each(|answer| world.tell(1, Event::Message(answer.clone())));
+        answers.iter().for_each(|answer| world.send_event(1, Event::Message(answer.clone())));
         world.run(20 * MS);
     }
     let clock = world.nodes[&1].clock(world.now);
     assert!(world.nodes[&1].views[&GROUP].begin(clock).is_none(), "its lease is over");
     let late = world.read(1, GROUP, 1);
     world.run(100 * MS);
-    answers.iter().for_each(|answer| world.tell(1, Event::Message(answer.clone())));
+    answers.iter().for_each(|answer| world.send_event(1, Event::Message(answer.clone())));
     world.run(10 * MS);
-    assert!(!matches!(world.history.end(late), Some(End::Saw(_))));
-    put_done(&mut world, 2);
+    assert!(!matches!(world.history.result(late), Some(OpResult::Value(_))));
+    put_and_wait(&mut world, 2);
     world.check();
 }
 
 /// Messages for an unknown group, or from a replica that is not a member.
 #[test]
-fn messages_from_strangers_are_refused() {
+fn messages_from_non_members_are_refused() {
     let mut world = settled(10);
     let mut heartbeat = message(MessageType::MsgHeartbeat, term(&world) + 5);
     inject(&mut world, 2, wrap(7, 2, &mut heartbeat));
@@ -367,6 +383,6 @@ fn messages_from_strangers_are_refused() {
     let mut elsewhere = wrap(1, 2, &mut heartbeat);
     elsewhere.group = stator_consensus::GroupId(77);
     inject(&mut world, 2, elsewhere);
-    put_done(&mut world, 2);
+    put_and_wait(&mut world, 2);
     world.check();
 }

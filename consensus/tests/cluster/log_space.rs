@@ -2,7 +2,7 @@
 
 use stator_consensus::{Config, Event};
 
-use crate::stories::{GROUP, finish, put_done};
+use crate::helpers::{GROUP, heal_and_check, put_and_wait};
 use crate::toy::Engine;
 use crate::world::{MS, SECOND, World};
 
@@ -11,24 +11,24 @@ fn small() -> Config {
 }
 
 fn first_index(world: &World, id: u64) -> u64 {
-    world.status(id, GROUP).expect("there").first_index
+    world.status(id, GROUP).expect("the replica exists").first_index
 }
 
 /// Asks a node to free its log up to the last entry.
-fn press(world: &mut World, id: u64) {
-    let last = world.status(id, GROUP).expect("there").last_index;
-    world.tell(id, Event::Pressure { group: GROUP, index: last });
+fn request_truncation(world: &mut World, id: u64) {
+    let last = world.status(id, GROUP).expect("the replica exists").last_index;
+    world.send_event(id, Event::Pressure { group: GROUP, index: last });
     world.run(100 * MS);
 }
 
-/// Otherwise, its entries could fill the log before its snapshot arrives, and installing that may need space in the
+/// Without truncation, its entries could fill the log before its snapshot arrives, and installing that may need space in the
 /// log.
 #[test]
 fn a_replica_without_data_truncates_its_log_under_pressure() {
     for restarts in [false, true] {
         let mut world = World::with_group(3, 200, Config { snapshot_ticks: 20, ..small() });
         for value in 1..=20 {
-            put_done(&mut world, value);
+            put_and_wait(&mut world, value);
         }
         world.run(SECOND);
         world.crash(3);
@@ -36,12 +36,12 @@ fn a_replica_without_data_truncates_its_log_under_pressure() {
         world.ignores_snapshot_requests = true;
         world.boot(3);
         for value in 21..=40 {
-            put_done(&mut world, value);
+            put_and_wait(&mut world, value);
         }
         world.run(SECOND);
         let before = first_index(&world, 3);
-        press(&mut world, 3);
-        let status = world.status(3, GROUP).expect("there");
+        request_truncation(&mut world, 3);
+        let status = world.status(3, GROUP).expect("the replica exists");
         assert!(status.first_index > before, "{before}: {status:?}");
         assert_eq!(status.first_index, status.committed + 1);
         if restarts {
@@ -56,9 +56,9 @@ fn a_replica_without_data_truncates_its_log_under_pressure() {
         let leads = |world: &World| world.status(1, GROUP).is_some_and(|status| status.leads);
         world.run_until("a leader", |world| leads(world));
         world.ignores_snapshot_requests = false;
-        put_done(&mut world, 41);
+        put_and_wait(&mut world, 41);
         world.boot(2);
-        finish(&mut world);
+        heal_and_check(&mut world);
         assert_eq!(world.counts.snapshots, 1);
     }
 }
@@ -67,13 +67,13 @@ fn a_replica_without_data_truncates_its_log_under_pressure() {
 fn a_full_log_is_truncated_in_spite_of_an_outgoing_snapshot() {
     // A snapshot without reports is cancelled after 15 s.
     let mut world = World::with_group(3, 201, Config { snapshot_ticks: 300, ..small() });
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.crash(3);
     for value in 2..=30 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
     world.run(SECOND);
-    press(&mut world, 1);
+    request_truncation(&mut world, 1);
     // The snapshot is requested but never sent.
     world.ignores_snapshot_requests = true;
     world.boot(3);
@@ -81,20 +81,20 @@ fn a_full_log_is_truncated_in_spite_of_an_outgoing_snapshot() {
     assert_eq!(world.leader(GROUP), Some(1));
     let pinned = first_index(&world, 1);
     for value in 31..=60 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
     world.run(SECOND);
-    press(&mut world, 1);
+    request_truncation(&mut world, 1);
     let kept = first_index(&world, 1);
     assert!(kept < pinned + 10, "the log is kept for the follower: {pinned}, {kept}");
-    world.node(1).host.as_mut().expect("up").set_log_full(true);
+    world.node(1).host.as_mut().expect("the node is up").set_log_full(true);
     world.run(SECOND);
-    press(&mut world, 1);
-    assert_eq!(first_index(&world, 1), kept, "for a while");
+    request_truncation(&mut world, 1);
+    assert_eq!(first_index(&world, 1), kept, "the log is not truncated at once");
     world.run(5 * SECOND);
-    press(&mut world, 1);
+    request_truncation(&mut world, 1);
     assert!(first_index(&world, 1) > kept + 20);
-    world.node(1).host.as_mut().expect("up").set_log_full(false);
+    world.node(1).host.as_mut().expect("the node is up").set_log_full(false);
     world.ignores_snapshot_requests = false;
-    finish(&mut world);
+    heal_and_check(&mut world);
 }

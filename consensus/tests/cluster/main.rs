@@ -3,17 +3,24 @@
 //! - `toy`: the state machine. `disk`: a log that syncs late and loses records that are not synced.
 //! - `node`: a host and its shell. `world`: the nodes, the network and the schedule. `history`: what clients observed,
 //!   and whether it is linearizable.
-//! - `stories`, `snapshots`, `log_space`, `sleeping`, `hostile`, `random`, `golden`: the tests.
+//! - `helpers`: steps that the tests share.
+//! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`, `sleeping`,
+//!   `hostile`, `random`, `golden`: the tests.
 
 mod disk;
+mod failures;
 mod golden;
+mod helpers;
 mod history;
 mod hostile;
+mod limits;
 mod log_space;
 mod node;
 mod random;
+mod replica_faults;
+mod requests;
 mod sleeping;
 mod snapshots;
-mod stories;
 mod toy;
+mod transfers;
 mod world;

@@ -10,11 +10,11 @@ use stator_consensus::{
 };
 
 use crate::disk::Disk;
-use crate::toy::{Data, Engine, Evaluating, SharedEngine, open};
+use crate::toy::{Data, Engine, SharedEngine, ToyEvaluator, open};
 
 pub(crate) type Token = u64;
-pub(crate) type NodeEvent = Event<Evaluating, Token>;
-pub(crate) type NodeEffects = Effects<Evaluating, Token>;
+pub(crate) type NodeEvent = Event<ToyEvaluator, Token>;
+pub(crate) type NodeEffects = Effects<ToyEvaluator, Token>;
 
 /// Work for the applier of a node, in order.
 pub(crate) enum Job {
@@ -32,9 +32,9 @@ impl Job {
 }
 
 pub(crate) struct Node {
-    pub(crate) host: Option<Host<Evaluating, Token>>,
+    pub(crate) host: Option<Host<ToyEvaluator, Token>>,
     /// Counts the starts of the node. Events from before a restart are ignored.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) disk: Disk,
     pub(crate) specs: BTreeMap<GroupId, GroupSpec>,
     pub(crate) engines: BTreeMap<GroupId, SharedEngine>,
@@ -58,7 +58,7 @@ impl Node {
     pub(crate) fn new(skew_ppm: i64) -> Self {
         Self {
             host: None,
-            life: 0,
+            incarnation: 0,
             disk: Disk::default(),
             specs: BTreeMap::new(),
             engines: BTreeMap::new(),
@@ -92,14 +92,14 @@ impl Node {
     fn start_group(&mut self, spec: GroupSpec, recovered: Recovered, fresh: bool) {
         let view = Arc::new(ReplicaView::default());
         self.views.insert(spec.group, view.clone());
-        let evaluator = Evaluating::new(self.engines[&spec.group].clone(), view.clone());
+        let evaluator = ToyEvaluator::new(self.engines[&spec.group].clone(), view.clone());
         let start = StartGroup { spec, recovered, fresh, evaluator, view };
         self.mailbox.push_back(Event::Start(Box::new(start)));
     }
 
     pub(crate) fn boot(&mut self, config: Config) {
         assert!(self.host.is_none(), "the node is up");
-        self.life += 1;
+        self.incarnation += 1;
         self.host = Some(Host::new(config, Arc::new(self.disk.clone())));
         for spec in self.specs.values().cloned().collect::<Vec<_>>() {
             let engine = self.engines[&spec.group].clone();
@@ -128,7 +128,7 @@ impl Node {
     /// Stores the snapshot in a leader's message, which contains the data itself in this test.
     pub(crate) fn receive_snapshot(&mut self, message: &PeerMessage) {
         let mut raft_message = raft::eraftpb::Message::default();
-        raft_message.merge_from_bytes(&message.payload).expect("ours");
+        raft_message.merge_from_bytes(&message.payload).expect("a valid Raft message");
         let snapshot = raft_message.get_snapshot();
         let index = snapshot.get_metadata().index;
         self.received.insert((message.group, index), decode(&snapshot.data));

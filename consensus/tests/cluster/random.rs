@@ -5,47 +5,47 @@ use std::collections::BTreeMap;
 
 use stator_consensus::{Config, Event, GroupId, Refusal};
 
-use crate::history::{End, Kind};
+use crate::history::{OpKind, OpResult};
 use crate::node::Token;
 use crate::toy::Request;
-use crate::world::{Counts, MS, Rng, SECOND, Weather, World};
+use crate::world::{Conditions, Counts, MS, Rng, SECOND, World};
 
 const GROUPS: [GroupId; 2] = [GroupId(1), GroupId(2)];
 const KEYS: [u8; 2] = [1, 2];
 
 /// A client that writes one register, or reads it.
-struct Caller {
+struct Client {
     group: GroupId,
     key: u8,
     writes: bool,
     target: u64,
     waits_for: Option<Token>,
-    rests_until: u64,
+    idle_until: u64,
     /// When to give up the current request. A write is proposed by then or never, so it is applied before the client's
     /// next write.
     gives_up_at: u64,
     value: u64,
 }
 
-impl Caller {
+impl Client {
     /// Handles the last answer, and sends the next request.
     fn step(&mut self, world: &mut World, rng: &mut Rng) {
         if let Some(token) = self.waits_for {
-            match world.history.end(token) {
+            match world.history.result(token) {
                 None if world.now < self.gives_up_at => return,
                 None => self.target = rng.range(1, 4),
-                Some(End::Refused(Refusal::NotLeader(Some(hint)))) => self.target = hint.0,
-                Some(End::Refused(_) | End::Lost) => self.target = rng.range(1, 4),
-                Some(End::Done | End::Saw(_)) => {}
+                Some(OpResult::Refused(Refusal::NotLeader(Some(hint)))) => self.target = hint.0,
+                Some(OpResult::Refused(_) | OpResult::Lost) => self.target = rng.range(1, 4),
+                Some(OpResult::Done | OpResult::Value(_)) => {}
             }
             self.waits_for = None;
-            self.rests_until = world.now + rng.range(0, 60 * MS);
+            self.idle_until = world.now + rng.range(0, 60 * MS);
         }
-        if world.now < self.rests_until {
+        if world.now < self.idle_until {
             return;
         }
-        let patience = if rng.one_in(8) { rng.range(MS, 50 * MS) } else { 300 * MS };
-        self.gives_up_at = world.now + patience + 100 * MS;
+        let timeout_ns = if rng.one_in(8) { rng.range(MS, 50 * MS) } else { 300 * MS };
+        self.gives_up_at = world.now + timeout_ns + 100 * MS;
         let token = if self.writes {
             self.value += 1;
             let (key, value) = (self.key, self.value);
@@ -53,10 +53,10 @@ impl Caller {
                 0 => Request::Big { key, value, len: rng.range(100, 3000) as usize },
                 _ => Request::Put { key, value },
             };
-            world.submit_until(self.target, self.group, request, patience)
+            world.submit_until(self.target, self.group, request, timeout_ns)
         } else if rng.one_in(3) {
             let request = Request::PutIf { key: self.key, expected: u64::MAX, value: 0 };
-            world.submit_until(self.target, self.group, request, patience)
+            world.submit_until(self.target, self.group, request, timeout_ns)
         } else {
             world.read(self.target, self.group, self.key)
         };
@@ -64,29 +64,29 @@ impl Caller {
     }
 }
 
-fn callers() -> Vec<Caller> {
-    let mut callers = Vec::new();
+fn clients() -> Vec<Client> {
+    let mut clients = Vec::new();
     for group in GROUPS {
         for key in KEYS {
             for writes in [true, false, false] {
-                callers.push(Caller {
+                clients.push(Client {
                     group,
                     key,
                     writes,
                     target: 1,
                     waits_for: None,
-                    rests_until: 0,
+                    idle_until: 0,
                     gives_up_at: 0,
                     value: 0,
                 });
             }
         }
     }
-    callers
+    clients
 }
 
 /// Causes a random fault.
-fn disturb(world: &mut World, rng: &mut Rng, down: &mut BTreeMap<u64, u64>) {
+fn inject_fault(world: &mut World, rng: &mut Rng, down: &mut BTreeMap<u64, u64>) {
     let id = rng.range(1, 4);
     match rng.range(0, 12) {
         0 | 1 if world.nodes[&id].is_up() => {
@@ -108,7 +108,7 @@ fn disturb(world: &mut World, rng: &mut Rng, down: &mut BTreeMap<u64, u64>) {
         8 => {
             let group = rng.pick(&GROUPS);
             if let Some(leader) = world.leader(group) {
-                world.tell(leader, Event::HandOver { group, to: None });
+                world.send_event(leader, Event::HandOver { group, to: None });
             }
         }
         9 => {
@@ -116,25 +116,25 @@ fn disturb(world: &mut World, rng: &mut Rng, down: &mut BTreeMap<u64, u64>) {
                 world.ids().into_iter().flat_map(|id| GROUPS.map(|group| (id, group)))
             {
                 let index = world.status(id, group).map_or(0, |status| status.last_index);
-                world.tell(id, Event::Pressure { group, index });
+                world.send_event(id, Event::Pressure { group, index });
             }
         }
         10 => {
-            world.weather.lost = rng.pick(&[0, 5, 20]);
-            world.weather.stall = rng.pick(&[0, 20]);
+            world.conditions.lost = rng.pick(&[0, 5, 20]);
+            world.conditions.stall = rng.pick(&[0, 20]);
         }
         _ => world.heal(),
     }
 }
 
-fn weather(rng: &mut Rng) -> Weather {
+fn random_conditions(rng: &mut Rng) -> Conditions {
     let slowest = |rng: &mut Rng| rng.pick(&[MS, 5 * MS, 40 * MS]);
-    Weather {
+    Conditions {
         delay: (MS / 10, slowest(rng)),
         sync: (MS / 10, slowest(rng)),
         apply: (MS / 50, slowest(rng)),
         lost: rng.pick(&[0, 0, 10, 50]),
-        twice: rng.pick(&[0, 3, 10]),
+        duplicated: rng.pick(&[0, 3, 10]),
         stall: 0,
     }
 }
@@ -154,18 +154,18 @@ fn run(seed: u64) -> World {
         ..Config::default()
     };
     let mut world = World::new(3, seed, config);
-    world.weather = weather(&mut rng);
+    world.conditions = random_conditions(&mut rng);
     world.create(GROUPS[0], &[1, 2, 3]);
     world.create(GROUPS[1], &[2, 3, 1]);
-    let mut callers = callers();
+    let mut clients = clients();
     let mut down = BTreeMap::new();
-    let mut next_trouble = rng.range(100 * MS, SECOND);
+    let mut next_fault = rng.range(100 * MS, SECOND);
     while world.now < 8 * SECOND {
         world.run(rng.range(MS, 10 * MS));
-        callers.iter_mut().for_each(|caller| caller.step(&mut world, &mut rng));
-        if world.now > next_trouble {
-            disturb(&mut world, &mut rng, &mut down);
-            next_trouble = world.now + rng.range(50 * MS, 800 * MS);
+        clients.iter_mut().for_each(|client| client.step(&mut world, &mut rng));
+        if world.now > next_fault {
+            inject_fault(&mut world, &mut rng, &mut down);
+            next_fault = world.now + rng.range(50 * MS, 800 * MS);
         }
         let up: Vec<u64> =
             down.iter().filter(|(_, until)| **until <= world.now).map(|(id, _)| *id).collect();
@@ -174,14 +174,14 @@ fn run(seed: u64) -> World {
             world.boot(id);
         }
     }
-    calm_down(&mut world);
+    recover_and_check(&mut world);
     world
 }
 
 /// Ends all faults, and checks that everything recovers.
-fn calm_down(world: &mut World) {
+fn recover_and_check(world: &mut World) {
     world.heal();
-    world.weather = Weather::default();
+    world.conditions = Conditions::default();
     for id in world.ids() {
         world.pause(id, 0);
         if !world.nodes[&id].is_up() {
@@ -190,16 +190,16 @@ fn calm_down(world: &mut World) {
     }
     world.run(5 * SECOND);
     for (key, group) in (10..).zip(GROUPS) {
-        world.run_until("a write in calm", |world| {
+        world.run_until("a write after the faults", |world| {
             let Some(leader) = world.leader(group) else { return false };
             let token = world.submit(leader, group, Request::Put { key, value: world.now });
             world.run(200 * MS);
-            world.history.end(token) == Some(&End::Done)
+            world.history.result(token) == Some(&OpResult::Done)
         });
         world.run_until("convergence", |world| world.is_converged(group));
     }
     world.check();
-    assert_eq!(world.history.unanswered(), [], "everybody is answered");
+    assert_eq!(world.history.unanswered(), [], "every request is answered");
     assert_eq!(world.counts.refused, 0, "no correct replica's message is refused");
 }
 
@@ -213,9 +213,13 @@ fn run_many(seeds: std::ops::Range<u64>) {
             panic!("seed {seed}: {}", text.unwrap_or_default());
         });
         done += world.history.count(|operation| {
-            matches!((&operation.kind, &operation.end), (Kind::Write(_), Some((_, End::Done))))
+            matches!(
+                (&operation.kind, &operation.end),
+                (OpKind::Write(_), Some((_, OpResult::Done)))
+            )
         });
-        seen += world.history.count(|operation| matches!(operation.end, Some((_, End::Saw(_)))));
+        seen +=
+            world.history.count(|operation| matches!(operation.end, Some((_, OpResult::Value(_)))));
         total.add(&world.counts);
     }
     // Checks that the runs have covered everything.

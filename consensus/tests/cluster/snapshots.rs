@@ -2,37 +2,37 @@
 
 use stator_consensus::{AcceptedEntries, Class, Config, Event, GroupId, PeerMessage, ReplicaId};
 
-use crate::history::End;
+use crate::helpers::{GROUP, await_result, heal_and_check, put_and_wait};
+use crate::history::OpResult;
 use crate::node::Job;
-use crate::stories::{GROUP, await_end, finish, put_done};
 use crate::toy::{Engine, open};
-use crate::world::{MS, SECOND, Weather, World};
+use crate::world::{Conditions, MS, SECOND, World};
 
 fn small() -> Config {
     Config { truncate_entries: 8, cache_bytes_max: 64, ..Config::default() }
 }
 
 /// Node 3 is down while the log is truncated beyond its last entry.
-fn left_behind(seed: u64) -> World {
-    left_behind_as(seed, small())
+fn lagging_follower(seed: u64) -> World {
+    lagging_follower_with(seed, small())
 }
 
-fn left_behind_as(seed: u64, config: Config) -> World {
+fn lagging_follower_with(seed: u64, config: Config) -> World {
     let mut world = World::with_group(3, seed, config);
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.crash(3);
     for value in 2..=30 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
     world.run(SECOND);
-    press(&mut world);
+    request_truncation(&mut world);
     world
 }
 
-fn press(world: &mut World) {
+fn request_truncation(world: &mut World) {
     for id in world.ids() {
         let last = world.status(id, GROUP).map_or(0, |status| status.last_index);
-        world.tell(id, Event::Pressure { group: GROUP, index: last });
+        world.send_event(id, Event::Pressure { group: GROUP, index: last });
     }
     world.run(100 * MS);
 }
@@ -41,11 +41,11 @@ fn press(world: &mut World) {
 fn entries_that_all_replicas_have_are_truncated() {
     let mut world = World::with_group(3, 1, small());
     for value in 1..=40 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
     world.run(SECOND);
     for id in 1..=3 {
-        let status = world.status(id, GROUP).expect("there");
+        let status = world.status(id, GROUP).expect("the replica exists");
         assert!(
             status.first_index > 30 && status.last_index - status.first_index < 16,
             "{status:?}"
@@ -53,55 +53,55 @@ fn entries_that_all_replicas_have_are_truncated() {
     }
     world.crash(2);
     world.boot(2);
-    put_done(&mut world, 41);
-    finish(&mut world);
+    put_and_wait(&mut world, 41);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn the_log_is_kept_for_a_lagging_follower_until_space_is_needed() {
     let mut world = World::with_group(3, 2, small());
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.crash(3);
     for value in 2..=30 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
     world.run(SECOND);
-    let first = world.status(1, GROUP).expect("there").first_index;
+    let first = world.status(1, GROUP).expect("the replica exists").first_index;
     assert!(first < 16, "the leader keeps what node 3 needs: {first}");
-    press(&mut world);
-    assert!(world.status(1, GROUP).expect("there").first_index > 30);
+    request_truncation(&mut world);
+    assert!(world.status(1, GROUP).expect("the replica exists").first_index > 30);
     world.boot(3);
-    finish(&mut world);
+    heal_and_check(&mut world);
     assert_eq!(world.counts.snapshots, 1);
 }
 
 #[test]
 fn a_follower_that_lags_a_little_gets_entries_from_the_log() {
     let mut world = World::with_group(3, 3, small());
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.isolate(3);
     for value in 2..=30 {
-        put_done(&mut world, value);
+        put_and_wait(&mut world, value);
     }
-    finish(&mut world);
+    heal_and_check(&mut world);
     assert_eq!(world.counts.snapshots, 0);
 }
 
 #[test]
 fn a_follower_that_lags_far_gets_a_snapshot_and_then_serves() {
-    let mut world = left_behind(4);
+    let mut world = lagging_follower(4);
     world.boot(3);
     world.run_until("the snapshot", |world| world.counts.snapshots == 1);
-    put_done(&mut world, 31);
-    finish(&mut world);
-    world.isolate(world.leader(GROUP).expect("leads"));
-    put_done(&mut world, 32);
-    finish(&mut world);
+    put_and_wait(&mut world, 31);
+    heal_and_check(&mut world);
+    world.isolate(world.leader(GROUP).expect("a leader"));
+    put_and_wait(&mut world, 32);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn an_interrupted_snapshot_is_tried_again() {
-    let mut world = left_behind(5);
+    let mut world = lagging_follower(5);
     let is_snapshot = |message: &PeerMessage, _: u64| message.class == Class::Snapshot;
     world.filter = Some(is_snapshot);
     world.boot(3);
@@ -109,28 +109,28 @@ fn an_interrupted_snapshot_is_tried_again() {
     assert_eq!(world.counts.snapshots, 0);
     world.filter = None;
     world.run_until("the snapshot", |world| world.counts.snapshots == 1);
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn a_crash_during_the_installation_of_a_snapshot_loses_nothing() {
     for seed in 0..40 {
-        let mut world = left_behind(10 + seed);
+        let mut world = lagging_follower(10 + seed);
         world.boot(3);
-        world.weather =
-            Weather { sync: (2 * MS, 9 * MS), apply: (2 * MS, 9 * MS), ..world.weather };
+        world.conditions =
+            Conditions { sync: (2 * MS, 9 * MS), apply: (2 * MS, 9 * MS), ..world.conditions };
         world.run_until("the snapshot", |world| world.counts.snapshots == 1);
         world.run(seed * MS / 2);
         world.crash(3);
         world.boot(3);
-        put_done(&mut world, 31);
-        finish(&mut world);
+        put_and_wait(&mut world, 31);
+        heal_and_check(&mut world);
     }
 }
 
 /// Node 3 has accepted a snapshot but not installed it.
 fn about_to_install(seed: u64) -> World {
-    let mut world = left_behind(seed);
+    let mut world = lagging_follower(seed);
     world.boot(3);
     world.node(3).applier_busy = true;
     world.run_until("the snapshot", |world| world.counts.snapshots == 1);
@@ -145,21 +145,21 @@ fn a_replica_whose_snapshot_is_missing_at_start_gets_another() {
         world.crash(3);
         world.node(3).received.clear();
         world.boot(3);
-        put_done(&mut world, 31);
-        finish(&mut world);
+        put_and_wait(&mut world, 31);
+        heal_and_check(&mut world);
         assert_eq!(world.counts.snapshots, 2);
-        world.isolate(world.leader(GROUP).expect("leads"));
-        put_done(&mut world, 32);
-        finish(&mut world);
+        world.isolate(world.leader(GROUP).expect("a leader"));
+        put_and_wait(&mut world, 32);
+        heal_and_check(&mut world);
     }
 }
 
 /// A replica that may not campaign has no other way to wake the leader.
 #[test]
 fn a_replica_with_an_empty_engine_wakes_a_sleeping_leader() {
-    let mut world = left_behind(100);
+    let mut world = lagging_follower(100);
     world.boot(3);
-    finish(&mut world);
+    heal_and_check(&mut world);
     world.crash(3);
     let node = world.node(3);
     node.received.clear();
@@ -169,58 +169,58 @@ fn a_replica_with_an_empty_engine_wakes_a_sleeping_leader() {
     let before = world.counts.snapshots;
     world.boot(3);
     world.run_until("the snapshot", |world| world.counts.snapshots > before);
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn a_replica_that_cannot_install_its_snapshot_gets_another() {
     let mut world = about_to_install(80);
     world.node(3).jobs.clear();
-    world.tell(3, Event::SnapshotLost { group: GROUP });
+    world.send_event(3, Event::SnapshotLost { group: GROUP });
     world.node(3).applier_busy = false;
-    put_done(&mut world, 31);
-    finish(&mut world);
+    put_and_wait(&mut world, 31);
+    heal_and_check(&mut world);
     assert_eq!(world.counts.snapshots, 2);
 }
 
 /// The snapshot was installed, and later entries were applied.
 #[test]
 fn a_replica_that_lost_a_snapshot_it_had_installed_gets_another() {
-    let mut world = left_behind(81);
+    let mut world = lagging_follower(81);
     world.boot(3);
     world.run_until("the snapshot", |world| world.counts.snapshots == 1);
-    put_done(&mut world, 31);
-    finish(&mut world);
+    put_and_wait(&mut world, 31);
+    heal_and_check(&mut world);
     world.node(3).jobs.clear();
-    world.tell(3, Event::SnapshotLost { group: GROUP });
-    put_done(&mut world, 32);
-    world.run_until("another", |world| world.counts.snapshots == 2);
-    finish(&mut world);
+    world.send_event(3, Event::SnapshotLost { group: GROUP });
+    put_and_wait(&mut world, 32);
+    world.run_until("a second snapshot", |world| world.counts.snapshots == 2);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn a_leader_that_lost_its_data_transfers_its_leadership() {
     let mut world = World::with_group(3, 82, small());
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     let before = world.await_leader(GROUP);
-    world.tell(before, Event::SnapshotLost { group: GROUP });
+    world.send_event(before, Event::SnapshotLost { group: GROUP });
     world.run_until("another leader", |world| {
         world.leader(GROUP).is_some_and(|leader| leader != before)
     });
-    put_done(&mut world, 2);
+    put_and_wait(&mut world, 2);
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 /// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log accepts none.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let mut world = World::with_group(3, 84, small());
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.run(SECOND / 5);
     let leader = world.await_leader(GROUP);
     let full = (1..=3).find(|id| *id != leader).expect("a follower");
-    let host = world.node(full).host.as_mut().expect("up");
+    let host = world.node(full).host.as_mut().expect("the node is up");
     host.set_accepted(AcceptedEntries::None);
     host.set_log_full(true);
     let to = (1..=3).find(|id| *id != leader && *id != full).expect("another follower");
@@ -230,32 +230,32 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
         let term = |id| world.status(id, GROUP).map(|status| status.term);
         world.leader(GROUP).is_some() && term(to) > Some(1) && term(to) == term(full)
     });
-    put_done(&mut world, 2);
-    world.tell(full, Event::SnapshotLost { group: GROUP });
+    put_and_wait(&mut world, 2);
+    world.send_event(full, Event::SnapshotLost { group: GROUP });
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
-    let host = world.node(full).host.as_mut().expect("up");
+    let host = world.node(full).host.as_mut().expect("the node is up");
     host.set_accepted(AcceptedEntries::All);
     host.set_log_full(false);
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 /// Its log is as long as the others', so only its request for a snapshot shows that it has no data.
 #[test]
-fn a_replica_that_requests_a_snapshot_is_no_transfer_target() {
+fn a_replica_that_requests_a_snapshot_is_not_a_transfer_target() {
     let config = Config { snapshot_ticks: 20, ..small() };
     let mut world = World::with_group(3, 83, config);
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.run(SECOND / 5);
     world.ignores_snapshot_requests = true;
-    world.tell(3, Event::SnapshotLost { group: GROUP });
+    world.send_event(3, Event::SnapshotLost { group: GROUP });
     world.run(SECOND / 5);
-    let ends = [1, 3].map(|id| world.status(id, GROUP).expect("there").last_index);
+    let ends = [1, 3].map(|id| world.status(id, GROUP).expect("the replica exists").last_index);
     assert_eq!((world.leader(GROUP), ends[0]), (Some(1), ends[1]));
-    world.tell(1, Event::HandOver { group: GROUP, to: None });
+    world.send_event(1, Event::HandOver { group: GROUP, to: None });
     world.run_until("a new leader", |world| world.leader(GROUP).is_some_and(|leader| leader != 1));
     assert_eq!((world.leader(GROUP), world.counts.transfers), (Some(2), 1));
     world.ignores_snapshot_requests = false;
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 #[test]
@@ -269,9 +269,9 @@ fn a_replica_without_data_votes_and_does_not_lead() {
     world.boot(1);
     world.boot(3);
     world.run_until("a leader", |world| world.leader(GROUP) == Some(1));
-    put_done(&mut world, 31);
+    put_and_wait(&mut world, 31);
     world.boot(2);
-    finish(&mut world);
+    heal_and_check(&mut world);
     assert_eq!(world.counts.snapshots, 2);
 }
 
@@ -279,92 +279,94 @@ fn a_replica_without_data_votes_and_does_not_lead() {
 fn a_replica_without_data_does_not_lead_even_if_nobody_else_can() {
     let config = Config { snapshot_ticks: 20, ..small() };
     let mut world = World::with_group(3, 84, config);
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     world.run(SECOND / 5);
     world.ignores_snapshot_requests = true;
-    world.tell(3, Event::SnapshotLost { group: GROUP });
+    world.send_event(3, Event::SnapshotLost { group: GROUP });
     world.run(SECOND / 5);
     // Node 2 votes, but does not campaign because it retires.
-    world.tell(2, Event::Retire);
+    world.send_event(2, Event::Retire);
     world.crash(1);
     world.run(3 * SECOND);
-    let leads = |id| world.status(id, GROUP).expect("there").leads;
+    let leads = |id| world.status(id, GROUP).expect("the replica exists").leads;
     assert!(!leads(2) && !leads(3) && world.faults.is_empty());
     world.ignores_snapshot_requests = false;
     world.boot(1);
     world.run_until("a leader", |world| world.leader(GROUP) == Some(1));
-    put_done(&mut world, 2);
-    finish(&mut world);
+    put_and_wait(&mut world, 2);
+    heal_and_check(&mut world);
 }
 
 /// R12: raft-rs panics when a replica campaigns before it has installed the snapshot that its log starts from.
 #[test]
 fn a_replica_that_is_still_installing_does_not_campaign() {
-    let mut world = left_behind(60);
+    let mut world = lagging_follower(60);
     world.boot(3);
     world.run(200 * MS);
     world.node(3).applier_busy = true;
     world.run_until("the snapshot", |world| world.counts.snapshots == 1);
     world.run(100 * MS);
     world.isolate(3);
-    let term = world.status(3, GROUP).expect("there").term;
+    let term = world.status(3, GROUP).expect("the replica exists").term;
     world.run(3 * SECOND);
     assert_eq!(world.faults, []);
-    assert_eq!(world.status(3, GROUP).expect("there").term, term);
+    assert_eq!(world.status(3, GROUP).expect("the replica exists").term, term);
     world.node(3).applier_busy = false;
-    finish(&mut world);
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn a_snapshot_without_reports_is_cancelled() {
     let config = Config { snapshot_ticks: 20, ..small() };
-    let mut world = left_behind_as(6, config);
+    let mut world = lagging_follower_with(6, config);
     world.boot(3);
     // The leader's node never prepares the snapshot.
     world.ignores_snapshot_requests = true;
     world.run(4 * SECOND);
     assert!(world.counts.snapshots == 0 && world.counts.snapshots_over >= 2);
     world.ignores_snapshot_requests = false;
-    finish(&mut world);
+    heal_and_check(&mut world);
     assert_eq!(world.counts.snapshots, 1);
 }
 
 #[test]
 fn a_snapshot_that_makes_progress_is_not_cancelled() {
     let config = Config { snapshot_ticks: 20, ..small() };
-    let mut world = left_behind_as(6, config);
+    let mut world = lagging_follower_with(6, config);
     world.ignores_snapshot_requests = true;
     world.boot(3);
     let leader = world.await_leader(GROUP);
     for _ in 0..20 {
         world.run(SECOND / 5);
-        world.tell(leader, Event::SnapshotGoesOn { group: GROUP, to: ReplicaId(103) });
+        world.send_event(leader, Event::SnapshotGoesOn { group: GROUP, to: ReplicaId(103) });
     }
     assert_eq!(world.counts.snapshots_over, 0);
     world.ignores_snapshot_requests = false;
-    world.run_until("the end of one that stands still", |world| world.counts.snapshots_over == 1);
-    finish(&mut world);
+    world.run_until("the cancellation of the stalled snapshot", |world| {
+        world.counts.snapshots_over == 1
+    });
+    heal_and_check(&mut world);
 }
 
 #[test]
 fn a_lagging_applier_makes_its_group_refuse_entries() {
     let config = Config { apply_backlog_bytes_max: 2000, apply_bytes_max: 1000, ..small() };
     let mut world = World::with_group(3, 7, config);
-    put_done(&mut world, 1);
+    put_and_wait(&mut world, 1);
     // A heartbeat sends the commit index.
     world.run(SECOND);
     world.node(3).applier_busy = true;
     for value in 2..=80 {
         let token = world.submit(1, GROUP, crate::toy::Request::Big { key: 1, value, len: 200 });
-        await_end(&mut world, token, &End::Done);
+        await_result(&mut world, token, &OpResult::Done);
     }
     assert!(world.counts.throttled_messages > 0);
     let queued: usize = world.nodes[&3].jobs.len();
     assert!(queued <= 20, "{queued} jobs wait for the applier");
     assert_eq!(open(&world.nodes[&3].engines[&GROUP]).data.registers.get(&1), Some(&1));
     world.node(3).applier_busy = false;
-    world.tell(3, Event::Ping(stator_consensus::NodeId(1)));
-    finish(&mut world);
+    world.send_event(3, Event::Ping(stator_consensus::NodeId(1)));
+    heal_and_check(&mut world);
 }
 
 #[test]
@@ -381,7 +383,7 @@ fn a_lagging_applier_makes_all_groups_of_a_host_refuse_entries() {
         for group in &groups {
             let request = crate::toy::Request::Big { key: 1, value, len: 1000 };
             let token = world.submit(1, *group, request);
-            await_end(&mut world, token, &End::Done);
+            await_result(&mut world, token, &OpResult::Done);
         }
     }
     assert!(world.counts.throttled_messages > 0);
@@ -392,6 +394,6 @@ fn a_lagging_applier_makes_all_groups_of_a_host_refuse_entries() {
     let queued: usize = world.nodes[&3].jobs.iter().map(bytes).sum();
     assert!((10_000..20_000).contains(&queued), "{queued} bytes wait for the applier");
     world.node(3).applier_busy = false;
-    world.tell(3, Event::Ping(stator_consensus::NodeId(1)));
-    finish(&mut world);
+    world.send_event(3, Event::Ping(stator_consensus::NodeId(1)));
+    heal_and_check(&mut world);
 }

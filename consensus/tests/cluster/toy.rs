@@ -28,17 +28,17 @@ pub(crate) enum Request {
         len: usize,
     },
     /// A write with an outcome of `len` bytes.
-    Answered {
+    LargeOutcome {
         key: u8,
         value: u64,
         len: usize,
     },
     /// Writes nothing, and has an outcome of `len` bytes.
-    AnswerOnly {
+    OutcomeOnly {
         len: usize,
     },
     /// A write that is much larger than its weight.
-    Grown {
+    Underestimated {
         key: u8,
         value: u64,
         len: usize,
@@ -57,7 +57,7 @@ pub(crate) enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Done,
-    /// Done, with an outcome of so many bytes.
+    /// Done, with an outcome of this many bytes.
     Large(usize),
     /// The condition failed. Contains the register's value.
     ConditionFailed(u64),
@@ -82,7 +82,7 @@ pub(crate) struct Engine {
 pub(crate) type SharedEngine = Arc<Mutex<Engine>>;
 
 pub(crate) fn open(engine: &SharedEngine) -> MutexGuard<'_, Engine> {
-    engine.lock().expect("no test panics with it")
+    engine.lock().expect("the lock is not poisoned")
 }
 
 impl Engine {
@@ -142,8 +142,8 @@ impl Engine {
     }
 }
 
-/// Evaluates requests on the leader, by the engine and an overlay.
-pub(crate) struct Evaluating {
+/// Evaluates requests on the leader, against the engine and an overlay.
+pub(crate) struct ToyEvaluator {
     engine: SharedEngine,
     view: Arc<ReplicaView>,
     /// The images of each key, oldest first, with the index of the entry that writes them.
@@ -152,12 +152,12 @@ pub(crate) struct Evaluating {
     padding: usize,
 }
 
-impl Evaluating {
+impl ToyEvaluator {
     pub(crate) fn new(engine: SharedEngine, view: Arc<ReplicaView>) -> Self {
         Self { engine, view, overlay: BTreeMap::new(), leads: false, padding: 0 }
     }
 
-    fn see(&self, key: u8) -> (u64, u64) {
+    fn newest_value(&self, key: u8) -> (u64, u64) {
         match self.overlay.get(&key).and_then(|images| images.last()) {
             Some(&(index, value)) => (index, value),
             None => (0, open(&self.engine).data.registers.get(&key).copied().unwrap_or(0)),
@@ -180,7 +180,7 @@ impl Evaluating {
     }
 }
 
-impl Evaluator for Evaluating {
+impl Evaluator for ToyEvaluator {
     type Request = Request;
     type Outcome = Outcome;
 
@@ -205,7 +205,7 @@ impl Evaluator for Evaluating {
         }
         match request {
             Request::Put { key, value } => Ok(self.put(draft, key, value)),
-            Request::PutIf { key, expected, value } => match self.see(key) {
+            Request::PutIf { key, expected, value } => match self.newest_value(key) {
                 (_, current) if current == expected => Ok(self.put(draft, key, value)),
                 (index, current) => {
                     Ok(Evaluated { outcome: Outcome::ConditionFailed(current), rests_on: index })
@@ -215,14 +215,14 @@ impl Evaluator for Evaluating {
                 self.padding += len / 8 * 8;
                 Ok(self.put(draft, key, value))
             }
-            Request::Answered { key, value, len } => {
+            Request::LargeOutcome { key, value, len } => {
                 let put = self.put(draft, key, value);
                 Ok(Evaluated { outcome: Outcome::Large(len), ..put })
             }
-            Request::AnswerOnly { len } => {
+            Request::OutcomeOnly { len } => {
                 Ok(Evaluated { outcome: Outcome::Large(len), rests_on: 0 })
             }
-            Request::Grown { key, value, len } => {
+            Request::Underestimated { key, value, len } => {
                 (1..len / 16).for_each(|_| {
                     self.put(draft, key, value);
                 });

@@ -26,7 +26,7 @@ mod image;
 #[cfg(test)]
 mod tests;
 
-use self::image::{Content, Dice};
+use self::image::{Content, Rng};
 
 /// Which unsynced data survives a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl CrashDisk {
     #[must_use]
     pub fn crash(&self, crash: Crash) -> Self {
         let state = self.state();
-        let mut dice = Dice::new(match crash {
+        let mut rng = Rng::new(match crash {
             Crash::LoseAll | Crash::KeepAll => 0,
             Crash::Prefix(seed) | Crash::Pages(seed) => seed,
         });
@@ -106,7 +106,7 @@ impl CrashDisk {
             Crash::LoseAll => 0,
             Crash::KeepAll => state.changes.len(),
             Crash::Prefix(_) | Crash::Pages(_) => {
-                dice.below(state.changes.len() as u64 + 1) as usize
+                rng.below(state.changes.len() as u64 + 1) as usize
             }
         };
         after.names = state.durable_names.clone();
@@ -116,7 +116,7 @@ impl CrashDisk {
         after.durable_names = after.names.clone();
         for id in after.names.values() {
             if let Some(content) = state.files.get(id) {
-                after.files.insert(*id, content.crash(crash, &mut dice));
+                after.files.insert(*id, content.crash(crash, &mut rng));
             }
         }
         Self(Arc::new(Mutex::new(after)))
@@ -175,7 +175,7 @@ impl CrashDisk {
 }
 
 impl State {
-    fn judge(&mut self, op: FaultOp) -> io::Result<()> {
+    fn check_fault(&mut self, op: FaultOp) -> io::Result<()> {
         let mut failed = None;
         for fault in self.faults.iter_mut().filter(|fault| fault.op == op) {
             if fault.after > 0 {
@@ -214,7 +214,7 @@ fn missing() -> io::Error {
 impl Disk for CrashDisk {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
-        state.judge(FaultOp::Create)?;
+        state.check_fault(FaultOp::Create)?;
         let id = if let Some(id) = state.names.get(name).copied() {
             id
         } else {
@@ -255,7 +255,7 @@ impl Disk for CrashDisk {
 
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state();
-        state.judge(FaultOp::SyncDir)?;
+        state.check_fault(FaultOp::SyncDir)?;
         state.dir_syncs += 1;
         state.changes.clear();
         state.durable_names = state.names.clone();
@@ -274,7 +274,7 @@ struct CrashFile {
 impl DiskFile for CrashFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut state = self.disk.state();
-        state.judge(FaultOp::Read)?;
+        state.check_fault(FaultOp::Read)?;
         let bytes = state.file(self.id)?.visible();
         let from = bytes.len().min(usize::try_from(offset).unwrap_or(usize::MAX));
         let len = buf.len().min(bytes.len() - from);
@@ -284,15 +284,15 @@ impl DiskFile for CrashFile {
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.judge(FaultOp::Write)?;
+        state.check_fault(FaultOp::Write)?;
         state.file(self.id)?.write(data, offset);
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.state();
-        if let Err(error) = state.judge(FaultOp::Sync) {
-            state.file(self.id)?.forget();
+        if let Err(error) = state.check_fault(FaultOp::Sync) {
+            state.file(self.id)?.drop_unsynced();
             return Err(error);
         }
         state.syncs += 1;

@@ -54,7 +54,7 @@ impl Disk for RealDisk {
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let file = File::options().read(true).write(true).open(self.path(name)?)?;
-        leave_cache(&file)?;
+        drop_page_cache(&file)?;
         Ok(Arc::new(RealFile(file)))
     }
 
@@ -90,7 +90,7 @@ impl Disk for RealDisk {
 ///
 /// # Errors
 /// An error of the operating system.
-pub(crate) fn leave_cache(file: &File) -> io::Result<()> {
+pub(crate) fn drop_page_cache(file: &File) -> io::Result<()> {
     file.sync_data()?;
     // This is only advice, which some file systems do not support.
     let _ = fadvise(file, 0, None, Advice::DontNeed);

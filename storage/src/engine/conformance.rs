@@ -1,7 +1,7 @@
 //! One suite for every engine, and for both modes of the engine in memory. It defines what the rest of the node may
 //! rely on.
 //!
-//! Each case gets a [`Lab`] with an empty engine; [`conformance!`] runs it once for each kind.
+//! Each case gets a [`Fixture`] with an empty engine; [`conformance!`] runs it once for each kind.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,7 +24,7 @@ use concurrent::{
 };
 
 /// An engine under test, which can be closed and opened again.
-struct Lab {
+struct Fixture {
     engine: Option<Arc<dyn Engine>>,
     /// The same engine, if it is in memory.
     memory: Option<Arc<MemoryEngine>>,
@@ -33,7 +33,7 @@ struct Lab {
     dir: TempDir,
 }
 
-impl Lab {
+impl Fixture {
     fn memory(engine: MemoryEngine) -> Self {
         let memory = Arc::new(engine);
         let engine = Arc::clone(&memory) as Arc<dyn Engine>;
@@ -105,24 +105,24 @@ macro_rules! conformance {
     ($($case:ident),* $(,)?) => {
         mod memory {
             $(#[test] fn $case() {
-                super::$case(&mut super::Lab::memory(super::MemoryEngine::new()));
+                super::$case(&mut super::Fixture::memory(super::MemoryEngine::new()));
             })*
         }
         mod memory_without_snapshots {
             $(#[test] fn $case() {
-                super::$case(&mut super::Lab::memory(super::MemoryEngine::without_snapshots()));
+                super::$case(&mut super::Fixture::memory(super::MemoryEngine::without_snapshots()));
             })*
         }
         #[cfg(feature = "engine-fjall")]
         mod fjall {
             $(#[test] fn $case() {
-                super::$case(&mut super::Lab::on_disk(super::EngineKind::Fjall));
+                super::$case(&mut super::Fixture::on_disk(super::EngineKind::Fjall));
             })*
         }
         #[cfg(feature = "engine-sled")]
         mod sled {
             $(#[test] fn $case() {
-                super::$case(&mut super::Lab::on_disk(super::EngineKind::Sled));
+                super::$case(&mut super::Fixture::on_disk(super::EngineKind::Sled));
             })*
         }
     };
@@ -145,9 +145,9 @@ conformance!(
     reads_are_correct_or_refused_during_a_reopening,
 );
 
-fn values_are_written_and_deleted(lab: &mut Lab) {
-    let engine = lab.engine();
-    assert_eq!(engine.name(), lab.kind.name());
+fn values_are_written_and_deleted(fixture: &mut Fixture) {
+    let engine = fixture.engine();
+    assert_eq!(engine.name(), fixture.kind.name());
     assert_eq!(engine.get(b"k").unwrap(), None);
     for value in [&b"one"[..], b"", &[0, 0xff, 0]] {
         put(&**engine, b"k", value);
@@ -168,8 +168,8 @@ fn values_are_written_and_deleted(lab: &mut Lab) {
     assert_eq!(scan(&**engine, &all(), Direction::Forward).len(), 5);
 }
 
-fn a_batch_is_applied_in_order(lab: &mut Lab) {
-    let engine = lab.engine();
+fn a_batch_is_applied_in_order(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     let mut batch = Batch::default();
     batch.put("put twice", "first");
     batch.put("put, deleted", "value");
@@ -186,8 +186,8 @@ fn a_batch_is_applied_in_order(lab: &mut Lab) {
     );
 }
 
-fn invalid_keys_are_refused_by_all_engines(lab: &mut Lab) {
-    let engine = lab.engine();
+fn invalid_keys_are_refused_by_all_engines(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     for key in [vec![], vec![ENGINE_TAG], vec![ENGINE_TAG, 1, 2], vec![1; MAX_KEY_BYTES + 1]] {
         let batch = puts([(b"innocent".to_vec(), vec![]), (key.clone(), vec![])]);
         assert!(matches!(engine.write(&batch), Err(Error::Engine(_))), "{}", hex(&key));
@@ -202,8 +202,8 @@ fn any_key() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// Compares batches, gets and scans with a map, in one engine that fills up over the cases.
-fn scans_match_a_map(lab: &mut Lab) {
-    let engine = lab.engine();
+fn scans_match_a_map(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     let map = std::cell::RefCell::new(BTreeMap::<Vec<u8>, Vec<u8>>::new());
     let value = prop::option::weighted(0.7, prop::collection::vec(any::<u8>(), 0..20));
     let key = any_key().prop_filter("a node's key", |key| !matches!(key[..], [] | [0xff, ..]));
@@ -255,8 +255,8 @@ fn scans_match_a_map(lab: &mut Lab) {
     }
 }
 
-fn ranges_may_have_any_bounds(lab: &mut Lab) {
-    let engine = lab.engine();
+fn ranges_may_have_any_bounds(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     let key = |last: u8, len: usize| [vec![7; len - 1], vec![last]].concat();
     let keys: Vec<Vec<u8>> =
         vec![vec![0], key(6, MAX_KEY_BYTES), key(7, MAX_KEY_BYTES), key(8, MAX_KEY_BYTES)];
@@ -280,8 +280,8 @@ fn ranges_may_have_any_bounds(lab: &mut Lab) {
     }
 }
 
-fn a_visitor_can_end_a_scan(lab: &mut Lab) {
-    let engine = lab.engine();
+fn a_visitor_can_end_a_scan(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     engine.write(&puts((0..10u8).map(|n| (vec![n], vec![n])))).unwrap();
     for (direction, expected) in [(Direction::Forward, [0, 1, 2]), (Direction::Backward, [9, 8, 7])]
     {
@@ -296,17 +296,17 @@ fn a_visitor_can_end_a_scan(lab: &mut Lab) {
         let mut calls = 0;
         let mut visit = |_, _| {
             calls += 1;
-            Err(Error::Full("said the visitor".into()))
+            Err(Error::Full("from the visitor".into()))
         };
         let answer = engine.scan(&all(), direction, &mut visit);
-        assert_eq!((answer, calls), (Err(Error::Full("said the visitor".into())), 1));
+        assert_eq!((answer, calls), (Err(Error::Full("from the visitor".into())), 1));
     }
 }
 
-fn flushed_data_survives_a_restart(lab: &mut Lab) {
+fn flushed_data_survives_a_restart(fixture: &mut Fixture) {
     let batch = |n: u8| puts([(b"last".to_vec(), vec![n]), (vec![n], vec![n; 3])]);
     for round in 0..3u8 {
-        let engine = lab.engine();
+        let engine = fixture.engine();
         let last = engine.get(b"last").unwrap().map_or(0, |value| value[0]);
         for n in 1..=5 {
             engine.write(&batch(last + n)).unwrap();
@@ -315,9 +315,9 @@ fn flushed_data_survives_a_restart(lab: &mut Lab) {
         for n in 6..=7 {
             engine.write(&batch(last + n)).unwrap();
         }
-        lab.restart();
+        fixture.restart();
         // A prefix of the batches, with all that were flushed.
-        let engine = lab.engine();
+        let engine = fixture.engine();
         let now = engine.get(b"last").unwrap().unwrap()[0];
         assert!((last + 5..=last + 7).contains(&now), "round {round}: {last}, then {now}");
         let expected = (1..=now).map(|n| (vec![n].into(), vec![n; 3].into()));
@@ -327,7 +327,7 @@ fn flushed_data_survives_a_restart(lab: &mut Lab) {
     }
 }
 
-fn large_values_are_stored(lab: &mut Lab) {
+fn large_values_are_stored(fixture: &mut Fixture) {
     const SIZES: &[usize] =
         &[0, 1, 1_000, 4_096, 65_536, 199_999, 200_000, 200_001, 400_000, 400_001, 420_000];
     let value = |seed: usize, size: usize| {
@@ -351,42 +351,42 @@ fn large_values_are_stored(lab: &mut Lab) {
     for turn in 0..SIZES.len() {
         let batch =
             (0..SIZES.len()).map(|n| (vec![n as u8], value(n, SIZES[(n + turn) % SIZES.len()])));
-        lab.engine().write(&puts(batch)).unwrap();
-        expect(&**lab.engine(), turn);
+        fixture.engine().write(&puts(batch)).unwrap();
+        expect(&**fixture.engine(), turn);
     }
-    lab.engine().flush().unwrap();
-    lab.restart();
-    expect(&**lab.engine(), SIZES.len() - 1);
-    put(&**lab.engine(), &[0], &value(0, 300_000));
-    assert!(lab.engine().get(&[0]).unwrap().unwrap() == value(0, 300_000));
+    fixture.engine().flush().unwrap();
+    fixture.restart();
+    expect(&**fixture.engine(), SIZES.len() - 1);
+    put(&**fixture.engine(), &[0], &value(0, 300_000));
+    assert!(fixture.engine().get(&[0]).unwrap().unwrap() == value(0, 300_000));
     let mut batch = Batch::default();
     for n in 0..SIZES.len() {
         batch.delete(vec![n as u8]);
     }
-    lab.engine().write(&batch).unwrap();
-    assert!(scan(&**lab.engine(), &all(), Direction::Forward).is_empty());
+    fixture.engine().write(&batch).unwrap();
+    assert!(scan(&**fixture.engine(), &all(), Direction::Forward).is_empty());
 }
 
-fn five_thousand_keys(lab: &mut Lab) {
+fn five_thousand_keys(fixture: &mut Fixture) {
     let key = |n: u32| n.wrapping_mul(0x9e37_79b1).to_be_bytes().map(|byte| byte & 0x7f).to_vec();
     let mut expected = BTreeMap::new();
     for start in (0..5_000u32).step_by(100) {
         let pairs: Vec<_> = (start..start + 100).map(|n| (key(n), vec![n as u8; 100])).collect();
-        lab.engine().write(&puts(pairs.iter().cloned())).unwrap();
+        fixture.engine().write(&puts(pairs.iter().cloned())).unwrap();
         expected.extend(pairs.into_iter().map(|(key, value)| (Bytes::from(key), value.into())));
     }
-    lab.engine().flush().unwrap();
+    fixture.engine().flush().unwrap();
     for _ in 0..2 {
-        let found = scan(&**lab.engine(), &all(), Direction::Forward);
+        let found = scan(&**fixture.engine(), &all(), Direction::Forward);
         assert!(found.into_iter().eq(expected.clone()));
-        let size = lab.engine().size();
+        let size = fixture.engine().size();
         assert!(size.disk_bytes + size.buffer_bytes > 5_000 * 100, "{size:?}");
-        lab.restart();
+        fixture.restart();
     }
 }
 
-fn snapshots_do_not_change(lab: &mut Lab) {
-    let engine = lab.engine();
+fn snapshots_do_not_change(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     put(&**engine, b"a", b"1");
     put(&**engine, b"b", b"1");
     let Some(snapshot) = engine.snapshot() else {

@@ -57,11 +57,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use bytes::Bytes;
 use fjall::{AbstractTree, PersistMode, Readable};
 
-use self::database::Open;
+use self::database::OpenDatabase;
 use self::early_sync::EarlySync;
 use self::faults::{fault, read_fault};
 use self::reclaim::Reclaim;
-use self::slow_scans::own_time;
+use self::slow_scans::thread_cpu_time;
 use super::open::{DAMAGED, remove, write_file};
 use super::slot::Slot;
 use super::{
@@ -74,27 +74,27 @@ use crate::error::{Error, Result};
 const AHEAD_BYTES: u64 = 256 << 10;
 /// The engine on fjall.
 pub struct FjallEngine {
-    slot: Slot<Open>,
+    slot: Slot<OpenDatabase>,
     dir: PathBuf,
     options: EngineOptions,
     journal_written_bytes: AtomicU64,
     /// The value of `journal_written_bytes` when the journal was last synced.
     journal_synced_bytes: AtomicU64,
-    tables: Mutex<Tables>,
+    tables: Mutex<FileCounter>,
     early_sync: EarlySync,
     reclaim: Reclaim,
 }
 
 /// The sorted files that were counted.
 #[derive(Default)]
-struct Tables {
+struct FileCounter {
     present: BTreeSet<u64>,
     written_bytes: u64,
 }
 
-impl Tables {
+impl FileCounter {
     /// Counts the files that are new since the last call.
-    fn count_new(&mut self, open: &Open) {
+    fn count_new(&mut self, open: &OpenDatabase) {
         let version = open.keyspace.tree.current_version();
         let new = version.iter_tables().filter(|table| !self.present.contains(&table.id()));
         self.written_bytes += new.map(|table| table.metadata.file_size).sum::<u64>();
@@ -110,8 +110,8 @@ impl FjallEngine {
     }
 
     fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
-        let (open, cut_bytes) = Open::new(dir, options)?;
-        let mut tables = Tables::default();
+        let (open, cut_bytes) = OpenDatabase::new(dir, options)?;
+        let mut tables = FileCounter::default();
         tables.count_new(&open);
         // These files existed before.
         tables.written_bytes = 0;
@@ -128,12 +128,12 @@ impl FjallEngine {
         Ok((engine, cut_bytes))
     }
 
-    fn tables(&self) -> MutexGuard<'_, Tables> {
+    fn tables(&self) -> MutexGuard<'_, FileCounter> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how many bytes of sorted files were written so far.
-    fn count_tables(&self, open: &Open) -> u64 {
+    fn count_tables(&self, open: &OpenDatabase) -> u64 {
         let mut tables = self.tables();
         tables.count_new(open);
         tables.written_bytes
@@ -267,21 +267,21 @@ impl Engine for FjallEngine {
     }
 
     fn reopen(&self) -> Result<()> {
-        self.slot.reopen(|| Ok(Open::new(&self.dir, &self.options)?.0))
+        self.slot.reopen(|| Ok(OpenDatabase::new(&self.dir, &self.options)?.0))
     }
 }
 
 /// A snapshot at a sequence number. It does not keep the database open, because a reopening must not wait for a slow
 /// transfer.
 struct Snapshot {
-    open: Weak<Open>,
+    open: Weak<OpenDatabase>,
     view: Arc<fjall::Snapshot>,
 }
 
 impl Snapshot {
-    fn open(&self) -> Result<Arc<Open>> {
-        let gone = || Error::Engine("the engine was reopened after this snapshot".into());
-        self.open.upgrade().ok_or_else(gone)
+    fn open(&self) -> Result<Arc<OpenDatabase>> {
+        let reopened_error = || Error::Engine("the engine was reopened after this snapshot".into());
+        self.open.upgrade().ok_or_else(reopened_error)
     }
 }
 
@@ -302,13 +302,13 @@ impl Reader for Snapshot {
 }
 
 fn walk(
-    open: &Open,
+    open: &OpenDatabase,
     view: &fjall::Snapshot,
     bounds: Bounds<'_>,
     direction: Direction,
     visit: &mut Visitor<'_>,
 ) -> Result<()> {
-    let (mut items, mut bytes, begun) = (0, 0, own_time());
+    let (mut items, mut bytes, begun) = (0, 0, thread_cpu_time());
     let walked =
         walk_all(view.range::<&[u8], _>(&open.keyspace, bounds), direction, &mut |k, v| {
             items += 1;
@@ -318,7 +318,7 @@ fn walk(
     // Entries of an index have no bytes, and their visitor reads the items meanwhile. So their time says nothing about
     // the memtable.
     if bytes > 0 {
-        open.slow_scans.record(items, bytes, own_time().saturating_sub(begun));
+        open.slow_scans.record(items, bytes, thread_cpu_time().saturating_sub(begun));
     }
     walked
 }

@@ -47,7 +47,7 @@ struct State {
     /// One entry for each batch since the last flush, the newest last.
     undo: Vec<Undo>,
     fault: Option<Fault>,
-    /// Why flushes fail, and what is lost with the next reopening.
+    /// The error of failing flushes, and the random number that decides how many batches the next reopening loses.
     flush_fault: Option<(Error, u64)>,
 }
 
@@ -56,7 +56,7 @@ struct Fault {
     error: Error,
     draw: u64,
     /// Whether a write has already failed because of it.
-    struck: bool,
+    has_triggered: bool,
 }
 
 impl Default for MemoryEngine {
@@ -105,11 +105,11 @@ impl MemoryEngine {
     /// Makes the next write fail with `error`, and every later write and flush until the engine is reopened. Reopening
     /// then loses batches like [`MemoryEngine::crash`] with `draw`.
     pub fn fail_next_write(&self, error: Error, draw: u64) {
-        self.write_state().fault = Some(Fault { error, draw, struck: false });
+        self.write_state().fault = Some(Fault { error, draw, has_triggered: false });
     }
 
-    /// Makes flushes fail with `error` until the engine is reopened, while writes go on: as an engine does whose disk is full. Reopening loses batches as
-    /// [`MemoryEngine::crash`] does with `draw`.
+    /// Makes flushes fail with `error` until the engine is reopened, as on a full disk. Writes still succeed.
+    /// Reopening loses batches as [`MemoryEngine::crash`] does with `draw`.
     pub fn fail_flushes(&self, error: Error, draw: u64) {
         self.write_state().flush_fault = Some((error, draw));
     }
@@ -168,7 +168,7 @@ impl State {
 
     fn check(&self) -> Result<()> {
         match &self.fault {
-            Some(fault) if fault.struck => Err(fault.error.clone()),
+            Some(fault) if fault.has_triggered => Err(fault.error.clone()),
             _ => Ok(()),
         }
     }
@@ -193,7 +193,7 @@ impl Engine for MemoryEngine {
         check(batch)?;
         let mut state = self.write_state();
         if let Some(fault) = &mut state.fault {
-            fault.struck = true;
+            fault.has_triggered = true;
             return Err(fault.error.clone());
         }
         state.apply(batch, self.crashes);
@@ -227,8 +227,9 @@ impl Engine for MemoryEngine {
 
     fn reopen(&self) -> Result<()> {
         let mut state = self.write_state();
-        let struck = state.fault.as_ref().filter(|fault| fault.struck).map(|fault| fault.draw);
-        let draw = struck.or(state.flush_fault.as_ref().map(|(_, draw)| *draw));
+        let write_draw =
+            state.fault.as_ref().filter(|fault| fault.has_triggered).map(|fault| fault.draw);
+        let draw = write_draw.or(state.flush_fault.as_ref().map(|(_, draw)| *draw));
         if let Some(draw) = draw {
             state.crash(draw);
         }

@@ -122,7 +122,7 @@ pub struct Damage {
     pub file: PathBuf,
     /// The last key that can be read before the damage, or the first key of the file.
     pub near: Bytes,
-    /// What is wrong.
+    /// A description of the damage.
     pub message: String,
 }
 

@@ -56,7 +56,7 @@ const PIECE_BYTES: usize = 200_000;
 /// sled's largest segment.
 const SEGMENT_BYTES: usize = 16 << 20;
 
-const WHOLE: u8 = 0;
+const INLINE: u8 = 0;
 const PIECES: u8 = 1;
 
 /// The key of the mark that a flush writes after the last batch. It is before all pieces.
@@ -69,12 +69,12 @@ const GET_RETRIES: u32 = 1_000;
 
 /// Number and length of the waits when sled is opened, because it is still busy after a database was closed: two
 /// seconds in total.
-const UNLOCKS: u32 = 200;
-const UNLOCK: Duration = Duration::from_millis(10);
+const OPEN_RETRIES: u32 = 200;
+const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The engine on sled.
 pub struct SledEngine {
-    slot: Slot<Open>,
+    slot: Slot<OpenDatabase>,
     dir: PathBuf,
     options: EngineOptions,
     /// The last id that was used for pieces. Locked while a batch is written.
@@ -88,7 +88,7 @@ pub struct SledEngine {
     boot: Boot,
 }
 
-struct Open {
+struct OpenDatabase {
     db: Db,
     /// The file that sled writes to. The operating system reports a failed write once to each descriptor, and nobody
     /// else syncs this one.
@@ -145,8 +145,8 @@ fn file_of(dir: &Path) -> PathBuf {
 
 /// Opens sled's files, and finds the highest id of a piece. If the files are damaged, records this in the directory,
 /// see [`noted_damage`].
-fn open_or_record_damage(dir: &Path, options: &EngineOptions) -> Result<(Open, u64)> {
-    let opened = Open::new(dir, options).and_then(|open| {
+fn open_or_record_damage(dir: &Path, options: &EngineOptions) -> Result<(OpenDatabase, u64)> {
+    let opened = OpenDatabase::new(dir, options).and_then(|open| {
         let last_id = open.last_id()?;
         Ok((open, last_id))
     });
@@ -156,7 +156,7 @@ fn open_or_record_damage(dir: &Path, options: &EngineOptions) -> Result<(Open, u
     opened
 }
 
-impl Open {
+impl OpenDatabase {
     fn new(dir: &Path, options: &EngineOptions) -> Result<Self> {
         let config = || {
             sled::Config::new()
@@ -178,10 +178,12 @@ impl Open {
                         .map_err(|e| Error::io(format!("opening {}", path.display()), &e))?;
                     return Ok(Self { db, file, failed: FailedSync::default() });
                 }
-                Err(e) if tried < UNLOCKS && e.to_string().contains("could not acquire lock") => {}
+                Err(e)
+                    if tried < OPEN_RETRIES && e.to_string().contains("could not acquire lock") => {
+                }
                 Err(e) => return Err(read_fault("opening", e)),
             }
-            sleep(UNLOCK);
+            sleep(OPEN_RETRY_PAUSE);
         }
         Err(Error::Engine("sled: opening: unreachable".into()))
     }
@@ -207,8 +209,8 @@ impl Open {
         for _ in 0..GET_RETRIES {
             let Some(stored) = self.raw(key)? else { return Ok(None) };
             let pieces = match parse(key, &stored)? {
-                Stored::Whole(value) => return Ok(Some(value)),
-                Stored::Pieces(pieces) => pieces,
+                StoredValue::Inline(value) => return Ok(Some(value)),
+                StoredValue::Pieces(pieces) => pieces,
             };
             if let Some(value) = self.join(pieces)? {
                 return Ok(Some(value));
@@ -234,7 +236,7 @@ impl Open {
     /// Removes the pieces of a key's current value.
     fn remove_pieces(&self, key: &[u8], changes: &mut sled::Batch) -> Result<()> {
         let Some(stored) = self.raw(key)? else { return Ok(()) };
-        if let Stored::Pieces(pieces) = parse(key, &stored)? {
+        if let StoredValue::Pieces(pieces) = parse(key, &stored)? {
             for number in 0..pieces.count {
                 changes.remove(&piece_key(pieces.id, number));
             }
@@ -243,16 +245,16 @@ impl Open {
     }
 }
 
-enum Stored {
-    Whole(Bytes),
+enum StoredValue {
+    Inline(Bytes),
     Pieces(Pieces),
 }
 
-fn parse(key: &[u8], stored: &[u8]) -> Result<Stored> {
+fn parse(key: &[u8], stored: &[u8]) -> Result<StoredValue> {
     match stored.split_first() {
-        Some((&WHOLE, value)) => Ok(Stored::Whole(Bytes::copy_from_slice(value))),
+        Some((&INLINE, value)) => Ok(StoredValue::Inline(Bytes::copy_from_slice(value))),
         Some((&PIECES, mut rest)) if rest.len() == 12 => {
-            Ok(Stored::Pieces(Pieces { id: rest.get_u64(), count: rest.get_u32() }))
+            Ok(StoredValue::Pieces(Pieces { id: rest.get_u64(), count: rest.get_u32() }))
         }
         _ => Err(corruption(key, "not a value of this format")),
     }
@@ -265,9 +267,9 @@ fn piece_key(id: u64, number: u32) -> [u8; 13] {
     key
 }
 
-fn whole(value: &[u8]) -> Vec<u8> {
+fn encode_inline(value: &[u8]) -> Vec<u8> {
     let mut stored = Vec::with_capacity(1 + value.len());
-    stored.put_u8(WHOLE);
+    stored.put_u8(INLINE);
     stored.put_slice(value);
     stored
 }
@@ -307,8 +309,8 @@ impl Reader for SledEngine {
             let Some(next) = next else { return Ok(()) };
             let (key, stored) = next.map_err(|e| read_fault("scanning", e))?;
             let value = match parse(&key, &stored)? {
-                Stored::Whole(value) => value,
-                Stored::Pieces(_) => match open.get(&key)? {
+                StoredValue::Inline(value) => value,
+                StoredValue::Pieces(_) => match open.get(&key)? {
                     Some(value) => value,
                     // Removed in the meantime.
                     None => continue,
@@ -342,7 +344,7 @@ impl Engine for SledEngine {
             match change {
                 Change::Delete(_) => changes.remove(key),
                 Change::Put(_, value) if value.len() < PIECE_BYTES => {
-                    changes.insert(key, whole(value));
+                    changes.insert(key, encode_inline(value));
                 }
                 Change::Put(_, value) => {
                     *last_id += 1;
@@ -400,8 +402,8 @@ impl Engine for SledEngine {
         let file = file_of(&self.dir);
         let Ok(open) = self.slot.get() else {
             // The engine could not be opened again.
-            let noted = noted_damage(&self.dir);
-            return Ok(noted.map(|message| Damage { file, near: Bytes::new(), message }));
+            let recorded = noted_damage(&self.dir);
+            return Ok(recorded.map(|message| Damage { file, near: Bytes::new(), message }));
         };
         let mut near = Bytes::new();
         for found in open.db.iter() {

@@ -70,7 +70,7 @@ mod tests {
     fn calls_fail_at_once_during_a_reopening() {
         let slot = Slot::new(1);
         let (begun, beginning) = mpsc::channel();
-        let (go_on, pause) = mpsc::channel::<()>();
+        let (resume, pause) = mpsc::channel::<()>();
         let slot = &slot;
         std::thread::scope(move |scope| {
             let reopening = scope.spawn(move || {
@@ -83,9 +83,12 @@ mod tests {
             beginning.recv().unwrap();
             let (answer, answered) = mpsc::channel();
             scope.spawn(move || answer.send(slot.get().map(|open| *open)));
-            let told = answered.recv_timeout(Duration::from_secs(10));
-            assert!(matches!(told, Ok(Err(Error::Engine(_)))), "answered in the midst of it");
-            go_on.send(()).unwrap();
+            let result = answered.recv_timeout(Duration::from_secs(10));
+            assert!(
+                matches!(result, Ok(Err(Error::Engine(_)))),
+                "the call fails during the reopening"
+            );
+            resume.send(()).unwrap();
             reopening.join().unwrap().unwrap();
         });
         assert_eq!(*slot.get().unwrap(), 2);

@@ -91,7 +91,7 @@ fn the_bytes_on_disk_never_change() {
 fn the_item_is_not_copied() {
     let value = stored().seal(b"key");
     let opened = StoredItem::open(&value, b"key").unwrap();
-    assert_eq!(opened.item.as_bytes().as_ptr(), value[SMALLEST..].as_ptr());
+    assert_eq!(opened.item.as_bytes().as_ptr(), value[HEADER_BYTES_MIN..].as_ptr());
 }
 
 #[test]

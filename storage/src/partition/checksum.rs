@@ -16,9 +16,9 @@ use bytes::Bytes;
 use stator_model::key::{KeyRange, hash64};
 
 use super::applier::PartitionApplier;
-use super::kept;
 use super::record::{AppliedRecord, Counters};
 use super::spec::PartitionSpec;
+use super::stored_value;
 use crate::engine::{Direction, Engine, Reader};
 use crate::error::{Error, Result};
 use crate::key::{hex, partition_ranges};
@@ -52,8 +52,8 @@ pub fn checksum(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Part
     while !sum.left.is_empty() {
         sum.add(reader, usize::MAX)?;
     }
-    let is_still = AppliedRecord::expect(reader, spec.group)? == record;
-    Ok(is_still.then(|| sum.as_of(&record)))
+    let is_unchanged = AppliedRecord::expect(reader, spec.group)? == record;
+    Ok(is_unchanged.then(|| sum.as_of(&record)))
 }
 
 /// A partition's data in a replica at one applied index. If the engine has no snapshots, it is valid only until the
@@ -157,7 +157,7 @@ impl Sum {
         while let Some(mut range) = self.left.pop_front() {
             let (mut pair, mut last) = (Vec::new(), Bytes::new());
             reader.scan(&range, Direction::Forward, &mut |key, value| {
-                if let Some(item) = kept::open(&key, &value)? {
+                if let Some(item) = stored_value::open(&key, &value)? {
                     let size = item.check().map_err(|error| {
                         let what = error.message().to_owned();
                         Error::corruption(format!("item {}", hex(&key)), 0, what)

@@ -6,7 +6,7 @@
 //! - `wall MS`: sets the wall clock of the following turns.
 //! - `put P S V [if CONDITION [X]]`, `add P S V`, `delete P S`: evaluates a write. `entry`: seals the turn's entry, adds it
 //!   to the log and shows it. `refuse`: refuses the entry.
-//! - `apply [N]`: applies the whole log, or its next N entries, on the leader's replica. `heard`: notifies the evaluator.
+//! - `apply [N]`: applies the whole log, or its next N entries, on the leader's replica. `notify`: notifies the evaluator.
 //! - `stream VERSION VIEW|off`: applies table settings with a stream that has this view, or with no enabled stream.
 //!   `trim`: trims the changes of the oldest entry.
 //! - `depose`: the leader loses its term and everything that is not committed, and a new term begins.
@@ -87,7 +87,7 @@ impl Script {
         Self { leader, writer: None, frames: Vec::new(), follower: None, trace: String::new() }
     }
 
-    fn say(&mut self, text: impl AsRef<str>) {
+    fn print_line(&mut self, text: impl AsRef<str>) {
         writeln!(self.trace, "{}", text.as_ref()).unwrap();
     }
 
@@ -115,7 +115,7 @@ impl Script {
                 let version = number(1).try_into().unwrap();
                 let settings =
                     TableSettings { version, streams: vec![stream], ..TableSettings::default() };
-                self.ask(PartitionRequest::Configure(settings));
+                self.run_request(PartitionRequest::Configure(settings));
             }
             "trim" => {
                 let log = self.leader.evaluator.change_log();
@@ -123,12 +123,12 @@ impl Script {
                 let engine = self.leader.engine.as_ref();
                 let oldest =
                     change_log::oldest(engine, spec().group, &log, through, 1, |_, _| true);
-                self.ask(PartitionRequest::Trim(oldest.unwrap()));
+                self.run_request(PartitionRequest::Trim(oldest.unwrap()));
             }
             "entry" => self.entry(),
             "refuse" => self.refuse(),
             "apply" => self.apply(words.get(1).map_or(usize::MAX, |n| n.parse().unwrap())),
-            "heard" => {
+            "notify" => {
                 let applied = self.leader.applier.mark().unwrap().index;
                 self.leader.evaluator.applied(applied);
             }
@@ -139,14 +139,14 @@ impl Script {
                     self.leader.evaluator.counters(),
                     self.leader.applier.record().unwrap().counters,
                 );
-                self.say(format!("ahead: {}", show_counters(ahead)));
-                self.say(format!("applied: {}", show_counters(applied)));
+                self.print_line(format!("ahead: {}", show_counters(ahead)));
+                self.print_line(format!("applied: {}", show_counters(applied)));
             }
-            "overlay" => self.say(format!("{} keys", self.leader.evaluator.overlay_len())),
+            "overlay" => self.print_line(format!("{} keys", self.leader.evaluator.overlay_len())),
             "engine" => self.engine(),
             "snapshot" => {
                 let writer = self.leader.applier.begin_snapshot(1).unwrap();
-                self.say(format!("S = {}", writer.header().mark.index));
+                self.print_line(format!("S = {}", writer.header().mark.index));
                 self.frames = vec![writer.header().encode()];
                 self.writer = Some((writer, number(1).try_into().unwrap()));
             }
@@ -173,24 +173,24 @@ impl Script {
             Err(WriteError::Moved { generation }) => format!("moved {generation}"),
             Err(WriteError::NoRoom) => "no room".into(),
         };
-        self.say(format!("{outcome}, rests on {rests_on}"));
+        self.print_line(format!("{outcome}, rests on {rests_on}"));
     }
 
-    fn ask(&mut self, request: PartitionRequest) {
+    fn run_request(&mut self, request: PartitionRequest) {
         let Evaluated { outcome, rests_on } =
             self.leader.evaluator.evaluate(request, &mut self.leader.draft).unwrap();
-        self.say(format!("{outcome:?}, rests on {rests_on}"));
+        self.print_line(format!("{outcome:?}, rests on {rests_on}"));
     }
 
     fn entry(&mut self) {
         let before = self.leader.log.len();
         self.leader.propose();
         if self.leader.log.len() == before {
-            return self.say("nothing to propose");
+            return self.print_line("nothing to propose");
         }
         let Committed { index, term, data } = self.leader.log[before].clone();
         let Entry { header, writes } = Entry::decode(index, &data).unwrap();
-        self.say(format!(
+        self.print_line(format!(
             "entry {index} of term {term}, generation {}: after it {}, stamp {}",
             header.generation,
             show_counters(header.counters),
@@ -198,7 +198,7 @@ impl Script {
         ));
         for write in writes {
             let logged = if matches!(write, Write::Logged(..)) { ", logged" } else { "" };
-            self.say(match (write.change(), &write) {
+            self.print_line(match (write.change(), &write) {
                 (Some(Change::Put(key, value)), _) => {
                     format!("  put {} = {}{logged}", show_key(key), show_value(key, value))
                 }
@@ -219,7 +219,7 @@ impl Script {
         let entries: Vec<_> = self.leader.after(applied).iter().take(count).cloned().collect();
         self.leader.applier.apply(&entries).unwrap();
         let mark = self.leader.applier.mark().unwrap();
-        self.say(format!("applied {} of term {}", mark.index, mark.term));
+        self.print_line(format!("applied {} of term {}", mark.index, mark.term));
     }
 
     fn depose(&mut self) {
@@ -233,7 +233,7 @@ impl Script {
         leader.applier.apply(&[first]).unwrap();
         leader.evaluator.begin_leading(term).unwrap();
         leader.draft = Draft::new(last + 2, term, leader.draft.wall_ms);
-        self.say(format!("leads term {term} from {}", last + 1));
+        self.print_line(format!("leads term {term} from {}", last + 1));
     }
 
     fn stray(&mut self) {
@@ -252,14 +252,14 @@ impl Script {
         for (key, value) in
             spec().ranges().in_order::<Vec<_>>().iter().flat_map(|it| pairs(engine.as_ref(), it))
         {
-            self.say(format!("{} = {}", show_key(&key), show_value(&key, &value)));
+            self.print_line(format!("{} = {}", show_key(&key), show_value(&key, &value)));
         }
     }
 
     fn chunk(&mut self) {
         let (writer, bytes) = self.writer.as_mut().unwrap();
         let Some(chunk) = writer.next_chunk(*bytes).unwrap() else {
-            return self.say("no more chunks");
+            return self.print_line("no more chunks");
         };
         let mut reader = SnapshotReader::new(&self.frames[0]).unwrap();
         self.frames[1..].iter().for_each(|frame| drop(reader.chunk(frame).unwrap()));
@@ -269,7 +269,7 @@ impl Script {
             .iter()
             .map(|(key, value)| format!("{} = {}", show_key(key), show_value(key, value)))
             .collect();
-        self.say(format!("chunk: {}", shown.join("; ")));
+        self.print_line(format!("chunk: {}", shown.join("; ")));
     }
 
     fn install(&mut self) {
@@ -277,7 +277,7 @@ impl Script {
         let mut applier = join(&engine, &spec());
         install(&mut applier, &self.frames).unwrap();
         let record = applier.record().unwrap();
-        self.say(format!(
+        self.print_line(format!(
             "applied {} of term {}, complete from {}",
             record.mark.index, record.mark.term, record.complete_from
         ));
@@ -297,7 +297,7 @@ impl Script {
         let sums = [engine.as_ref(), self.leader.engine.as_ref()]
             .map(|engine| checksum(engine as &dyn Engine, &spec()).unwrap().unwrap());
         let counted = sums[0].counted == sums[0].recorded;
-        self.say(format!("equal: {}, counted: {counted}", sums[0] == sums[1]));
+        self.print_line(format!("equal: {}, counted: {counted}", sums[0] == sums[1]));
     }
 }
 
@@ -331,21 +331,21 @@ fn check(name: &str) {
 }
 
 #[test]
-fn the_way_of_a_write() {
+fn writes_match_their_trace() {
     check("writes.txt");
 }
 
 #[test]
-fn leaders_come_and_go() {
+fn leader_changes_match_their_trace() {
     check("leaders.txt");
 }
 
 #[test]
-fn a_snapshot_while_writes_go_on() {
+fn a_snapshot_during_writes_matches_its_trace() {
     check("snapshot.txt");
 }
 
 #[test]
-fn the_way_of_a_change() {
+fn changes_match_their_trace() {
     check("changes.txt");
 }

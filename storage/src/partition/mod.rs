@@ -12,16 +12,18 @@
 //!                                        another replica's applier ◀── install ◀──────┘
 //! ```
 //!
-//! The modules, in the order in which to read them:
-//! - [`spec`] and [`record`]: what is stored besides the items.
-//! - [`entry`], [`overlay`], [`known`], [`evaluator`] and [`applier`]: the path of a write.
-//! - [`settings`], [`change`], [`change_log`] and [`stream`]: changes for those who follow them.
-//! - [`expiry`]: items that are deleted at a certain time.
-//! - [`regions`], [`feed`], [`source`] and [`tombstone`]: the same table in several clusters.
-//! - [`read`] serves reads.
-//! - [`snapshot`] and [`install`]: the transfer of a whole partition.
-//! - [`lifecycle`]: the start and the deletion of a replica.
-//! - [`mod@checksum`]: the comparison of replicas.
+//! # Map
+//! The folders are private, and their modules are re-exported here. In the order in which to read them:
+//! - `replica/`: [`spec`], [`record`] and [`settings`] are stored besides the items. [`generation`] lets readers detect
+//!   replaced data. [`lifecycle`] starts and deletes a replica.
+//! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`] carry out a write. Writes
+//!   also maintain the [`expiry`] queue and the size of each item [`collection`].
+//! - `changes/`: the [`change_log`] stores each [`change`] of an item, and a [`stream`] reads them.
+//! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver stores the progress of
+//!   each [`source`]. A [`tombstone`] records a deletion.
+//! - `transfer/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
+//! - [`read`] serves reads, and [`mod@checksum`] compares replicas.
+//! - `cursor` decodes records, and `stored_value` validates the value of any key of a partition.
 //!
 //! # Invariants
 //! - Replicas that have applied the same entries contain the same bytes, including the applied record, because the
@@ -30,31 +32,21 @@
 //! - No replica writes outside its own range, whatever an entry or a snapshot says (R19).
 //! - Nothing here reads a clock, uses random numbers or starts a thread. Only the engine can block.
 
-pub mod applier;
-pub mod change;
-pub mod change_log;
+mod changes;
 pub mod checksum;
-pub mod collection;
 mod cursor;
-pub mod entry;
-pub mod evaluator;
-pub mod expiry;
-pub mod feed;
-pub mod generation;
-pub mod install;
-mod kept;
-pub mod known;
-pub mod lifecycle;
-pub mod overlay;
+mod feeds;
 pub mod read;
-pub mod record;
-pub mod regions;
-pub mod settings;
-pub mod snapshot;
-pub mod source;
-pub mod spec;
-pub mod stream;
-pub mod tombstone;
+mod replica;
+mod stored_value;
+mod transfer;
+mod write_path;
+
+pub use changes::{change, change_log, stream};
+pub use feeds::{feed, regions, source, tombstone};
+pub use replica::{generation, lifecycle, record, settings, spec};
+pub use transfer::{install, snapshot};
+pub use write_path::{applier, collection, entry, evaluator, expiry, known, overlay};
 
 pub use applier::{PartitionApplier, Staged, write_entries};
 pub use change::{ChangePosition, ItemChange};

@@ -165,7 +165,7 @@ pub fn scan(
     fill(engine, &reading, &range, Direction::Forward, page, expired)
 }
 
-/// What a page is read from.
+/// The partition or local index that a page is read from.
 struct PageSource<'a> {
     spec: &'a PartitionSpec,
     /// The number of the local index whose keys are read. `None` if these are the keys of the items themselves.
@@ -176,7 +176,7 @@ struct PageSource<'a> {
 impl PageSource<'_> {
     /// Converts a key and its value for a page: to the key after which the next page continues, and the item. `None` if
     /// the item has left this position in the index meanwhile, which is possible if the engine has no snapshots.
-    fn found(
+    fn resolve(
         &self,
         reader: &dyn Reader,
         key: &Bytes,
@@ -187,17 +187,18 @@ impl PageSource<'_> {
             return Ok(Some((key.slice(ITEM_PREFIX_BYTES.min(key.len())..), item)));
         };
         let corrupt = |what: &str| Error::corruption(format!("key {}", hex(key)), 0, what);
-        let none = || corrupt("it does not match the index's key schema");
+        let schema_mismatch = || corrupt("it does not match the index's key schema");
         let schema = &self.spec.key_schema;
-        let index = schema.local_indexes.get(usize::from(number)).ok_or_else(none)?;
-        let place = key.slice(LOCAL_INDEX_PREFIX_BYTES.min(key.len())..);
-        let (primary, _) = LocalIndexKey::split(schema, index, &place).ok_or_else(none)?;
+        let index = schema.local_indexes.get(usize::from(number)).ok_or_else(schema_mismatch)?;
+        let index_key = key.slice(LOCAL_INDEX_PREFIX_BYTES.min(key.len())..);
+        let (primary, _) =
+            LocalIndexKey::split(schema, index, &index_key).ok_or_else(schema_mismatch)?;
         let item_key = item_key(self.spec.table_id, &primary);
         let Some(value) = reader.get(&item_key)? else { return Ok(None) };
         let item = StoredItem::open(&value, &item_key)?.item;
-        let stands_at = LocalIndexKey::of_item(index, &primary, &item);
-        let is_here = stands_at.is_ok_and(|it| it.is_some_and(|it| *it.bytes() == place));
-        Ok(is_here.then_some((place, item)))
+        let current_key = LocalIndexKey::of_item(index, &primary, &item);
+        let is_here = current_key.is_ok_and(|it| it.is_some_and(|it| *it.bytes() == index_key));
+        Ok(is_here.then_some((index_key, item)))
     }
 }
 
@@ -222,7 +223,7 @@ fn fill(
     let mut refused = None;
     let mut read = 0u32;
     reader.scan(range, direction, &mut |key, value| {
-        let Some((key, item)) = reading.found(reader, &key, &value)? else {
+        let Some((key, item)) = reading.resolve(reader, &key, &value)? else {
             return Ok(ControlFlow::Continue(()));
         };
         match page.push(key, item) {

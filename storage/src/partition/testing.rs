@@ -145,7 +145,7 @@ pub(super) fn pairs(engine: &dyn Reader, range: &KeyRange) -> Vec<(Bytes, Bytes)
 }
 
 /// The first replica of a new group.
-pub(super) fn found(engine: &Arc<MemoryEngine>, spec: &PartitionSpec) -> PartitionApplier {
+pub(super) fn create_replica(engine: &Arc<MemoryEngine>, spec: &PartitionSpec) -> PartitionApplier {
     initialise(engine.as_ref(), spec, Some(&first_mark())).unwrap();
     open(engine, spec)
 }
@@ -177,7 +177,7 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn new(engine: Arc<MemoryEngine>, spec: &PartitionSpec) -> Self {
-        let mut applier = found(&engine, spec);
+        let mut applier = create_replica(&engine, spec);
         let first = Committed { index: FIRST + 1, term: TERM, data: Bytes::new() };
         applier.apply(std::slice::from_ref(&first)).unwrap();
         let shared: Arc<dyn Engine> = Arc::<MemoryEngine>::clone(&engine);

@@ -44,34 +44,36 @@ fn recovered(commit: u64, terms: &[u64], applied: (u64, u64)) -> Recovered {
 
 #[test]
 fn a_commit_index_below_the_applied_index_is_raised() {
-    let (_, committed) = start(&recovered(10, &[6, 6, 6], (12, 6))).expect("ordinary");
+    let (_, committed) =
+        start(&recovered(10, &[6, 6, 6], (12, 6))).expect("a normal state after a crash");
     assert_eq!(committed, 12);
 }
 
 #[test]
 fn a_commit_index_after_the_last_entry_is_lowered() {
-    let (_, committed) = start(&recovered(99, &[6, 6, 6], (11, 6))).expect("ordinary");
+    let (_, committed) =
+        start(&recovered(99, &[6, 6, 6], (11, 6))).expect("a normal state after a crash");
     assert_eq!(committed, 13);
 }
 
 #[test]
 fn a_newer_term_of_an_entry_replaces_that_of_the_hard_state() {
-    let (node, _) = start(&recovered(10, &[6, 7], (10, 5))).expect("ordinary");
+    let (node, _) = start(&recovered(10, &[6, 7], (10, 5))).expect("a normal state after a crash");
     assert_eq!((node.raft.term, node.raft.vote), (7, 0), "its vote in that term is unknown");
-    let (node, _) = start(&recovered(10, &[6], (10, 5))).expect("ordinary");
+    let (node, _) = start(&recovered(10, &[6], (10, 5))).expect("a normal state after a crash");
     assert_eq!((node.raft.term, node.raft.vote), (6, 2));
 }
 
 #[test]
 fn an_applied_entry_that_the_log_lacks_is_refused() {
-    let says = |recovered| start(&recovered).err().expect("no accident");
-    assert!(says(recovered(10, &[6], (12, 6))).contains("entry 12 of term 6"));
-    assert!(says(recovered(10, &[6, 6], (12, 7))).contains("entry 12 of term 7"));
+    let start_error = |recovered| start(&recovered).err().expect("the start fails");
+    assert!(start_error(recovered(10, &[6], (12, 6))).contains("entry 12 of term 6"));
+    assert!(start_error(recovered(10, &[6, 6], (12, 7))).contains("entry 12 of term 7"));
 }
 
 #[test]
 fn a_replica_that_lacks_its_snapshot_starts_with_its_log() {
-    let (node, committed) = start(&recovered(10, &[6, 6], (8, 5))).expect("it may vote");
+    let (node, committed) = start(&recovered(10, &[6, 6], (8, 5))).expect("the replica starts");
     assert_eq!((node.raft.raft_log.last_index(), committed), (12, 10));
 }
 
@@ -79,7 +81,8 @@ fn a_replica_that_lacks_its_snapshot_starts_with_its_log() {
 fn a_commit_index_before_the_mark_is_raised() {
     // The crash came between the reset and the hard state that follows it.
     for applied in [(10, 5), (0, 0)] {
-        let (_, committed) = start(&recovered(7, &[], applied)).expect("ordinary");
+        let (_, committed) =
+            start(&recovered(7, &[], applied)).expect("a normal state after a crash");
         assert_eq!(committed, 10);
     }
 }
@@ -92,7 +95,7 @@ fn an_empty_replica_starts_and_has_nothing() {
 
 #[test]
 fn a_group_without_its_own_replica_is_refused() {
-    let says = |replica, members: &[u64]| {
+    let start_error = |replica, members: &[u64]| {
         let spec = spec(replica, members);
         raft_node(
             &Config::default(),
@@ -102,8 +105,8 @@ fn a_group_without_its_own_replica_is_refused() {
         )
         .err()
     };
-    assert!(says(4, &[1, 2, 3]).expect("refused").contains("not a member"));
-    assert!(says(1, &[1, 2, 2]).expect("refused").contains("distinct"));
-    assert!(says(0, &[0, 1]).expect("refused").contains("above zero"));
-    assert!(says(1, &[1]).is_none());
+    assert!(start_error(4, &[1, 2, 3]).expect("refused").contains("not a member"));
+    assert!(start_error(1, &[1, 2, 2]).expect("refused").contains("distinct"));
+    assert!(start_error(0, &[0, 1]).expect("refused").contains("above zero"));
+    assert!(start_error(1, &[1]).is_none());
 }

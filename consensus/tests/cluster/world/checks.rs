@@ -10,11 +10,12 @@ use crate::toy::open;
 impl World {
     /// Whether all replicas of a group are up to date and equal.
     pub(crate) fn is_converged(&self, group: GroupId) -> bool {
-        let holders = self.nodes.iter().filter(|(_, node)| node.specs.contains_key(&group));
-        let mut data = holders.clone().map(|(_, node)| open(&node.engines[&group]).data.clone());
+        let replica_nodes = self.nodes.iter().filter(|(_, node)| node.specs.contains_key(&group));
+        let mut data =
+            replica_nodes.clone().map(|(_, node)| open(&node.engines[&group]).data.clone());
         let Some(first) = data.next() else { return true };
         data.all(|other| other == first)
-            && holders.clone().all(|(id, _)| {
+            && replica_nodes.clone().all(|(id, _)| {
                 let status = self.status(*id, group);
                 status.is_some_and(|status| status.applied == status.last_index)
             })

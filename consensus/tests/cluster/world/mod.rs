@@ -1,8 +1,8 @@
 //! The nodes, the network between them, and the schedule of events in virtual time.
 
-mod callers;
 mod checks;
-mod weather;
+mod clients;
+mod conditions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::node::{Job, Node, NodeEffects, NodeEvent, Token, encode};
 use crate::toy::open;
 
-pub(crate) use self::weather::{Counts, Rng, Weather};
+pub(crate) use self::conditions::{Conditions, Counts, Rng};
 
 pub(crate) const MS: u64 = 1_000_000;
 pub(crate) const SECOND: u64 = 1000 * MS;
@@ -24,7 +24,7 @@ pub(crate) const SECOND: u64 = 1000 * MS;
 enum Action {
     Tick {
         node: u64,
-        life: u64,
+        incarnation: u64,
     },
     Turn {
         node: u64,
@@ -39,30 +39,30 @@ enum Action {
     },
     Synced {
         node: u64,
-        life: u64,
+        incarnation: u64,
         turn: u64,
     },
     Applier {
         node: u64,
-        life: u64,
+        incarnation: u64,
     },
     Flush {
         node: u64,
-        life: u64,
+        incarnation: u64,
     },
-    Tell {
+    SendEvent {
         node: u64,
-        life: u64,
+        incarnation: u64,
         event: Box<NodeEvent>,
     },
     Prepare {
         node: u64,
-        life: u64,
+        incarnation: u64,
         group: GroupId,
     },
     Read {
         node: u64,
-        life: u64,
+        incarnation: u64,
         token: Token,
         group: GroupId,
         key: u8,
@@ -70,7 +70,7 @@ enum Action {
     },
     Finish {
         node: u64,
-        life: u64,
+        incarnation: u64,
         token: Token,
         group: GroupId,
         value: u64,
@@ -78,7 +78,7 @@ enum Action {
     },
 }
 
-/// What allows a client to read.
+/// The permission for a strong read: a lease or a read index.
 #[derive(Clone, Copy)]
 enum ReadPermission {
     Lease(ReadTicket),
@@ -89,7 +89,7 @@ pub(crate) struct World {
     pub(crate) now: u64,
     pub(crate) config: Config,
     pub(crate) rng: Rng,
-    pub(crate) weather: Weather,
+    pub(crate) conditions: Conditions,
     pub(crate) nodes: BTreeMap<u64, Node>,
     schedule: BTreeMap<(u64, u64), Action>,
     sequence: u64,
@@ -107,11 +107,11 @@ pub(crate) struct World {
     trace: DefaultHasher,
     /// Messages to a node for which this returns true are lost.
     pub(crate) filter: Option<fn(&PeerMessage, u64) -> bool>,
-    /// Whether to keep all messages that arrive, with their receivers.
-    pub(crate) keeps_messages: bool,
-    pub(crate) kept: Vec<(u64, PeerMessage)>,
+    /// Whether to record all messages that arrive, with their receivers.
+    pub(crate) records_messages: bool,
+    pub(crate) recorded_messages: Vec<(u64, PeerMessage)>,
     /// Whether some messages are forged. Two nodes may then lead in one term.
-    pub(crate) is_hostile: bool,
+    pub(crate) has_forged_messages: bool,
     /// Whether requested snapshots are never prepared.
     pub(crate) ignores_snapshot_requests: bool,
 }
@@ -126,7 +126,7 @@ impl World {
             now: 0,
             config,
             rng,
-            weather: Weather::default(),
+            conditions: Conditions::default(),
             nodes,
             schedule: BTreeMap::new(),
             sequence: 0,
@@ -140,9 +140,9 @@ impl World {
             leaders: BTreeMap::new(),
             trace: DefaultHasher::new(),
             filter: None,
-            keeps_messages: false,
-            kept: Vec::new(),
-            is_hostile: false,
+            records_messages: false,
+            recorded_messages: Vec::new(),
+            has_forged_messages: false,
             ignores_snapshot_requests: false,
         };
         for id in world.ids() {
@@ -192,12 +192,12 @@ impl World {
         }
         entry.turn_due = true;
         let until = entry.paused_until.saturating_sub(self.now);
-        let stall = self.weather.stall;
+        let stall = self.conditions.stall;
         let stalled = if self.rng.one_in(stall) { self.rng.range(0, 300 * MS) } else { 0 };
         self.at(until.max(stalled).max(MS / 100), Action::Turn { node });
     }
 
-    pub(crate) fn tell(&mut self, node: u64, event: NodeEvent) {
+    pub(crate) fn send_event(&mut self, node: u64, event: NodeEvent) {
         if self.nodes[&node].is_up() {
             self.node(node).mailbox.push_back(event);
             self.wake(node);
@@ -211,7 +211,7 @@ impl World {
             if time > until {
                 break;
             }
-            let ((time, _), action) = self.schedule.pop_first().expect("there is one");
+            let ((time, _), action) = self.schedule.pop_first().expect("the queue is not empty");
             self.now = time;
             self.act(action);
         }
@@ -219,59 +219,67 @@ impl World {
     }
 
     /// Advances the time until a condition is true. Panics after 20 s.
-    pub(crate) fn run_until(&mut self, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) {
+    pub(crate) fn run_until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
         for _ in 0..20_000 {
-            if is_so(self) {
+            if condition(self) {
                 return;
             }
             self.run(MS);
         }
-        panic!("no {what} within 20 s");
+        panic!("timed out after 20 s waiting for {what}");
     }
 
-    fn is_alive(&self, node: u64, life: u64) -> bool {
-        self.nodes[&node].is_up() && self.nodes[&node].life == life
+    fn is_alive(&self, node: u64, incarnation: u64) -> bool {
+        self.nodes[&node].is_up() && self.nodes[&node].incarnation == incarnation
     }
 
     fn act(&mut self, action: Action) {
         match action {
             Action::Turn { node } => self.turn(node),
-            Action::Tick { node, life } if self.is_alive(node, life) => {
+            Action::Tick { node, incarnation } if self.is_alive(node, incarnation) => {
                 // A paused process misses its ticks.
                 if self.nodes[&node].paused_until <= self.now {
-                    self.tell(node, Event::Tick);
+                    self.send_event(node, Event::Tick);
                 }
-                let tick = u64::try_from(self.config.tick.as_nanos()).expect("short");
-                self.at(tick, Action::Tick { node, life });
+                let tick =
+                    u64::try_from(self.config.tick.as_nanos()).expect("the tick fits in 64 bits");
+                self.at(tick, Action::Tick { node, incarnation });
             }
             Action::Deliver { node, message } => self.deliver(node, message),
-            Action::Ping { node, from } => self.tell(node, Event::Ping(NodeId(from))),
-            Action::Synced { node, life, turn } if self.is_alive(node, life) => {
+            Action::Ping { node, from } => self.send_event(node, Event::Ping(NodeId(from))),
+            Action::Synced { node, incarnation, turn } if self.is_alive(node, incarnation) => {
                 self.node(node).disk.sync(turn);
-                self.tell(node, Event::Persisted { turn });
+                self.send_event(node, Event::Persisted { turn });
             }
-            Action::Applier { node, life } if self.is_alive(node, life) => self.apply(node, life),
-            Action::Flush { node, life } if self.is_alive(node, life) => self.flush(node, life),
-            Action::Tell { node, life, event } if self.is_alive(node, life) => {
-                self.tell(node, *event);
+            Action::Applier { node, incarnation } if self.is_alive(node, incarnation) => {
+                self.apply(node, incarnation)
             }
-            Action::Prepare { node, life, group } if self.is_alive(node, life) => {
+            Action::Flush { node, incarnation } if self.is_alive(node, incarnation) => {
+                self.flush(node, incarnation)
+            }
+            Action::SendEvent { node, incarnation, event } if self.is_alive(node, incarnation) => {
+                self.send_event(node, *event);
+            }
+            Action::Prepare { node, incarnation, group } if self.is_alive(node, incarnation) => {
                 let data = open(&self.nodes[&node].engines[&group]).data.clone();
                 let (index, term) = data.applied;
                 let header = encode(&data);
-                self.tell(node, Event::SnapshotPrepared { group, index, term, header });
+                self.send_event(node, Event::SnapshotPrepared { group, index, term, header });
             }
-            Action::Read { node, life, token, group, key, permission }
-                if self.is_alive(node, life) =>
+            Action::Read { node, incarnation, token, group, key, permission }
+                if self.is_alive(node, incarnation) =>
             {
                 let value =
                     open(&self.nodes[&node].engines[&group]).data.registers.get(&key).copied();
                 let value = value.unwrap_or(0);
                 let delay = self.reader_delay();
-                self.at(delay, Action::Finish { node, life, token, group, value, permission });
+                self.at(
+                    delay,
+                    Action::Finish { node, incarnation, token, group, value, permission },
+                );
             }
-            Action::Finish { node, life, token, group, value, permission }
-                if self.is_alive(node, life) =>
+            Action::Finish { node, incarnation, token, group, value, permission }
+                if self.is_alive(node, incarnation) =>
             {
                 self.finish_read(node, token, group, value, permission);
             }
@@ -296,14 +304,17 @@ impl World {
     }
 
     fn carry_out(&mut self, id: u64, effects: NodeEffects) {
-        let life = self.nodes[&id].life;
-        self.note(id, &effects);
+        let incarnation = self.nodes[&id].incarnation;
+        self.record_effects(id, &effects);
         if !effects.log.is_empty() {
             self.node(id).disk.stage(effects.turn, effects.log);
-            let delay = self.rng.range(self.weather.sync.0, self.weather.sync.1);
+            let delay = self.rng.range(self.conditions.sync.0, self.conditions.sync.1);
             let free_at = self.nodes[&id].disk_free_at.max(self.now) + delay;
             self.node(id).disk_free_at = free_at;
-            self.at(free_at - self.now, Action::Synced { node: id, life, turn: effects.turn });
+            self.at(
+                free_at - self.now,
+                Action::Synced { node: id, incarnation, turn: effects.turn },
+            );
         }
         for (to, message) in effects.send {
             self.send(id, to.0, &message);
@@ -311,14 +322,14 @@ impl World {
         for to in effects.ping {
             self.counts.pings += 1;
             if !self.is_lost(id, to.0) {
-                let delay = self.rng.range(self.weather.delay.0, self.weather.delay.1);
+                let delay = self.rng.range(self.conditions.delay.0, self.conditions.delay.1);
                 self.at(delay, Action::Ping { node: to.0, from: id });
             }
         }
         let jobs = effects.install.into_iter().map(Job::Install);
         let jobs = jobs.chain(effects.apply.into_iter().map(Job::Apply));
         self.node(id).jobs.extend(jobs);
-        self.start_applier(id, life);
+        self.start_applier(id, incarnation);
         for (token, answer) in effects.answers {
             self.answer(id, token, answer);
         }
@@ -326,7 +337,7 @@ impl World {
             if self.ignores_snapshot_requests {
                 continue;
             }
-            self.at(20 * MS, Action::Prepare { node: id, life, group });
+            self.at(20 * MS, Action::Prepare { node: id, incarnation, group });
         }
         for group in effects.removed {
             let is_synced = self.nodes[&id].disk.recover(group).is_none();
@@ -337,7 +348,7 @@ impl World {
         }
     }
 
-    fn note(&mut self, id: u64, effects: &NodeEffects) {
+    fn record_effects(&mut self, id: u64, effects: &NodeEffects) {
         let counts = &mut self.counts;
         counts.elections += effects.elections;
         counts.leases += effects.leases;
@@ -379,7 +390,7 @@ impl World {
     // The network.
 
     pub(crate) fn is_lost(&mut self, from: u64, to: u64) -> bool {
-        let lost = self.weather.lost;
+        let lost = self.conditions.lost;
         self.cut.contains(&(from, to)) || self.rng.one_in(lost)
     }
 
@@ -390,24 +401,24 @@ impl World {
         let arrives = !is_filtered && !self.is_lost(from, to) && self.nodes[&to].is_up();
         let slow = if is_snapshot { 20 } else { 1 };
         if arrives {
-            let twice = self.weather.twice;
-            for _ in 0..1 + u64::from(self.rng.one_in(twice)) {
-                let delay = slow * self.rng.range(self.weather.delay.0, self.weather.delay.1);
+            let duplicated = self.conditions.duplicated;
+            for _ in 0..1 + u64::from(self.rng.one_in(duplicated)) {
+                let delay = slow * self.rng.range(self.conditions.delay.0, self.conditions.delay.1);
                 self.at(delay, Action::Deliver { node: to, message: message.clone() });
             }
         } else {
             // The transport sometimes notices the loss. It then reports this message, or a broken connection.
             match self.rng.range(0, 4) {
-                0 => self.tell(from, Event::Unreachable(NodeId(to))),
-                1 => self.tell(from, Event::Dropped { group: sent.0, to: sent.1 }),
+                0 => self.send_event(from, Event::Unreachable(NodeId(to))),
+                1 => self.send_event(from, Event::Dropped { group: sent.0, to: sent.1 }),
                 _ => {}
             }
         }
         if is_snapshot {
             // The transport always reports how the transfer ended.
             let event = Event::SnapshotSent { group: sent.0, to: sent.1, arrived: arrives };
-            let life = self.nodes[&from].life;
-            self.at(30 * MS, Action::Tell { node: from, life, event: Box::new(event) });
+            let incarnation = self.nodes[&from].incarnation;
+            self.at(30 * MS, Action::SendEvent { node: from, incarnation, event: Box::new(event) });
         }
     }
 
@@ -415,13 +426,13 @@ impl World {
         if !self.nodes[&id].is_up() {
             return;
         }
-        if self.keeps_messages {
-            self.kept.push((id, message.clone()));
+        if self.records_messages {
+            self.recorded_messages.push((id, message.clone()));
         }
         if message.class == Class::Snapshot {
             self.node(id).receive_snapshot(&message);
         }
-        self.tell(id, Event::Message(message));
+        self.send_event(id, Event::Message(message));
     }
 
     /// Cuts all connections of a node.
@@ -443,26 +454,26 @@ impl World {
 
     // The disk and the applier.
 
-    fn start_applier(&mut self, id: u64, life: u64) {
+    fn start_applier(&mut self, id: u64, incarnation: u64) {
         let node = self.node(id);
         if node.applier_busy || node.jobs.is_empty() {
             return;
         }
         node.applier_busy = true;
-        let delay = self.rng.range(self.weather.apply.0, self.weather.apply.1);
-        self.at(delay, Action::Applier { node: id, life });
+        let delay = self.rng.range(self.conditions.apply.0, self.conditions.apply.1);
+        self.at(delay, Action::Applier { node: id, incarnation });
     }
 
-    fn apply(&mut self, id: u64, life: u64) {
+    fn apply(&mut self, id: u64, incarnation: u64) {
         let event = self.node(id).do_job();
         self.node(id).applier_busy = false;
         if let Some(event) = event {
-            self.tell(id, event);
+            self.send_event(id, event);
         }
-        self.start_applier(id, life);
+        self.start_applier(id, incarnation);
     }
 
-    fn flush(&mut self, id: u64, life: u64) {
+    fn flush(&mut self, id: u64, incarnation: u64) {
         let engines: Vec<_> = self.nodes[&id]
             .engines
             .iter()
@@ -470,10 +481,10 @@ impl World {
             .collect();
         for (group, engine) in engines {
             let index = open(&engine).flush();
-            self.tell(id, Event::Durable { group, index });
+            self.send_event(id, Event::Durable { group, index });
         }
         let delay = self.rng.range(150 * MS, 250 * MS);
-        self.at(delay, Action::Flush { node: id, life });
+        self.at(delay, Action::Flush { node: id, incarnation });
     }
 
     pub(crate) fn boot(&mut self, id: u64) {
@@ -481,9 +492,9 @@ impl World {
         let offset = self.rng.range(0, 50 * MS);
         let node = self.node(id);
         node.boot(config);
-        let life = node.life;
-        self.at(offset, Action::Tick { node: id, life });
-        self.at(offset, Action::Flush { node: id, life });
+        let incarnation = node.incarnation;
+        self.at(offset, Action::Tick { node: id, incarnation });
+        self.at(offset, Action::Flush { node: id, incarnation });
         self.wake(id);
     }
 

@@ -54,7 +54,7 @@ impl Content {
     }
 
     /// The unsynced changes will never be durable.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn drop_unsynced(&mut self) {
         self.changes.clear();
     }
 
@@ -70,30 +70,30 @@ impl Content {
     }
 
     /// The file after a power cut.
-    pub(super) fn crash(&self, crash: Crash, dice: &mut Dice) -> Self {
+    pub(super) fn crash(&self, crash: Crash, rng: &mut Rng) -> Self {
         let mut bytes = self.durable.clone();
         match crash {
             Crash::LoseAll => {}
             Crash::KeepAll => bytes.clone_from(&self.visible),
-            Crash::Prefix(_) => self.keep_prefix(&mut bytes, dice),
+            Crash::Prefix(_) => self.keep_prefix(&mut bytes, rng),
             Crash::Pages(_) => {
                 for change in &self.changes {
-                    change.apply_pages(&mut bytes, dice);
+                    change.apply_pages(&mut bytes, rng);
                 }
             }
         }
         Self { visible: bytes.clone(), durable: bytes, changes: Vec::new() }
     }
 
-    fn keep_prefix(&self, bytes: &mut Vec<u8>, dice: &mut Dice) {
-        let keep = dice.below(self.changes.len() as u64 + 1) as usize;
+    fn keep_prefix(&self, bytes: &mut Vec<u8>, rng: &mut Rng) {
+        let keep = rng.below(self.changes.len() as u64 + 1) as usize;
         for change in &self.changes[..keep] {
             change.apply(bytes);
         }
         if let Some(Change::Write { offset, data }) = self.changes.get(keep) {
             // Torn at a sector of the file, wherever the write began.
             let sectors = (offset + data.len()) / SECTOR - offset / SECTOR;
-            let cut = (offset / SECTOR + dice.below(sectors as u64 + 1) as usize) * SECTOR;
+            let cut = (offset / SECTOR + rng.below(sectors as u64 + 1) as usize) * SECTOR;
             let len = cut.saturating_sub(*offset).min(data.len());
             overwrite(bytes, *offset, &data[..len]);
         }
@@ -112,10 +112,10 @@ impl Change {
     }
 
     /// Applies random pages of the change.
-    fn apply_pages(&self, bytes: &mut Vec<u8>, dice: &mut Dice) {
+    fn apply_pages(&self, bytes: &mut Vec<u8>, rng: &mut Rng) {
         match self {
             Self::Resize(_) => {
-                if dice.below(2) == 0 {
+                if rng.below(2) == 0 {
                     self.apply(bytes);
                 }
             }
@@ -123,7 +123,7 @@ impl Change {
                 let mut at = 0;
                 while at < data.len() {
                     let len = (PAGE - (offset + at) % PAGE).min(data.len() - at);
-                    if dice.below(2) == 0 {
+                    if rng.below(2) == 0 {
                         overwrite(bytes, offset + at, &data[at..at + len]);
                     }
                     at += len;
@@ -146,9 +146,9 @@ fn overwrite(bytes: &mut Vec<u8>, offset: usize, data: &[u8]) {
 
 /// A small random number generator (`splitmix64`).
 #[derive(Debug)]
-pub(super) struct Dice(u64);
+pub(super) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(super) const fn new(seed: u64) -> Self {
         Self(seed)
     }

@@ -42,7 +42,11 @@ fn every_prefix_and_every_set_of_pages_can_survive() {
         assert!(first == 2 || second == 0, "a later page without an earlier one");
         assert!(second == 2 || third == 0, "a later page without an earlier one");
         assert!(third == 2 || last == 0, "a later write without an earlier one");
-        assert_eq!(pages(Crash::Prefix(seed)), [first, second, third, last], "another image");
+        assert_eq!(
+            pages(Crash::Prefix(seed)),
+            [first, second, third, last],
+            "the same seed gave a different result"
+        );
     }
 }
 
@@ -75,7 +79,7 @@ fn names_are_durable_after_a_sync_of_the_directory() {
     assert_eq!(disk.list().unwrap(), ["c"]);
     let after = disk.crash(Crash::LoseAll);
     assert_eq!(after.list().unwrap(), ["a"]);
-    assert_eq!(after.bytes("a").unwrap().len(), 4096, "the name undone leads to the same file");
+    assert_eq!(after.bytes("a").unwrap().len(), 4096, "the old name still refers to the file");
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..100 {
         seen.insert(disk.crash(Crash::Prefix(seed)).list().unwrap());

@@ -9,14 +9,14 @@ use crate::disk::{Disk, RealDisk};
 /// The bytes that `read` reads from the disk on this thread. `None` if the system does not count them, or if the
 /// directory is not on a disk.
 pub(crate) fn read_from_disk(dir: &Path, read: impl FnOnce()) -> Option<u64> {
-    let told = || {
+    let bytes_read = || {
         let counts = std::fs::read_to_string("/proc/thread-self/io").ok()?;
         counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse::<u64>().ok())
     };
     const TMPFS: u64 = 0x0102_1994;
-    let before = told()?;
+    let before = bytes_read()?;
     read();
-    (rustix::fs::statfs(dir).ok()?.f_type as u64 != TMPFS).then_some(told()? - before)
+    (rustix::fs::statfs(dir).ok()?.f_type as u64 != TMPFS).then_some(bytes_read()? - before)
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn files_are_created_written_read_renamed_and_removed() {
     let file = disk.create("b.log", 1 << 20).unwrap();
     assert_eq!(file.len().unwrap(), 1 << 20);
     let blocks = std::fs::metadata(path.join("b.log")).unwrap().blocks();
-    assert!(blocks * 512 >= 1 << 20, "{blocks} blocks are no reservation");
+    assert!(blocks * 512 >= 1 << 20, "only {blocks} blocks are reserved");
     file.write_at(b"hello", 4090).unwrap();
     file.sync_data().unwrap();
     disk.sync_dir().unwrap();

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Writes batches one after another while some threads read. The first batch is written before they start.
-fn while_written(
+fn read_during_writes(
     engine: &dyn Engine,
     mut batches: impl Iterator<Item = Batch> + Send,
     readers: usize,
@@ -28,16 +28,16 @@ fn while_written(
 
 /// The writer gives many keys the same value in each batch, and two of the values are large. Readers compare two
 /// values.
-pub(super) fn isolated_reads_never_see_half_of_a_batch(lab: &mut Lab) {
+pub(super) fn isolated_reads_never_see_half_of_a_batch(fixture: &mut Fixture) {
     const KEYS: u8 = 40;
     const BATCHES: u8 = 120;
-    let engine = lab.engine();
+    let engine = fixture.engine();
     let batch = |n: u8| {
         let small = (0..KEYS).map(move |key| (vec![1, key], vec![n; 10]));
         small.chain([(vec![0], vec![n; 250_000]), (vec![2], vec![n; 5_000])])
     };
     let batches = (0..=BATCHES).map(|n| puts(batch(n)));
-    while_written(&**engine, batches, 2, || {
+    read_during_writes(&**engine, batches, 2, || {
         for key in [&[0][..], &[2]] {
             let value = engine.get(key).unwrap().unwrap();
             assert!(value.iter().all(|&byte| byte == value[0]), "half a value");
@@ -55,10 +55,10 @@ pub(super) fn isolated_reads_never_see_half_of_a_batch(lab: &mut Lab) {
 
 /// If one kind of read has shown a value, later reads of the other kinds show it, too, even while a batch is being
 /// written.
-pub(super) fn no_read_is_older_than_one_before_it(lab: &mut Lab) {
+pub(super) fn no_read_is_older_than_one_before_it(fixture: &mut Fixture) {
     const KEYS: u16 = 600;
     const BATCHES: u8 = 60;
-    let engine = lab.engine();
+    let engine = fixture.engine();
     let batch = |n: u8| (0..KEYS).map(move |key| (key.to_be_bytes().to_vec(), vec![n; 20]));
     // The first key of a batch. Writing the rest takes some time.
     let key = 0u16.to_be_bytes();
@@ -67,7 +67,7 @@ pub(super) fn no_read_is_older_than_one_before_it(lab: &mut Lab) {
         end: Some(Bytes::copy_from_slice(&1u16.to_be_bytes())),
     };
     let batches = (0..=BATCHES).map(|n| puts(batch(n)));
-    while_written(&**engine, batches, 1, || {
+    read_during_writes(&**engine, batches, 1, || {
         let got = engine.get(&key).unwrap().unwrap()[0];
         let scanned = scan(&**engine, &only, Direction::Forward)[0].1[0];
         assert!(scanned >= got, "a scan shows {scanned}, and a get before it {got}");
@@ -78,8 +78,8 @@ pub(super) fn no_read_is_older_than_one_before_it(lab: &mut Lab) {
     });
 }
 
-pub(super) fn an_engine_is_reopened_in_place(lab: &mut Lab) {
-    let engine = Arc::clone(lab.engine());
+pub(super) fn an_engine_is_reopened_in_place(fixture: &mut Fixture) {
+    let engine = Arc::clone(fixture.engine());
     put(&*engine, b"a", &vec![1; 300_000]);
     engine.flush().unwrap();
     let snapshot = engine.snapshot();
@@ -98,12 +98,12 @@ pub(super) fn an_engine_is_reopened_in_place(lab: &mut Lab) {
     }
     engine.flush().unwrap();
     drop(engine);
-    lab.restart();
-    assert_eq!(scan(&**lab.engine(), &all(), Direction::Forward).len(), 2);
+    fixture.restart();
+    assert_eq!(scan(&**fixture.engine(), &all(), Direction::Forward).len(), 2);
 }
 
-pub(super) fn reads_are_correct_or_refused_during_a_reopening(lab: &mut Lab) {
-    let engine = lab.engine();
+pub(super) fn reads_are_correct_or_refused_during_a_reopening(fixture: &mut Fixture) {
+    let engine = fixture.engine();
     put(&**engine, b"a", b"1");
     engine.flush().unwrap();
     let done = AtomicBool::new(false);

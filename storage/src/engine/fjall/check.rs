@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use fjall::AbstractTree;
 
-use super::Open;
+use super::OpenDatabase;
 use super::faults::read_fault;
 use crate::engine::Damage;
 use crate::error::{Error, Result};
 
 /// Reads the sorted files, newest first, and like a compaction not through the cache. Returns the first damage.
-pub(super) fn find_damage(open: &Open) -> Result<Option<Damage>> {
+pub(super) fn find_damage(open: &OpenDatabase) -> Result<Option<Damage>> {
     let version = open.keyspace.tree.current_version();
     for table in version.iter_tables() {
         let mut near = Bytes::copy_from_slice(table.metadata.key_range.min());

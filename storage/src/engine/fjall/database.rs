@@ -40,11 +40,11 @@ const STALLS: u32 = 12_000;
 const STALL: Duration = Duration::from_millis(5);
 
 /// The open database. The handle of the keyspace also holds its lock.
-pub(super) struct Open {
+pub(super) struct OpenDatabase {
     /// The snapshot that readers share. It was opened while no commit was in progress.
     pub(super) view: RwLock<Arc<fjall::Snapshot>>,
     /// Earlier snapshots that are still being read.
-    pub(super) lent: ReadSnapshots,
+    pub(super) in_use_snapshots: ReadSnapshots,
     /// Locked while a batch is committed and the next snapshot is opened.
     pub(super) commits: Mutex<()>,
     /// Locked while this file or `reclaim.rs` merges files.
@@ -58,12 +58,12 @@ pub(super) struct Open {
     pub(super) failed: FailedSync,
 }
 
-impl Open {
+impl OpenDatabase {
     /// Opens the database. If the newest journal makes fjall refuse, cuts the journal and tries again.
     pub(super) fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
         let data = dir.join("data");
         remove_interrupted(&data)?;
-        journal::leave_cache(&data)?;
+        journal::drop_page_cache(&data)?;
         let lost_bytes = journal::cut_at_damage(dir, &data)?;
         let error = match Self::attempt(&data, options) {
             Ok(open) => return Ok((open, lost_bytes)),
@@ -71,7 +71,7 @@ impl Open {
             Err(error @ (Error::Io { .. } | Error::Full(_))) => return Err(error),
             Err(error) => error,
         };
-        let Some(cut) = journal::Cut::prepare(dir, &data)? else { return Err(error) };
+        let Some(cut) = journal::JournalCut::prepare(dir, &data)? else { return Err(error) };
         cut.install()?;
         match Self::attempt(&data, options) {
             Ok(open) => {
@@ -99,11 +99,11 @@ impl Open {
         // Three may be sealed and wait for their flush while one fills.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
-        let (lent, commits, merging, slow_scans, failed) = Default::default();
+        let (in_use_snapshots, commits, merging, slow_scans, failed) = Default::default();
         let journal_files = JournalFiles::new(data)?;
         Ok(Self {
             view,
-            lent,
+            in_use_snapshots,
             commits,
             merging,
             keyspace,
@@ -133,7 +133,7 @@ impl Open {
         };
         // No new reader can get the old snapshot, so the count includes all its readers.
         if Arc::strong_count(&old) > 1 {
-            self.lent.add(&old);
+            self.in_use_snapshots.add(&old);
         }
     }
 
@@ -211,8 +211,8 @@ pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Data
 /// Removes the remains of an interrupted creation, which fjall refuses to continue. fjall writes its version marker
 /// last, so without a marker, there was never any data.
 fn remove_interrupted(data: &Path) -> Result<()> {
-    let born = fs::metadata(data.join("version")).is_ok_and(|version| version.len() > 0);
-    if born || !data.exists() {
+    let is_created = fs::metadata(data.join("version")).is_ok_and(|version| version.len() > 0);
+    if is_created || !data.exists() {
         return Ok(());
     }
     fs::remove_dir_all(data).map_err(|e| Error::io(format!("clearing {}", data.display()), &e))

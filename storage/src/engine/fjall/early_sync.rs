@@ -28,14 +28,14 @@ pub(super) struct EarlySync {
 }
 
 impl EarlySync {
-    /// Starts the thread, because new files are expected in this directory. `whole` has the ids of the complete files.
-    pub(super) fn start(&self, dir: PathBuf, whole: &BTreeSet<u64>) {
+    /// Starts the thread, because new files are expected in this directory. `complete` has the ids of the complete files.
+    pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) {
         if self.is_running.swap(true, Ordering::AcqRel) {
             return;
         }
-        let (is_running, whole) = (Arc::clone(&self.is_running), whole.clone());
+        let (is_running, complete) = (Arc::clone(&self.is_running), complete.clone());
         let thread = std::thread::Builder::new().name("stator-pace".to_owned()).spawn(move || {
-            run(&dir, whole);
+            run(&dir, complete);
             is_running.store(false, Ordering::Release);
         });
         if let Err(error) = thread {
@@ -46,13 +46,13 @@ impl EarlySync {
 }
 
 /// A file that is being written.
-struct Growing {
+struct GrowingFile {
     file: File,
     synced_bytes: u64,
     checks: u32,
 }
 
-impl Growing {
+impl GrowingFile {
     /// Syncs the file if it has grown enough. Returns whether it may still grow.
     fn sync_grown(&mut self) -> bool {
         let Ok(bytes) = self.file.metadata().map(|it| it.len()) else { return false };
@@ -66,17 +66,17 @@ impl Growing {
 }
 
 fn run(dir: &Path, mut known: BTreeSet<u64>) {
-    let mut growing: Vec<Growing> = Vec::new();
+    let mut growing: Vec<GrowingFile> = Vec::new();
     let mut idle_checks = 0;
     while idle_checks < IDLE_CHECKS_MAX {
         // Files are named by their ids.
         let names = read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
         let present: BTreeSet<u64> = names.filter_map(|name| name.to_str()?.parse().ok()).collect();
         let new = present.difference(&known).map(|id| File::open(dir.join(id.to_string())));
-        let new = new.flatten().map(|file| Growing { file, synced_bytes: 0, checks: 0 });
+        let new = new.flatten().map(|file| GrowingFile { file, synced_bytes: 0, checks: 0 });
         growing.extend(new);
         known = present;
-        growing.retain_mut(Growing::sync_grown);
+        growing.retain_mut(GrowingFile::sync_grown);
         idle_checks = if growing.is_empty() { idle_checks + 1 } else { 0 };
         sleep(INTERVAL);
     }

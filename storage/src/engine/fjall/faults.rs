@@ -1,4 +1,4 @@
-//! What errors of fjall, and of its trees, mean for a replica.
+//! Converts errors of fjall and its trees to storage errors.
 //!
 //! If a reader finds damaged bytes, its replica stops, and other replicas serve. All other errors may be temporary, or
 //! disappear when the engine is opened again. A writer may get an error because compaction has found damage in any

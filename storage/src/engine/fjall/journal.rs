@@ -32,24 +32,24 @@ use crate::engine::EngineOptions;
 use crate::engine::open::{remove, sync_dir};
 use crate::error::{Error, Result};
 
-/// How many of the zeros after its last batch a journal is tested with. If the fields of an item are incomplete, fjall takes zeros for the rest, and for a key of at
-/// most 64 KiB, and then finds them wrong.
+/// Bytes of trailing zeros to include when a journal is tested. If an item is incomplete, fjall reads these zeros as
+/// its remaining fields and its key (at most 64 KiB), and only then detects the damage.
 const ZEROS_READ: u64 = 128 << 10;
 
 /// Makes sure that the journals are read from the disk and not from the page cache.
-pub(super) fn leave_cache(data: &Path) -> Result<()> {
+pub(super) fn drop_page_cache(data: &Path) -> Result<()> {
     if !data.exists() {
         return Ok(());
     }
     for journal in journals(data)?.into_values() {
-        let leave = || disk::leave_cache(&File::options().write(true).open(&journal)?);
-        leave().map_err(|e| context("syncing", &journal, &e))?;
+        let drop_pages = || disk::drop_page_cache(&File::options().write(true).open(&journal)?);
+        drop_pages().map_err(|e| context("syncing", &journal, &e))?;
     }
     Ok(())
 }
 
 /// A journal, and its valid part.
-pub(super) struct Cut {
+pub(super) struct JournalCut {
     journal: PathBuf,
     /// The original journal, in the engine's directory.
     refused: PathBuf,
@@ -59,7 +59,7 @@ pub(super) struct Cut {
     after: u64,
 }
 
-impl Cut {
+impl JournalCut {
     /// Finds the complete batches of the newest journal. `None` if the whole journal is valid, or there is none.
     pub(super) fn prepare(dir: &Path, data: &Path) -> Result<Option<Self>> {
         let Some(journal) = newest(data)? else { return Ok(None) };

@@ -1,14 +1,14 @@
 //! How much free disk space merges need.
 //!
 //! fjall writes the merged files first and then removes the old ones. It does not check whether there is enough space,
-//! and fails without it. So the node keeps [`Open::bytes_to_merge`] free.
+//! and fails without it. So the node keeps [`OpenDatabase::bytes_to_merge`] free.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use fjall::AbstractTree;
 
-use super::Open;
+use super::OpenDatabase;
 
 /// fjall merges a level into the next one when it is larger than this, or than ten times the level above it.
 const LEVEL_BYTES: u64 = 256 << 20;
@@ -22,7 +22,7 @@ struct Level {
     files: u64,
 }
 
-impl Open {
+impl OpenDatabase {
     /// Bytes that merges may write before they free any, without those that running merges have already written.
     pub(super) fn bytes_to_merge(&self) -> u64 {
         let version = self.keyspace.tree.current_version();
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn merges_take_no_more_space_than_estimated() {
         let dir = TempDir::new().expect("a directory");
-        let (open, _) = Open::new(dir.path(), &EngineOptions::default()).expect("opened");
+        let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).expect("opened");
         let bytes = || {
             let files = fs::read_dir(open.tables_dir()).expect("listed").flatten();
             files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()

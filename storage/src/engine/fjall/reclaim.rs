@@ -3,15 +3,15 @@
 //! fjall frees the space of a deleted key when compaction moves its tombstone to the last level, and it compacts only
 //! after flushes have created enough new files. Without further writes, a deleted table would keep its space. So:
 //!
-//! - [`Open::discard`] removes the files that are completely within a discarded range. This needs no free disk space.
+//! - [`OpenDatabase::discard`] removes the files that are completely within a discarded range. This needs no free disk space.
 //!   The journal does not record it: after a crash, fjall may replay keys that were in those files, but no others. It
 //!   also replays the caller's later deletes.
 //! - [`Reclaim::step`] merges the tombstones down, in small steps, once enough bytes are dead.
-//! - [`Open::unblock`] makes further merges possible. fjall merges a file into the next level only if the keys there
+//! - [`OpenDatabase::unblock`] makes further merges possible. fjall merges a file into the next level only if the keys there
 //!   reach as far as those of the file. Until then, it merges nothing above it, either.
-//! - [`Open::release`] drops versions of the tree that nobody reads. Each of them keeps the files that compaction has
+//! - [`OpenDatabase::release`] drops versions of the tree that nobody reads. Each of them keeps the files that compaction has
 //!   replaced.
-//! - [`Open::remove_orphans`] removes the output of failed flushes and compactions, which mostly fail on a full disk.
+//! - [`OpenDatabase::remove_orphans`] removes the output of failed flushes and compactions, which mostly fail on a full disk.
 //!   fjall does that only when it is opened, and a failed engine is reopened only when there is space.
 //!
 //! A snapshot that is read for a long time keeps its files until it is dropped.
@@ -27,7 +27,7 @@ use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, PersistMode};
 
-use super::{Open, fault, read_fault};
+use super::{OpenDatabase, fault, read_fault};
 use crate::engine::open::remove;
 use crate::engine::{Batch, Change, KeyRange, bounds};
 use crate::error::{Error, Result};
@@ -69,7 +69,7 @@ struct Run {
 
 impl Reclaim {
     /// Counts the tombstones that an earlier process left in files or in the journal.
-    fn count_earlier(&self, open: &Open) {
+    fn count_earlier(&self, open: &OpenDatabase) {
         let tree = &open.keyspace.tree;
         let version = tree.current_version();
         let bytes: u64 = version.iter_tables().map(|table| table.metadata.file_size).sum();
@@ -82,7 +82,7 @@ impl Reclaim {
     }
 
     /// Counts the bytes that the deletes of a batch make dead.
-    pub(super) fn count_deletes(&self, open: &Open, batch: &Batch) {
+    pub(super) fn count_deletes(&self, open: &OpenDatabase, batch: &Batch) {
         let mut version = None;
         let mut dead_bytes = 0;
         for change in &batch.changes {
@@ -97,17 +97,17 @@ impl Reclaim {
         self.dead_bytes.fetch_add(dead_bytes, Ordering::Relaxed);
     }
 
-    fn is_worth_it(&self, open: &Open, is_disk_short: bool) -> bool {
+    fn should_compact(&self, open: &OpenDatabase, is_disk_short: bool) -> bool {
         let dead_bytes = self.dead_bytes.load(Ordering::Relaxed);
-        let is_much = dead_bytes >= DEAD_BYTES_MIN
+        let exceeds_threshold = dead_bytes >= DEAD_BYTES_MIN
             && dead_bytes >= open.keyspace.tree.disk_space() / DEAD_PART;
-        is_much || (is_disk_short && dead_bytes >= DEAD_BYTES_MIN_SHORT)
+        exceeds_threshold || (is_disk_short && dead_bytes >= DEAD_BYTES_MIN_SHORT)
     }
 
     /// Runs at most one compaction. Calls `prepare` before it.
     pub(super) fn step(
         &self,
-        open: &Open,
+        open: &OpenDatabase,
         is_disk_short: bool,
         prepare: impl FnOnce(),
     ) -> Result<bool> {
@@ -131,7 +131,7 @@ impl Reclaim {
     fn advance(
         &self,
         current: &mut Option<Run>,
-        open: &Open,
+        open: &OpenDatabase,
         is_disk_short: bool,
         prepare: impl FnOnce(),
     ) -> Result<bool> {
@@ -148,7 +148,7 @@ impl Reclaim {
                 }
                 self.count_earlier(open);
             }
-            if !self.is_worth_it(open, is_disk_short) {
+            if !self.should_compact(open, is_disk_short) {
                 return Ok(false);
             }
             open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
@@ -183,7 +183,7 @@ impl Reclaim {
     }
 }
 
-impl Open {
+impl OpenDatabase {
     /// Removes the files that are completely within these ranges.
     pub(super) fn discard(&self, ranges: &[KeyRange]) -> Result<()> {
         let tree = &self.keyspace.tree;

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 
 use crate::clock::now;
 
-/// Scans are judged from `SCAN_JUDGED` items on. A scan is slow if it takes `SCAN_SLOW` of processor time per item,
+/// Only scans of at least `SCAN_ITEMS_MIN` items count. A scan is slow if it takes `SCAN_SLOW` of processor time per item,
 /// which is ten times the normal value, and `SCAN_SLOW_KIB` for each KiB.
-const SCAN_JUDGED: u32 = 16;
+const SCAN_ITEMS_MIN: u32 = 16;
 pub(super) const SCAN_SLOW: Duration = Duration::from_micros(4);
 const SCAN_SLOW_KIB: Duration = Duration::from_micros(2);
 /// After this many slow scans in a row, the memtable is rotated, if it has at least this size and the last such
 /// rotation is long enough ago.
 pub(super) const SLOW_SCANS: u64 = 3;
-const CROWDED_BYTES_MIN: u64 = 128 << 10;
+const MEMTABLE_BYTES_MIN: u64 = 128 << 10;
 const ROTATED_EVERY: Duration = Duration::from_millis(500);
 /// Such rotations create small files. Four of them are merged with everything between their first and last key, up to
 /// `MERGED_BYTES_MAX`. The rotations must not cause more writes per second than `REWRITTEN_BYTES_PER_SECOND`.
@@ -22,7 +22,7 @@ const MERGED_BYTES_MAX: u64 = 256 << 20;
 const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 
 /// The processor time of this thread, which does not depend on other work on the machine.
-pub(super) fn own_time() -> Duration {
+pub(super) fn thread_cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
@@ -42,9 +42,9 @@ impl SlowScans {
     /// Records the number of items, their bytes, and the processor time of a scan.
     pub(super) fn record(&self, items: u32, bytes: usize, took: Duration) {
         let kib = u32::try_from(bytes >> 10).unwrap_or(u32::MAX);
-        if items >= SCAN_JUDGED && took > SCAN_SLOW * items + SCAN_SLOW_KIB.saturating_mul(kib) {
+        if items >= SCAN_ITEMS_MIN && took > SCAN_SLOW * items + SCAN_SLOW_KIB.saturating_mul(kib) {
             self.slow_scans.fetch_add(1, Ordering::Relaxed);
-        } else if items >= SCAN_JUDGED {
+        } else if items >= SCAN_ITEMS_MIN {
             self.slow_scans.store(0, Ordering::Relaxed);
             self.useless_rotations.store(0, Ordering::Relaxed);
         }
@@ -57,7 +57,7 @@ impl SlowScans {
         memtable_bytes: u64,
         sorted_bytes: impl Fn() -> u64,
     ) -> bool {
-        if memtable_bytes < CROWDED_BYTES_MIN
+        if memtable_bytes < MEMTABLE_BYTES_MIN
             || self.slow_scans.load(Ordering::Relaxed) < SLOW_SCANS
         {
             return false;

@@ -22,12 +22,12 @@ const BATCHES: u8 = 8;
 
 /// Copies a directory as it is, as after a crash that lost no page. Of the zeros that a journal allocates in advance,
 /// one page is enough.
-fn image(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (from, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
         if from.is_dir() {
-            image(&from, &to);
+            copy_dir(&from, &to);
             continue;
         }
         let mut bytes = fs::read(&from).unwrap();
@@ -58,7 +58,7 @@ fn prefix(engine: &dyn Engine) -> u8 {
         expected.insert(key, value);
     }
     let found = scan(engine, &all(), Direction::Forward);
-    assert!(found.into_iter().eq(expected), "the mark is {mark}, and other items are there");
+    assert!(found.into_iter().eq(expected), "the items do not match the mark {mark}");
     mark
 }
 
@@ -82,7 +82,7 @@ impl Crash {
                 engine.flush().unwrap();
             }
         }
-        image(live.path(), dir.path());
+        copy_dir(live.path(), dir.path());
         Self { dir, ends }
     }
 
@@ -98,7 +98,7 @@ impl Crash {
     /// Opens a copy with a damaged journal. Returns the number of its batches, and the number of bytes that were cut.
     fn open_damaged(&self, damage: impl FnOnce(&mut Vec<u8>)) -> (u8, u64) {
         let copy = TempDir::new().unwrap();
-        image(self.dir.path(), copy.path());
+        copy_dir(self.dir.path(), copy.path());
         let journal = copy.path().join("data/0.jnl");
         let mut bytes = fs::read(&journal).unwrap();
         damage(&mut bytes);
@@ -108,7 +108,10 @@ impl Crash {
         let found = prefix(&*opened.engine);
         let cut_bytes = opened.cut_bytes;
         if cut_bytes > 0 {
-            assert!(fs::read(copy.path().join("refused.jnl")).unwrap() == bytes, "not kept");
+            assert!(
+                fs::read(copy.path().join("refused.jnl")).unwrap() == bytes,
+                "the original journal was not kept"
+            );
         }
         assert!(!copy.path().join("scratch").exists());
 
@@ -166,7 +169,7 @@ fn a_lost_page_loses_only_the_batches_from_there_on() {
             assert_eq!(cut_bytes, (crash.len() - kept) as u64, "page lost at {at}");
         }
     }
-    assert!(cuts > 3, "fjall refused {cuts} times only, so what was tested?");
+    assert!(cuts > 3, "only {cuts} cases needed a cut of the journal");
 }
 
 /// After a failed sync, the cache may contain data that is not on the disk.
@@ -295,7 +298,7 @@ fn a_reopening_waits_for_running_scans() {
 #[test]
 fn slow_scans_cause_a_rotation_of_the_memtable() {
     let dir = TempDir::new().unwrap();
-    let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let write = |n: u32| {
         let mut changes = open.db.batch();
         for item in 0..50u8 {
@@ -307,9 +310,9 @@ fn slow_scans_cause_a_rotation_of_the_memtable() {
     slow();
     open.slow_scans.record(100, 4 << 10, SCAN_SLOW * 100);
     (0..SLOW_SCANS).for_each(|_| slow());
-    assert!(!write(0), "there is little in it yet");
+    assert!(!write(0), "the memtable is too small to rotate");
     let rotated: Vec<u32> = (1..200).filter(|n| write(*n)).collect();
-    assert_eq!(rotated.len(), 1, "once for that: {rotated:?}");
+    assert_eq!(rotated.len(), 1, "expected one rotation: {rotated:?}");
     let range = KeyRange { start: Bytes::from_static(&[1]), end: None };
     let mut found = 0;
     let mut count = |_, value: Bytes| {
@@ -326,7 +329,7 @@ fn old_versions_are_not_written_to_the_disk() {
     let dir = TempDir::new().unwrap();
     // A memtable contains about a dozen versions of each item.
     let options = EngineOptions { buffer_bytes: 256 << 10, ..EngineOptions::default() };
-    let (open, _) = Open::new(dir.path(), &options).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     let write = |n: u32| {
         let mut changes = open.db.batch();
         for item in 0..50u8 {
@@ -334,7 +337,7 @@ fn old_versions_are_not_written_to_the_disk() {
         }
         open.commit(changes).unwrap()
     };
-    let until_rotated = |from| (from..).find(|n| write(*n)).expect("it is full");
+    let until_rotated = |from| (from..).find(|n| write(*n)).expect("the memtable fills up");
     let (mut last, mut seen) = (0, BTreeSet::new());
     for _ in 0..20 {
         let before = open.keyspace.tree.sealed_memtable_count();
@@ -346,19 +349,19 @@ fn old_versions_are_not_written_to_the_disk() {
         seen.extend(version.iter_tables().map(|table| (table.id(), table.metadata.item_count)));
     }
     assert!(last > 200, "{last}: a memtable holds one version only");
-    let crowded = seen.iter().filter(|(_, items)| *items > 50).count();
-    assert!(seen.len() > 10 && crowded == 0, "{seen:?}");
+    let with_old_versions = seen.iter().filter(|(_, items)| *items > 50).count();
+    assert!(seen.len() > 10 && with_old_versions == 0, "{seen:?}");
 }
 
 #[test]
 fn sorted_files_are_in_the_expected_directory() {
     let dir = TempDir::new().unwrap();
-    let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let mut changes = open.db.batch();
     changes.insert(&open.keyspace, [1], [1]);
     open.commit(changes).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
-    let mut tables = Tables::default();
+    let mut tables = FileCounter::default();
     tables.count_new(&open);
     let names = fs::read_dir(open.tables_dir()).unwrap().map(|entry| entry.unwrap().file_name());
     let ids: BTreeSet<u64> = names.map(|name| name.to_str().unwrap().parse().unwrap()).collect();

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use fjall::{AbstractTree, SeqNo};
 
-use super::{Open, fault};
+use super::{OpenDatabase, fault};
 use crate::error::Result;
 
 /// Snapshots that are still being read, although newer ones exist.
@@ -19,35 +19,35 @@ pub(super) struct ReadSnapshots(Mutex<Vec<Weak<fjall::Snapshot>>>);
 impl ReadSnapshots {
     /// Adds a snapshot, and removes those that nobody reads any more.
     pub(super) fn add(&self, snapshot: &Arc<fjall::Snapshot>) {
-        let mut lent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Most snapshots are read for microseconds only.
-        if lent.len() == lent.capacity() {
-            lent.retain(|old| old.strong_count() > 0);
+        if in_use_snapshots.len() == in_use_snapshots.capacity() {
+            in_use_snapshots.retain(|old| old.strong_count() > 0);
         }
-        lent.push(Arc::downgrade(snapshot));
+        in_use_snapshots.push(Arc::downgrade(snapshot));
     }
 
     /// The sequence numbers of the snapshots that are being read, in order.
     fn seqnos(&self) -> Vec<SeqNo> {
-        let mut lent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        lent.retain(|old| old.strong_count() > 0);
+        let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        in_use_snapshots.retain(|old| old.strong_count() > 0);
         let mut seqnos: Vec<_> =
-            lent.iter().filter_map(|old| Some(old.upgrade()?.seqno())).collect();
+            in_use_snapshots.iter().filter_map(|old| Some(old.upgrade()?.seqno())).collect();
         seqnos.sort_unstable();
         seqnos.dedup();
         seqnos
     }
 }
 
-impl Open {
+impl OpenDatabase {
     /// Drops the versions of the tree that no reader needs. The guard proves that no new snapshot is being opened.
     pub(in crate::engine::fjall) fn drop_versions(&self, _: &MutexGuard<'_, ()>) -> Result<()> {
         let path = self.keyspace.path();
         let current = self.view().seqno();
-        let lent = self.lent.seqnos();
+        let in_use_snapshots = self.in_use_snapshots.seqnos();
         let mut versions = self.keyspace.tree.get_version_history_lock();
         let (mut read, mut dropped) = (Vec::new(), Ok(()));
-        for seqno in lent.into_iter().chain([current]) {
+        for seqno in in_use_snapshots.into_iter().chain([current]) {
             // Keeps the version of this snapshot, and newer ones.
             dropped = versions.maintenance(path, seqno);
             // The latest version must not be put back: dropping it another time would delete the manifest of the

@@ -61,7 +61,7 @@ proptest! {
         prop_assert_eq!(&left, &states[written - lost]);
         let bytes: usize = left.iter().map(|(key, value)| key.len() + value.len()).sum();
         prop_assert_eq!(engine.size().buffer_bytes, bytes as u64);
-        prop_assert_eq!(engine.crash(draw), 0, "what is up after a crash was durable");
+        prop_assert_eq!(engine.crash(draw), 0, "a second crash loses nothing");
     }
 }
 
@@ -76,7 +76,7 @@ fn a_fault_lasts_until_the_engine_is_reopened() {
 
     assert_eq!(put(&engine, "c", "3"), Err(Error::Full("test".into())));
     assert_eq!(engine.flush(), Err(Error::Full("test".into())));
-    assert_eq!(everything(&engine).len(), 2, "reads go on");
+    assert_eq!(everything(&engine).len(), 2, "reads still work");
     engine.reopen().unwrap();
     assert_eq!(everything(&engine).len(), 2, "flushed batches stay");
     put(&engine, "c", "3").unwrap();
@@ -84,7 +84,7 @@ fn a_fault_lasts_until_the_engine_is_reopened() {
     engine.fail_next_write(Error::Engine("test".into()), 1);
     put(&engine, "d", "4").unwrap_err();
     engine.reopen().unwrap();
-    assert_eq!(everything(&engine).len(), 2, "the unflushed batch went");
+    assert_eq!(everything(&engine).len(), 2, "the unflushed batch is lost");
 }
 
 #[test]

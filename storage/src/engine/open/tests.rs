@@ -36,8 +36,8 @@ fn a_directory_belongs_to_one_engine() {
     assert_eq!(marker, "stator engine 1 fjall\n");
     let error = claim(dir.path(), EngineKind::Sled).unwrap_err();
     assert!(matches!(error, Error::Io { kind: ErrorKind::InvalidInput, .. }));
-    let said = error.to_string();
-    assert!(said.contains("`fjall`") && said.contains("`sled`"), "{said}");
+    let message = error.to_string();
+    assert!(message.contains("`fjall`") && message.contains("`sled`"), "{message}");
 }
 
 #[test]

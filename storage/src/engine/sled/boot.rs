@@ -31,7 +31,7 @@ impl Boot {
     pub(super) fn begin_at(dir: &Path, current: Option<String>) -> Result<Self> {
         let path = dir.join(BOOT);
         let trusted = match fs::read_to_string(&path) {
-            Ok(noted) => current.as_deref() == Some(noted.trim()),
+            Ok(recorded) => current.as_deref() == Some(recorded.trim()),
             Err(e) if e.kind() == io::ErrorKind::NotFound => true,
             Err(e) => return Err(Error::io(format!("reading {}", path.display()), &e)),
         };

@@ -1,4 +1,4 @@
-//! What errors of sled mean for a replica.
+//! Converts errors of sled to storage errors.
 
 use crate::error::Error;
 use crate::key::hex;

@@ -77,12 +77,12 @@ fn no_blob_is_ever_written() {
 }
 
 /// Copies a directory of files and of directories of files.
-fn image(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let to = to.join(entry.file_name());
         if entry.path().is_dir() {
-            image(&entry.path(), &to);
+            copy_dir(&entry.path(), &to);
         } else {
             fs::copy(entry.path(), &to).unwrap();
         }
@@ -103,7 +103,7 @@ fn a_killed_process_leaves_a_prefix_with_all_flushed_batches() {
             continue;
         }
         let copy = TempDir::new().unwrap();
-        image(live.path(), copy.path());
+        copy_dir(live.path(), copy.path());
         let opened = open_small(copy.path(), EngineKind::Sled);
         assert!(opened.trusted, "the machine did not die");
         let mark = opened.engine.get(b"mark").unwrap().map_or(0, |value| value[0]);
@@ -119,11 +119,11 @@ fn a_killed_process_leaves_a_prefix_with_all_flushed_batches() {
 fn an_engine_that_was_open_when_the_machine_died_is_not_trusted() {
     let dir = TempDir::new().unwrap();
     let opened = || open(dir.path(), EngineKind::Sled, &EngineOptions::within(0)).unwrap().trusted;
-    assert!(opened(), "a new one");
-    assert!(opened(), "closed before");
+    assert!(opened(), "a new engine is trusted");
+    assert!(opened(), "a cleanly closed engine is trusted");
     fs::write(dir.path().join("boot"), "another boot\n").unwrap();
     assert!(!opened());
-    assert!(!opened(), "and it was closed, but never right");
+    assert!(!opened(), "a clean close does not restore trust");
     trust(dir.path()).unwrap();
     assert!(opened());
     trust(dir.path()).unwrap();
@@ -135,7 +135,7 @@ fn an_engine_that_could_not_be_synced_is_not_trusted() {
     let mut engine = engine(dir.path());
     put(&engine, b"a", b"1");
     engine.flush().unwrap();
-    let mut open = Open::new(&dir.path().join("other"), &EngineOptions::within(0)).unwrap();
+    let mut open = OpenDatabase::new(&dir.path().join("other"), &EngineOptions::within(0)).unwrap();
     // A device that cannot be synced.
     open.file = File::open("/dev/null").unwrap();
     engine.slot = Slot::new(open);
@@ -188,7 +188,7 @@ fn the_boot_is_recorded_while_the_engine_is_open() {
     let begin = |boot: Option<&str>| Boot::begin_at(dir.path(), boot.map(str::to_owned)).unwrap();
     let first = begin(Some("boot 1"));
     assert!(first.trusted());
-    assert!(begin(Some("boot 1")).trusted(), "the process was killed, the machine went on");
+    assert!(begin(Some("boot 1")).trusted(), "only the process was killed");
     first.end(dir.path()).unwrap();
     let second = begin(Some("boot 2"));
     assert!(second.trusted(), "the engine had been closed");
@@ -198,7 +198,7 @@ fn the_boot_is_recorded_while_the_engine_is_open() {
     assert!(!begin(Some("boot 3")).trusted());
     trust(dir.path()).unwrap();
     assert!(begin(None).trusted());
-    assert!(!begin(None).trusted(), "where no boot has an id, an open end is a death");
+    assert!(!begin(None).trusted(), "without boot ids, an unclean stop counts as a power loss");
 }
 
 #[test]

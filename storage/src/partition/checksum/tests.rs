@@ -70,11 +70,11 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
         leader.propose_each((0..20).map(|s| put(&format!("artist {s}"), 1, s)));
         leader.apply_all();
         let whole = checksum(leader.engine.as_ref(), &spec()).unwrap().unwrap();
-        let view = |_| leader.applier.view().unwrap().expect("it is whole");
+        let view = |_| leader.applier.view().unwrap().expect("the data is complete");
         let mut views: Vec<PartitionView> = (0..4).map(view).collect();
         assert!(views.iter().all(|view| view.index() == whole.index));
         let mut sum = |applier: &PartitionApplier, hashes: RangeInclusive<u64>, bytes_max| {
-            let mut summing = views.pop().expect("one for each time").sum(&hashes);
+            let mut summing = views.pop().expect("one view per call").sum(&hashes);
             let mut steps = 0;
             while summing.step(bytes_max).unwrap().is_some() {
                 steps += 1;
@@ -84,7 +84,7 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
             (summing.finish(applier).unwrap(), steps)
         };
         let (found, steps) = sum(&leader.applier, 0..=u64::MAX, 1);
-        assert_eq!((found, steps), (Some(whole), 21), "an item a step, and then none");
+        assert_eq!((found, steps), (Some(whole), 21), "one step per item, and a final empty one");
         let half = u64::MAX / 2;
         let parts = [0..=half, half + 1..=u64::MAX];
         let parts = parts.map(|part| sum(&leader.applier, part, 100).0.unwrap());
@@ -94,6 +94,10 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
         leader.propose_each([put("another", 1, 1)]);
         leader.apply_all();
         let later = sum(&leader.applier, 0..=u64::MAX, usize::MAX).0;
-        assert_eq!(later, has_snapshots.then_some(whole), "never that of another index");
+        assert_eq!(
+            later,
+            has_snapshots.then_some(whole),
+            "a view never returns the checksum of another index"
+        );
     }
 }

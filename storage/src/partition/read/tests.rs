@@ -10,7 +10,7 @@ use crate::engine::memory::MemoryEngine;
 use crate::item::Stamp;
 
 /// Engines of both modes with the artists `a` to `d`, each with 40 songs.
-fn libraries() -> Vec<Arc<MemoryEngine>> {
+fn engines_with_items() -> Vec<Arc<MemoryEngine>> {
     let engines = engines().map(|engine| {
         let mut leader = Leader::new(engine, &spec());
         for artist in ["a", "b", "c", "d"] {
@@ -57,7 +57,7 @@ fn pages(engine: &MemoryEngine, mut request: Query, expired: &mut Expired<'_>) -
 
 #[test]
 fn a_query_reads_one_partition_key_in_order() {
-    for engine in libraries() {
+    for engine in engines_with_items() {
         let forward = pages(&engine, query_of("b", ""), &mut never);
         assert_eq!(songs(&forward[0].items), (0..40).collect::<Vec<_>>());
         assert_eq!(forward.len(), 1);
@@ -75,14 +75,14 @@ fn a_query_reads_one_partition_key_in_order() {
 
 #[test]
 fn a_page_ends_at_its_deadline_with_its_position() {
-    for engine in libraries() {
+    for engine in engines_with_items() {
         let mut filtered = query_of("b", "");
         filtered.filter_expression = Some("v < :x".into());
         filtered.expression_attribute_values.insert(":x".into(), 20.into());
-        let mut looks = 0;
+        let mut checks = 0;
         let found = pages(&engine, filtered, &mut || {
-            looks += 1;
-            looks == 1
+            checks += 1;
+            checks == 1
         });
         assert_eq!(found.len(), 2);
         assert_eq!(found[0].scanned_count, ITEMS_BETWEEN_LOOKS);
@@ -93,7 +93,7 @@ fn a_page_ends_at_its_deadline_with_its_position() {
 
 #[test]
 fn a_scan_returns_every_item_over_all_partitions_segments_and_pages() {
-    for engine in libraries() {
+    for engine in engines_with_items() {
         let cut = key("b", 0).hash();
         let parts = [
             PartitionSpec { hash_end: cut - 1, ..spec() },
@@ -145,7 +145,7 @@ fn scan_page(engine: &MemoryEngine, parts: &[PartitionSpec], request: &Scan) -> 
 
 #[test]
 fn a_scan_reads_nothing_outside_of_its_partition() {
-    let engine = &libraries()[0];
+    let engine = &engines_with_items()[0];
     let hash = key("b", 0).hash();
     let only_b = PartitionSpec { hash_start: hash, hash_end: hash, ..spec() };
     let prepared = Scan::default().prepare(&schema()).unwrap();
@@ -154,11 +154,11 @@ fn a_scan_reads_nothing_outside_of_its_partition() {
     assert_eq!(stop, Stop::End { last_hash: hash });
     assert_eq!(page.finish(false).unwrap().count, 40);
 
-    let mut looks = 0;
+    let mut checks = 0;
     let mut page = prepared.page();
     let stop = scan(engine.as_ref(), &spec(), &prepared, &mut page, &mut || {
-        looks += 1;
-        looks == 2
+        checks += 1;
+        checks == 2
     });
     assert_eq!(stop, Ok(Stop::Expired));
     assert_eq!(page.scanned_count(), 2 * ITEMS_BETWEEN_LOOKS);
@@ -166,7 +166,7 @@ fn a_scan_reads_nothing_outside_of_its_partition() {
 
 #[test]
 fn a_scan_that_started_before_the_partition_reads_all_of_it() {
-    let engine = &libraries()[0];
+    let engine = &engines_with_items()[0];
     let mut artists = ["a", "b", "c", "d"];
     artists.sort_by_key(|artist| key(artist, 0).hash());
     let [.., before, last] = artists;
@@ -183,7 +183,7 @@ fn a_scan_that_started_before_the_partition_reads_all_of_it() {
 
 #[test]
 fn reads_outside_of_the_partition_are_refused() {
-    let engine = &libraries()[0];
+    let engine = &engines_with_items()[0];
     let hash = key("b", 0).hash();
     let below = PartitionSpec { hash_end: hash - 1, ..spec() };
     let moved = ReadError::Moved { generation: 3 };
@@ -199,7 +199,7 @@ fn reads_outside_of_the_partition_are_refused() {
 
 #[test]
 fn the_error_of_a_page_is_returned() {
-    let engine = &libraries()[0];
+    let engine = &engines_with_items()[0];
     let stored = item_key(7, &key("b", 3));
     let no_item = EncodedItem::from_bytes(Bytes::from_static(b"no item"));
     let sealed = StoredItem { stamp: Stamp::local(1), serialized: None, item: no_item };
@@ -214,7 +214,7 @@ fn the_error_of_a_page_is_returned() {
 
 #[test]
 fn the_fault_for_a_corrupt_item_names_its_key() {
-    let engine = &libraries()[0];
+    let engine = &engines_with_items()[0];
     let stored = item_key(7, &key("b", 3));
     let mut batch = Batch::default();
     batch.put(stored.clone(), Bytes::from_static(b"\x01\x00 damaged"));

@@ -6,14 +6,18 @@ use super::*;
 fn a_growing_file_is_synced_until_it_is_complete() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("7");
-    let mut made = File::create(&path).unwrap();
-    let mut growing = Growing { file: File::open(&path).unwrap(), synced_bytes: 0, checks: 0 };
+    let mut writer = File::create(&path).unwrap();
+    let mut growing = GrowingFile { file: File::open(&path).unwrap(), synced_bytes: 0, checks: 0 };
     let piece = vec![7; PIECE_BYTES as usize];
     for pieces in 1..4 {
-        made.write_all(&piece[1..]).unwrap();
+        writer.write_all(&piece[1..]).unwrap();
         assert!(growing.sync_grown());
-        assert_eq!(growing.synced_bytes, (pieces - 1) * PIECE_BYTES, "it is not worth it yet");
-        made.write_all(&piece[..1]).unwrap();
+        assert_eq!(
+            growing.synced_bytes,
+            (pieces - 1) * PIECE_BYTES,
+            "the file has not grown enough"
+        );
+        writer.write_all(&piece[..1]).unwrap();
         assert!(growing.sync_grown());
         assert_eq!(growing.synced_bytes, pieces * PIECE_BYTES);
     }
@@ -34,6 +38,6 @@ fn the_thread_ends_by_itself_and_can_start_again() {
             }
             sleep(INTERVAL);
         }
-        assert!(!early_sync.is_running.load(Ordering::Acquire), "it goes on for nothing");
+        assert!(!early_sync.is_running.load(Ordering::Acquire), "the idle thread did not stop");
     }
 }

@@ -51,7 +51,7 @@ pub(in super::super) fn cut_at_damage(dir: &Path, data: &Path) -> Result<u64> {
         let mut batches = Batches::open(&path)?;
         if let Err(damage) = batches.read_all(&path) {
             let Error::Corruption { .. } = damage else { return Err(damage) };
-            let lost_bytes = cut(dir, data, number, batches.whole_bytes)?;
+            let lost_bytes = cut(dir, data, number, batches.complete_bytes)?;
             let aside = dir.join(ASIDE);
             tracing::error!(
                 %damage, lost_bytes, aside = %aside.display(),
@@ -118,13 +118,17 @@ struct Batches {
     /// The number of bytes read.
     position: u64,
     /// The end of the last complete batch.
-    whole_bytes: u64,
+    complete_bytes: u64,
 }
 
 impl Batches {
     fn open(path: &Path) -> Result<Self> {
         let file = File::open(path).map_err(|e| context("opening", path, &e))?;
-        Ok(Self { reader: BufReader::with_capacity(256 << 10, file), position: 0, whole_bytes: 0 })
+        Ok(Self {
+            reader: BufReader::with_capacity(256 << 10, file),
+            position: 0,
+            complete_bytes: 0,
+        })
     }
 
     /// Reads up to the zeros at the end.
@@ -134,15 +138,15 @@ impl Batches {
     fn read_all(&mut self, path: &Path) -> Result<()> {
         let mut read = || {
             while self.read_batch()? {
-                self.whole_bytes = self.position;
+                self.complete_bytes = self.position;
             }
             // A journal is sealed only when it is full.
-            if self.whole_bytes == 0 { Err(damage("it is empty")) } else { Ok(()) }
+            if self.complete_bytes == 0 { Err(damage("it is empty")) } else { Ok(()) }
         };
         let read = read();
         read.map_err(|e| match Error::unreadable(path.display().to_string(), "reading", &e) {
             Error::Corruption { place, message, .. } => {
-                Error::Corruption { place, offset: self.whole_bytes, message }
+                Error::Corruption { place, offset: self.complete_bytes, message }
             }
             other => other,
         })

@@ -83,7 +83,7 @@ fn deletes_of_an_earlier_process_are_counted() {
         delete(&*engine, 7, 2_000);
         drop(engine);
         if is_flushed {
-            let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+            let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
             open.keyspace.rotate_memtable_and_wait().unwrap();
         }
         let engine = open_small(dir.path(), EngineKind::Fjall).engine;
@@ -98,7 +98,7 @@ fn in_small_files() -> TempDir {
     let engine = open_small(dir.path(), EngineKind::Fjall).engine;
     (6..9).for_each(|table| fill(&*engine, table, 100));
     drop(engine);
-    let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     open.keyspace.rotate_memtable_and_wait().unwrap();
     open.keyspace.tree.major_compact(100_000, 0).unwrap();
     dir
@@ -123,7 +123,7 @@ fn ranges_are_discarded_without_a_write() {
     };
     let [lower, left, upper] = counts(&*engine);
     assert!(left < 15, "{left} items are left");
-    assert_eq!([lower, upper], [100, 100], "they are others'");
+    assert_eq!([lower, upper], [100, 100], "other tables keep their items");
     // If a crash restores keys from the journal, it also restores the deletes that follow.
     delete(&*engine, 7, 100);
     drop(engine);
@@ -134,7 +134,7 @@ fn ranges_are_discarded_without_a_write() {
 #[test]
 fn the_output_of_a_failed_compaction_is_removed() {
     let dir = in_small_files();
-    let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     let before = (sorted_bytes(dir.path()), bytes_on_disk(dir.path()).unwrap());
     fs::write(open.tables_dir().join("999999"), vec![1; 1 << 20]).unwrap();
     assert!(bytes_on_disk(dir.path()).unwrap() >= before.1 + (1 << 20));
@@ -156,7 +156,7 @@ fn the_output_of_a_failed_compaction_is_removed() {
         !open.tables_dir().join("999999").exists()
     };
     assert!((0..1_000).any(|_| is_removed()));
-    assert!(sorted_bytes(dir.path()) >= before.0, "the others stay");
+    assert!(sorted_bytes(dir.path()) >= before.0, "the files in use stay");
 }
 
 #[test]

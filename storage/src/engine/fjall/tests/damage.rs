@@ -8,7 +8,7 @@ use crate::engine::noted_damage;
 /// Three journals instead of one, the first two sealed. Each has at least two batches.
 fn sealed(crash: &Crash) -> TempDir {
     let dir = TempDir::new().unwrap();
-    image(crash.dir.path(), dir.path());
+    copy_dir(crash.dir.path(), dir.path());
     let bytes = fs::read(dir.path().join("data/0.jnl")).unwrap();
     let pieces = [(0, 3), (3, 6), (6, BATCHES)];
     for (number, (from, to)) in pieces.into_iter().enumerate() {
@@ -62,7 +62,7 @@ fn a_damaged_sealed_journal_loses_only_the_batches_from_there_on() {
             assert_eq!(prefix(&*opened.engine), kept, "{what} of journal {number}");
             assert!(opened.cut_bytes > 0, "{what} of journal {number}");
             let aside = |number| dir.path().join(format!("refused/{number}.jnl"));
-            assert!(fs::read(aside(number)).unwrap() == bytes, "not kept");
+            assert!(fs::read(aside(number)).unwrap() == bytes, "the original journal was not kept");
             assert!(aside(2).exists() && !journal_path(&dir, 2).exists());
 
             // The engine works, and the journals that were set aside do not reappear.
@@ -91,7 +91,7 @@ fn journals_that_are_in_use_are_not_cut() {
 
 /// An engine whose items are all in one sorted file that was not read yet, and that file.
 fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
-    let (open, _) = Open::new(dir.path(), &EngineOptions::default()).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     for n in 0..200u8 {
         let mut changes = open.db.batch();
         changes.insert(&open.keyspace, [n], [n; 1_000]);
@@ -124,8 +124,8 @@ fn a_damaged_sorted_file_is_reported_as_corruption() {
         damage(&fs::File::options().write(true).open(&path).unwrap()).unwrap();
         let found = engine.find_damage().unwrap().expect(what);
         assert_eq!((&found.file, &found.near[..]), (&path, &[0][..]), "{what}");
-        let noted = noted_damage(dir.path()).expect(what);
-        assert!(noted.contains(path.to_str().unwrap()) && noted.contains(&found.message));
+        let recorded = noted_damage(dir.path()).expect(what);
+        assert!(recorded.contains(path.to_str().unwrap()) && recorded.contains(&found.message));
         let read = engine.get(&[0]);
         assert!(matches!(read, Err(Error::Corruption { .. })), "{what}: {read:?}");
         let scanned = engine

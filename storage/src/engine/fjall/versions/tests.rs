@@ -7,7 +7,7 @@ use super::*;
 use crate::engine::fjall::*;
 
 /// Overwrites 50 items of 2 KB.
-fn write(open: &Open, n: u32) -> bool {
+fn write(open: &OpenDatabase, n: u32) -> bool {
     let mut changes = open.db.batch();
     for item in 0..50u8 {
         changes.insert(&open.keyspace, [1, item], n.to_be_bytes().repeat(500));
@@ -15,7 +15,7 @@ fn write(open: &Open, n: u32) -> bool {
     open.commit(changes).unwrap()
 }
 
-fn read(open: &Open, view: &fjall::Snapshot) -> Vec<u32> {
+fn read(open: &OpenDatabase, view: &fjall::Snapshot) -> Vec<u32> {
     let range = KeyRange { start: Bytes::from_static(&[1]), end: None };
     let mut found = Vec::new();
     let mut visit = |_, value: Bytes| {
@@ -30,7 +30,7 @@ fn read(open: &Open, view: &fjall::Snapshot) -> Vec<u32> {
 fn a_long_read_keeps_only_the_memtables_of_its_snapshot() {
     let dir = TempDir::new().unwrap();
     let options = EngineOptions { buffer_bytes: 4 << 20, ..EngineOptions::default() };
-    let (open, _) = Open::new(dir.path(), &options).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     write(&open, 7);
     let early = open.view();
     let mut highest = 0;
@@ -57,7 +57,7 @@ fn a_long_read_keeps_only_the_memtables_of_its_snapshot() {
 fn a_snapshot_of_the_latest_version_does_not_delete_the_manifest() {
     let dir = TempDir::new().unwrap();
     let options = EngineOptions { buffer_bytes: 4 << 20, ..EngineOptions::default() };
-    let (open, _) = Open::new(dir.path(), &options).unwrap();
+    let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     write(&open, 1);
     open.rotate(&open.commits.lock().unwrap()).unwrap();
     while open.keyspace.tree.sealed_memtable_count() > 0 {
@@ -65,12 +65,12 @@ fn a_snapshot_of_the_latest_version_does_not_delete_the_manifest() {
     }
     write(&open, 2);
     // Reads of the latest version, while views are renewed.
-    let read_on = [open.view(), open.view()];
+    let readers = [open.view(), open.view()];
     for _ in 0..3 {
         open.release().unwrap();
     }
-    assert_eq!(read(&open, &read_on[0]), [2; 50]);
-    drop((read_on, open));
-    let (open, _) = Open::new(dir.path(), &options).unwrap();
+    assert_eq!(read(&open, &readers[0]), [2; 50]);
+    drop((readers, open));
+    let (open, _) = OpenDatabase::new(dir.path(), &options).unwrap();
     assert_eq!(read(&open, &open.view()), [2; 50]);
 }

@@ -1,0 +1,160 @@
+//! How far a partition has received the changes of others (R20).
+//!
+//! A *source* is a partition of another region whose range overlaps with that of this partition. Each delivery contains
+//! the number of earlier deliveries. So a repeated delivery, or one from a former leader of the source, does not fit
+//! and is refused. The state of a source is in the same entry as its delivery, so every later leader knows it.
+//!
+//! ```text
+//! format 1 · epoch 8 · deliveries 8 · heard until 8 · knows until 8 · first hash 8 · last hash 8 · is whole 1 · length 4 · place · crc32 of the key and all before
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::{BufMut, Bytes};
+use stator_model::limits::PLACE_BYTES_MAX;
+
+use super::regions::{self, OtherRegion};
+use crate::engine::{Direction, Reader};
+use crate::error::{Error, Result};
+use crate::item::Region;
+use crate::key::EngineKey;
+use crate::machine::GroupId;
+use crate::partition::cursor::{self, Cursor, KeyedRecord};
+use crate::partition::spec::PartitionSpec;
+
+/// The format that is written, and the newest one that can be read.
+pub const FORMAT: u8 = 1;
+
+/// Identifies a source: its region, and its group there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SourceName {
+    /// The region.
+    pub region: Region,
+    /// The group.
+    pub group: u64,
+}
+
+/// The state that a partition stores for a source. Partitions also send this to each other.
+pub use stator_model::api::SourceState as Source;
+
+/// The sources of a partition.
+pub type Sources = BTreeMap<SourceName, Source>;
+
+/// The progress of replication from a region into a range.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Heard {
+    /// The lowest [`Source::heard_until`] of all sources in the range.
+    pub until: u64,
+    /// The lowest [`Source::knows_until`] of all sources in the range.
+    pub knows: u64,
+    /// Whether [`Source::is_whole`] is true for all sources in the range.
+    pub is_whole: bool,
+}
+
+impl SourceName {
+    /// The engine key of this source's state.
+    #[must_use]
+    pub fn key(&self, group: GroupId) -> Bytes {
+        EngineKey::Source { group, source: self.group, region: self.region }.encode()
+    }
+}
+
+/// Encodes the state of a source for this engine key.
+#[must_use]
+pub fn encode(source: &Source, key: &[u8]) -> Bytes {
+    let mut out = vec![FORMAT];
+    let Source { epoch, deliveries, heard_until, knows_until, first_hash, last_hash, .. } = *source;
+    for number in [epoch, deliveries, heard_until, knows_until, first_hash, last_hash] {
+        out.put_u64(number);
+    }
+    out.put_u8(u8::from(source.is_whole));
+    cursor::put_long(&mut out, &source.place);
+    cursor::close(key, out)
+}
+
+/// Decodes the state of a source that was read under an engine key.
+///
+/// # Errors
+/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is newer than this
+/// code.
+pub fn decode(key: &[u8], value: &Bytes) -> Result<Source> {
+    let place = KeyedRecord("source", key);
+    let mut cursor = cursor::open(key, value, FORMAT, place)?;
+    parse(&mut cursor)
+        .filter(|_| cursor.is_empty())
+        .ok_or_else(|| Error::corruption(place.to_string(), 0, "not a source"))
+}
+
+fn parse(cursor: &mut Cursor) -> Option<Source> {
+    Some(Source {
+        epoch: cursor.u64()?,
+        deliveries: cursor.u64()?,
+        heard_until: cursor.u64()?,
+        knows_until: cursor.u64()?,
+        knows_yours_until: 0,
+        latest: 0,
+        first_hash: cursor.u64()?,
+        last_hash: cursor.u64()?,
+        is_whole: regions::flag(cursor)?,
+        place: cursor.long().filter(|place| place.len() <= PLACE_BYTES_MAX)?,
+    })
+}
+
+/// The states of all sources of a partition.
+///
+/// # Errors
+/// Those of [`decode`], or a fault of the engine.
+pub fn read(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Sources> {
+    let mut sources = Sources::new();
+    reader.scan(&spec.ranges().sources, Direction::Forward, &mut |key, value| {
+        if let EngineKey::Source { source: group, region, .. } = EngineKey::decode(&key)? {
+            sources.insert(SourceName { region, group }, decode(&key, &value)?);
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(sources)
+}
+
+/// The progress of replication from a region into a partition. It is zero until sources cover the whole range. A
+/// partition of a global index receives from all partitions of its table.
+#[must_use]
+pub fn heard(sources: &Sources, from: &OtherRegion, spec: &PartitionSpec) -> Heard {
+    let known = sources.iter().filter(|(name, _)| name.region == from.name);
+    let mut known: Vec<&Source> =
+        known.map(|(_, source)| source).filter(|source| source.epoch == from.epoch).collect();
+    known.sort_unstable_by_key(|source| source.first_hash);
+    let mut heard = Heard { until: u64::MAX, knows: u64::MAX, is_whole: true };
+    let (first, last) =
+        if spec.is_index() { (0, u64::MAX) } else { (spec.hash_start, spec.hash_end) };
+    // The first hash that no source has covered yet; `None` once the whole range is covered.
+    let mut next = Some(first);
+    for source in known {
+        let is_before = next.is_none_or(|next| source.last_hash < next);
+        if is_before || next.is_some_and(|next| source.first_hash > next) {
+            continue;
+        }
+        heard.until = heard.until.min(source.heard_until);
+        heard.knows = heard.knows.min(source.knows_until);
+        heard.is_whole &= source.is_whole;
+        next = source.last_hash.checked_add(1).filter(|next| *next <= last);
+    }
+    if next.is_none() { heard } else { Heard::default() }
+}
+
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
+/// to the same bytes.
+///
+/// # Panics
+/// If it does not.
+pub fn fuzz_decode(data: &[u8]) -> Option<Source> {
+    let key = SourceName { region: Region::default(), group: 7 }.key(GroupId(7));
+    let _ = decode(&key, &Bytes::copy_from_slice(data));
+    let value = cursor::close(&key, data.to_vec());
+    let source = decode(&key, &value).ok()?;
+    assert_eq!(encode(&source, &key), value, "{source:?}");
+    Some(source)
+}
+
+#[cfg(test)]
+mod tests;

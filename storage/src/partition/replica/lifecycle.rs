@@ -1,0 +1,245 @@
+//! The start of a replica on a node, and its deletion.
+//!
+//! A replica of a new group starts with an empty range and an artificial first index (R14), because nobody can send it
+//! a snapshot. If the log already knows the group, but the engine was rebuilt, the replica starts by waiting for a
+//! snapshot. In both cases, the replica's record and its applied record are written in one batch.
+//!
+//! A deletion takes several steps. First, the applied record marks the range as unusable. Then the items are deleted,
+//! some at a time, and the two records together with the last of them. Until then, the range cannot be used again
+//! (R19). Before this, [`discard`] makes the engine remove whole files of these ranges, because deletes need disk space
+//! themselves, and free none before the engine compacts.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use stator_model::key::KeyRange;
+
+use super::record::{self, AppliedRecord, ReplicaState};
+use super::spec::{PartitionSpec, list_specs, put_spec};
+use crate::engine::{Batch, Direction, Engine, Reader};
+use crate::error::{Error, Result};
+use crate::key::{EngineKey, PartitionRanges, partition_ranges};
+use crate::machine::{AppliedMark, GroupId};
+
+/// Starts a replica: an empty one at this mark, which the founder of the group has chosen, or without a mark one that
+/// waits for a snapshot. Does nothing if the replica has already started with the same record.
+///
+/// # Errors
+/// `Error::Corruption` if the range overlaps with that of another replica on this node, which has to be deleted first;
+/// if this replica has started with another record, or is being deleted; or if it should start empty but its range has
+/// items. Otherwise, a fault of the engine.
+pub fn initialise(
+    engine: &dyn Engine,
+    spec: &PartitionSpec,
+    first: Option<&AppliedMark>,
+) -> Result<()> {
+    initialise_one(engine, &list_specs(engine)?, spec, first)
+}
+
+/// Like [`initialise`], for many replicas, each with its first mark, if it has one. Reads the existing replicas only
+/// once.
+///
+/// # Errors
+/// As for [`initialise`]. The replicas before the one that failed have started.
+pub fn initialise_all(
+    engine: &dyn Engine,
+    replicas: &[(PartitionSpec, Option<AppliedMark>)],
+) -> Result<()> {
+    let mut existing = list_specs(engine)?;
+    for (spec, first) in replicas {
+        initialise_one(engine, &existing, spec, first.as_ref())?;
+        existing.push(spec.clone());
+    }
+    Ok(())
+}
+
+/// Starts a replica, given the existing ones.
+fn initialise_one(
+    engine: &dyn Engine,
+    existing: &[PartitionSpec],
+    spec: &PartitionSpec,
+    first: Option<&AppliedMark>,
+) -> Result<()> {
+    let fault = |what: String| {
+        Err(Error::corruption(format!("the replica of group {}", spec.group.0), 0, what))
+    };
+    for other in existing {
+        if other.group == spec.group {
+            let record = AppliedRecord::expect(engine, spec.group)?;
+            return if other == spec && record.state != ReplicaState::Deleting {
+                Ok(())
+            } else {
+                fault("the node has it with another record, or is deleting it".into())
+            };
+        }
+        if other.overlaps(spec) {
+            return fault(format!("its range overlaps that of group {}", other.group.0));
+        }
+    }
+    let mut record = AppliedRecord::worthless(ReplicaState::AwaitingSnapshot, spec.generation);
+    if let Some(mark) = first {
+        // Existing items would not be counted, and would be on this replica only.
+        let mut found = Batch::default();
+        stage_deletes(engine, &mut spec.ranges().in_order(), 1, &mut found)?;
+        if !found.changes.is_empty() {
+            return fault("it is new, but there are items in its range".into());
+        }
+        record.state = ReplicaState::Serving;
+        record.mark = mark.clone();
+    }
+    let mut batch = Batch::default();
+    put_spec(&mut batch, spec)?;
+    record.put(spec.group, &mut batch);
+    engine.write(&batch)
+}
+
+/// The deletion of a replica that has no applier any more, including its records. Data of other replicas on this node
+/// is not touched.
+///
+/// Each step continues where the last one has stopped. An engine may keep deleted keys for a while, and starting from
+/// the beginning would read all of them. Every step increases a counter in the applied record, so that a step which
+/// finds an earlier one lost starts again.
+#[derive(Clone, Debug)]
+pub struct Deletion {
+    spec: PartitionSpec,
+    /// The ranges to delete, in order, and what is left of them.
+    ranges: Vec<KeyRange>,
+    left: VecDeque<KeyRange>,
+    /// The step counter in the applied record after the last step; `None` before the first one.
+    steps: Option<u64>,
+}
+
+impl Deletion {
+    /// The deletion of a replica. `existing` has the replicas on this node, which may include this one. Replicas that start
+    /// there later have other ranges, as long as this deletion is not complete.
+    #[must_use]
+    pub fn new(existing: &[PartitionSpec], spec: PartitionSpec) -> Self {
+        let PartitionRanges { settings, change_log, sources, changes, expiry, .. } = spec.ranges();
+        let mut ranges = vec![settings, change_log, sources, changes, expiry];
+        for (first, last) in own_hashes(existing, &spec) {
+            let own = partition_ranges(spec.group, spec.table_id, first, last);
+            ranges.extend(own.of_hashes::<Vec<_>>());
+        }
+        Self { spec, ranges, left: VecDeque::new(), steps: None }
+    }
+
+    /// The replica's group.
+    #[must_use]
+    pub const fn group(&self) -> GroupId {
+        self.spec.group
+    }
+
+    /// Marks the replica as being deleted.
+    ///
+    /// # Errors
+    /// A fault of the engine, or a corrupt record.
+    pub fn mark(&self, engine: &dyn Engine) -> Result<()> {
+        let mut batch = Batch::default();
+        self.count_step(self.stored_steps(engine)? + 1, &mut batch);
+        engine.write(&batch)
+    }
+
+    /// The step counter in the applied record.
+    fn stored_steps(&self, engine: &dyn Engine) -> Result<u64> {
+        let record = AppliedRecord::read(engine, self.spec.group)?;
+        Ok(record.map_or(0, |record| record.install_steps))
+    }
+
+    fn count_step(&self, steps: u64, batch: &mut Batch) {
+        let mut record = AppliedRecord::worthless(ReplicaState::Deleting, self.spec.generation);
+        record.install_steps = steps;
+        record.put(self.spec.group, batch);
+    }
+
+    /// Deletes up to `limit` keys. Returns true when the replica is deleted completely.
+    ///
+    /// # Errors
+    /// A fault of the engine, or a corrupt record. The next step continues.
+    pub fn step(&mut self, engine: &dyn Engine, limit: usize) -> Result<bool> {
+        let group = self.spec.group;
+        let stored = self.stored_steps(engine)?;
+        if self.steps != Some(stored) {
+            self.left = self.ranges.iter().cloned().collect();
+        }
+        let mut batch = Batch::default();
+        self.count_step(stored + 1, &mut batch);
+        stage_deletes(engine, &mut self.left, limit, &mut batch)?;
+        let is_over = self.left.is_empty();
+        if is_over {
+            batch.delete(record::key_of(group));
+            batch.delete(EngineKey::Replica { group }.encode());
+        }
+        // The step counts only if it is written.
+        self.steps = None;
+        engine.write(&batch)?;
+        self.steps = Some(stored + 1);
+        Ok(is_over)
+    }
+}
+
+/// Frees the disk space that the engine can free at once, without writing. All deletions then start again, because
+/// older versions of deleted keys may reappear. Before this, the removal of the replicas must be durable, in the log or
+/// in the engine.
+///
+/// # Errors
+/// A fault of the engine.
+pub fn discard(engine: &dyn Engine, deletions: &mut [Deletion]) -> Result<()> {
+    deletions.iter_mut().for_each(|deletion| deletion.steps = None);
+    let ranges = deletions.iter().flat_map(|deletion| &deletion.ranges).cloned();
+    engine.discard(&ranges.collect::<Vec<_>>())
+}
+
+/// Adds deletes for the first keys of some ranges to a batch: at most `limit`, but at least one. The ranges then start
+/// after these keys.
+pub(in crate::partition) fn stage_deletes(
+    reader: &dyn Reader,
+    ranges: &mut VecDeque<KeyRange>,
+    limit: usize,
+    batch: &mut Batch,
+) -> Result<()> {
+    let mut room = limit.max(1);
+    while let Some(range) = ranges.front_mut() {
+        let mut last = Bytes::new();
+        reader.scan(range, Direction::Forward, &mut |key: Bytes, _| {
+            last = key.clone();
+            batch.delete(key);
+            room -= 1;
+            Ok(if room > 0 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+        if room == 0 {
+            range.start = [&last[..], &[0]].concat().into();
+            return Ok(());
+        }
+        ranges.pop_front();
+    }
+    Ok(())
+}
+
+/// The hashes of a partition that no other replica on this node owns: ranges in order, with both ends included.
+fn own_hashes(existing: &[PartitionSpec], spec: &PartitionSpec) -> Vec<(u64, u64)> {
+    let is_other = |other: &&PartitionSpec| other.group != spec.group && other.overlaps(spec);
+    let mut others: Vec<&PartitionSpec> = existing.iter().filter(is_other).collect();
+    others.sort_by_key(|other| other.hash_start);
+    let mut ranges = Vec::new();
+    // The first hash that is not handled yet; `None` after the last one.
+    let mut next = Some(spec.hash_start);
+    for other in others {
+        let Some(first) = next else { break };
+        if let Some(last) = other.hash_start.checked_sub(1)
+            && first <= last
+        {
+            ranges.push((first, last));
+        }
+        next = other.hash_end.checked_add(1).map(|after| after.max(first));
+    }
+    if let Some(first) = next
+        && first <= spec.hash_end
+    {
+        ranges.push((first, spec.hash_end));
+    }
+    ranges
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,7 @@
+//! The state of a replica besides its items, and its start and deletion.
+
+pub mod generation;
+pub mod lifecycle;
+pub mod record;
+pub mod settings;
+pub mod spec;

@@ -1,0 +1,189 @@
+//! The applied record: the state of a replica, which the engine stores in the same batches as its items.
+//!
+//! It contains the last applied entry ([`AppliedMark`], R12), the partition's counters and highest stamp after this
+//! entry, and whether the range contains the partition at all. While a replica waits for a snapshot or installs one,
+//! its range may contain anything or nothing.
+//!
+//! ```text
+//! version 1 · state 1 · index 8 · term 8 · generation 8 · highest stamp 8 · item count 8 · size in bytes 8
+//! · complete from 8 · install steps 8 · count of voters 2, each 8 · crc32 of the key and all before
+//! ```
+
+use bytes::{BufMut, Bytes};
+
+use super::spec::MEMBERS_MAX;
+use crate::engine::{Batch, Reader};
+use crate::error::{Error, Result};
+use crate::key::EngineKey;
+use crate::machine::{AppliedMark, GroupId};
+use crate::partition::cursor::{self, Cursor};
+
+/// The format that is written, and the newest one that can be read.
+pub const FORMAT: u8 = 1;
+
+/// The state of the data in a replica's range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaState {
+    /// The partition as of the applied index, once this index has reached [`AppliedRecord::complete_from`].
+    Serving,
+    /// No usable data: the replica waits for its first snapshot, or a crash has interrupted the installation of one.
+    /// The installation has to start again.
+    AwaitingSnapshot,
+    /// No usable data: the range is being deleted, and then the replica.
+    Deleting,
+}
+
+/// The number and size of a partition's items.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// The number of items.
+    pub item_count: u64,
+    /// Their total size in bytes, as DynamoDB calculates it.
+    pub size_bytes: u64,
+}
+
+/// The state of a replica that the engine stores besides its items.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedRecord {
+    /// The state of the data in the range.
+    pub state: ReplicaState,
+    /// The last applied entry: index 0 while the range has no usable data.
+    pub mark: AppliedMark,
+    /// The partition's generation.
+    pub generation: u64,
+    /// The greatest time of an applied stamp.
+    pub highest_stamp: u64,
+    /// The number and size of the items.
+    pub counters: Counters,
+    /// From this applied index on, the range contains the partition as of one index. Before that, the items may be as
+    /// of different indexes, because they are from a snapshot that was taken during writes (R18).
+    pub complete_from: u64,
+    /// Counts all steps of installations and deletions. If an installation finds another value than its own, the engine
+    /// has lost one of its batches.
+    pub install_steps: u64,
+}
+
+impl AppliedRecord {
+    /// The record of a replica without usable data.
+    #[must_use]
+    pub fn worthless(state: ReplicaState, generation: u64) -> Self {
+        Self {
+            state,
+            mark: AppliedMark::default(),
+            generation,
+            highest_stamp: 0,
+            counters: Counters::default(),
+            complete_from: 0,
+            install_steps: 0,
+        }
+    }
+
+    /// Whether the range contains the partition as of the applied index.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.state == ReplicaState::Serving && self.mark.index >= self.complete_from
+    }
+
+    /// Encodes the value for [`AppliedRecord::decode`].
+    #[must_use]
+    pub fn encode(&self, group: GroupId) -> Bytes {
+        let mut out = vec![FORMAT];
+        out.put_u8(match self.state {
+            ReplicaState::Serving => 1,
+            ReplicaState::AwaitingSnapshot => 2,
+            ReplicaState::Deleting => 3,
+        });
+        for number in [
+            self.mark.index,
+            self.mark.term,
+            self.generation,
+            self.highest_stamp,
+            self.counters.item_count,
+            self.counters.size_bytes,
+            self.complete_from,
+            self.install_steps,
+        ] {
+            out.put_u64(number);
+        }
+        cursor::put_numbers(&mut out, &self.mark.voters);
+        cursor::close(&key_of(group), out)
+    }
+
+    /// Reads the applied record of a group's replica.
+    ///
+    /// # Errors
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than this code.
+    pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
+        let place = format!("the applied record of group {}", group.0);
+        let mut cursor = cursor::open(&key_of(group), value, FORMAT, &place)?;
+        Self::parse(&mut cursor)
+            .filter(|_| cursor.is_empty())
+            .ok_or_else(|| Error::corruption(place, 0, "not an applied record"))
+    }
+
+    fn parse(cursor: &mut Cursor) -> Option<Self> {
+        let state = match cursor.u8()? {
+            1 => ReplicaState::Serving,
+            2 => ReplicaState::AwaitingSnapshot,
+            3 => ReplicaState::Deleting,
+            _ => return None,
+        };
+        let (index, term) = (cursor.u64()?, cursor.u64()?);
+        Some(Self {
+            state,
+            generation: cursor.u64()?,
+            highest_stamp: cursor.u64()?,
+            counters: Counters { item_count: cursor.u64()?, size_bytes: cursor.u64()? },
+            complete_from: cursor.u64()?,
+            install_steps: cursor.u64()?,
+            mark: AppliedMark { index, term, voters: cursor.numbers(MEMBERS_MAX)? },
+        })
+    }
+
+    /// The record of a group's replica, if the engine has one.
+    ///
+    /// # Errors
+    /// Those of [`AppliedRecord::decode`], or a fault of the engine.
+    pub fn read(reader: &dyn Reader, group: GroupId) -> Result<Option<Self>> {
+        let value = reader.get(&key_of(group))?;
+        value.map(|value| Self::decode(group, &value)).transpose()
+    }
+
+    /// The record of a replica that must have one.
+    pub(in crate::partition) fn expect(reader: &dyn Reader, group: GroupId) -> Result<Self> {
+        Self::read(reader, group)?.ok_or_else(|| {
+            Error::corruption(
+                format!("the applied record of group {}", group.0),
+                0,
+                "the engine has none",
+            )
+        })
+    }
+
+    /// Adds the record to the batch with the data that it describes.
+    pub fn put(&self, group: GroupId, batch: &mut Batch) {
+        batch.put(key_of(group), self.encode(group));
+    }
+}
+
+/// The engine key of the record.
+pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
+    EngineKey::Applied { group }.encode()
+}
+
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
+/// to the same bytes.
+///
+/// # Panics
+/// If it does not.
+pub fn fuzz_decode(data: &[u8]) -> Option<AppliedRecord> {
+    let group = GroupId(7);
+    let _ = AppliedRecord::decode(group, &Bytes::copy_from_slice(data));
+    let value = cursor::close(&key_of(group), data.to_vec());
+    let record = AppliedRecord::decode(group, &value).ok()?;
+    assert_eq!(record.encode(group), value, "{record:?}");
+    Some(record)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,349 @@
+//! A partition's settings: what it stores besides its items, and for which consumers.
+//!
+//! They come from the table's record in the catalog, as [`TableSettings`]. A partition applies them with an entry of
+//! its own log (R10). So every replica, and every later leader, knows with which entry a stream begins and ends.
+//!
+//! ```text
+//! format 1 · version 8 · count of streams 2, each: label 8 · view 1 · first entry 8 · last entry 8, or all ones
+//! · expiry 1 (0 none, 1 some items are not queued yet, 2 all are) · if there is any: the attribute
+//! · in format 2, of a table of several regions, or with global indexes: forwarded until 8 · count of regions 1 (0 or 1) · its regions · of
+//! each global index: epoch 8 · name · partition key · sort key, or type 0 · projection, as in `spec`
+//! · crc32 of the key and all before
+//! ```
+
+use bytes::{BufMut, Bytes};
+use stator_model::EncodedItem;
+use stator_model::limits::{
+    GLOBAL_INDEXES_MAX, KEY_ATTRIBUTE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MAX,
+};
+use stator_model::schema::{GlobalIndex, StreamView};
+
+use super::spec;
+use crate::engine::Reader;
+use crate::error::{Error, Result};
+use crate::key::EngineKey;
+use crate::machine::GroupId;
+use crate::partition::cursor::{self, Cursor};
+use crate::partition::regions::{self, Regions};
+
+/// The format of most settings.
+pub const FORMAT: u8 = 1;
+
+/// The format for tables in several regions or with global indexes, and the newest one that can be read.
+pub const FORMAT_WITH_FOLLOWERS: u8 = 2;
+
+/// Maximum length of an attribute's name in bytes. DynamoDB's limit counts characters.
+const ATTRIBUTE_BYTES_MAX: usize = 4 * KEY_ATTRIBUTE_NAME_BYTES_MAX;
+
+/// Maximum number of a table's streams that are kept. All but the last have ended. If there are more, the oldest ones
+/// are dropped.
+pub const STREAMS_MAX: usize = 16;
+
+/// The settings of a table for its partitions: streams, expiry, regions and global indexes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableSettings {
+    /// Increases with each change of the settings.
+    pub version: u64,
+    /// The table's streams, oldest first.
+    pub streams: Vec<TableStream>,
+    /// The attribute with the expiry time of an item, if items expire.
+    pub expires_by: Option<String>,
+    /// The regions that the table is in, if there are several.
+    pub regions: Option<Regions>,
+    /// Its global indexes.
+    pub indexes: Vec<TableIndex>,
+}
+
+/// A global index, as partitions of its table know it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableIndex {
+    /// Its definition.
+    pub index: GlobalIndex,
+    /// When it was created. An index with another value is a different index.
+    pub epoch: u64,
+}
+
+/// A stream of a table, which reports the changes of its items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableStream {
+    /// Identifies the stream among those of the table: when it was enabled, in milliseconds since the Unix epoch.
+    pub label: u64,
+    /// The images of each item that the stream contains.
+    pub view: StreamView,
+    /// Whether it is enabled. A disabled stream can be read as long as its changes are kept.
+    pub is_on: bool,
+}
+
+/// The settings that a partition has applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The version of the table's settings that was last applied; 0 if there was none.
+    pub version: u64,
+    /// The streams, oldest first.
+    pub streams: Vec<Stream>,
+    /// The settings for expiry, if items expire.
+    pub expiry: Option<Expiry>,
+    /// The regions that the table is in, if there are several.
+    pub regions: Option<Regions>,
+    /// The table's global indexes.
+    pub indexes: Vec<TableIndex>,
+    /// The last entry that may have changes of other regions which must be forwarded. The maximum value while this is
+    /// enabled.
+    pub passed_on_until: u64,
+}
+
+/// The settings for expiry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// The attribute with the expiry time, in seconds since the Unix epoch.
+    pub attribute: String,
+    /// Whether all items are in the expiry queue. Items from before expiry was enabled may not be yet.
+    pub is_queued: bool,
+}
+
+/// A stream in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stream {
+    /// As in [`TableStream`].
+    pub label: u64,
+    /// The images of each item that the stream contains.
+    pub view: StreamView,
+    /// The index of the entry that enabled it. The stream has the changes from there on.
+    pub first: u64,
+    /// The index of the entry that disabled it, if it is disabled.
+    pub last: Option<u64>,
+}
+
+/// Which images of an item the change log stores, besides its key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Images {
+    /// The item before the change.
+    pub old: bool,
+    /// The item after the change.
+    pub new: bool,
+}
+
+impl Settings {
+    /// These settings after the entry at `index` has applied newer ones of the table.
+    #[must_use]
+    pub fn take_up(&self, table: &TableSettings, index: u64) -> Self {
+        let dropped = table.streams.len().saturating_sub(STREAMS_MAX);
+        let streams = table.streams.iter().skip(dropped).map(|stream| {
+            let known = self.streams.iter().find(|known| known.label == stream.label);
+            let ended = known.and_then(|known| known.last).or((!stream.is_on).then_some(index));
+            Stream {
+                label: stream.label,
+                view: stream.view,
+                first: known.map_or(index, |known| known.first),
+                last: ended,
+            }
+        });
+        let expiry = table.expires_by.as_ref().map(|attribute| {
+            let known = self.expiry.as_ref().filter(|known| known.attribute == *attribute);
+            let new = || Expiry { attribute: attribute.clone(), is_queued: false };
+            known.cloned().unwrap_or_else(new)
+        });
+        let regions = table.regions.clone();
+        let passed_on_until = match &regions {
+            None => 0,
+            Some(regions) if regions.is_growing() => u64::MAX,
+            Some(_) if self.passed_on_until == u64::MAX => index,
+            Some(_) => self.passed_on_until,
+        };
+        let (version, streams) = (table.version, streams.collect());
+        let indexes = table.indexes.clone();
+        Self { version, streams, expiry, regions, indexes, passed_on_until }
+    }
+
+    /// Which images of items that change here are stored. `None` if nobody needs the changes. Other regions and global
+    /// indexes read the items themselves.
+    #[must_use]
+    pub fn images(&self) -> Option<Images> {
+        self.images_if(self.regions.is_some() || !self.indexes.is_empty())
+    }
+
+    /// The same for items that another region has changed.
+    #[must_use]
+    pub fn images_of_merged(&self) -> Option<Images> {
+        self.images_if(self.passes_on() || !self.indexes.is_empty())
+    }
+
+    /// The part of an old item that is stored if no stream needs all of it: the attributes that are keys of global
+    /// indexes.
+    ///
+    /// # Errors
+    /// `Error::Corruption` if the item is invalid.
+    pub fn index_keys_of(&self, item: &EncodedItem) -> Result<Option<EncodedItem>> {
+        if self.indexes.is_empty() {
+            return Ok(None);
+        }
+        let keys = self.indexes.iter().flat_map(|index| index.index.keys());
+        let mut names: Vec<&str> = keys.map(|key| key.name.as_str()).collect();
+        names.sort_unstable();
+        names.dedup();
+        let keys = item.attributes(&names);
+        let keys = keys.map_err(|error| Error::corruption("an item", 0, error.message()))?;
+        Ok(Some(EncodedItem::encode(&keys)))
+    }
+
+    /// Whether a stream reports versions that have lost a conflict.
+    #[must_use]
+    pub fn tells_conflicts(&self) -> bool {
+        let on = self.streams.iter().filter(|stream| stream.last.is_none());
+        on.into_iter().any(|stream| stream.view == StreamView::ImagesAndConflicts)
+    }
+
+    /// Whether changes of other regions are forwarded.
+    #[must_use]
+    pub const fn passes_on(&self) -> bool {
+        self.passed_on_until == u64::MAX
+    }
+
+    fn images_if(&self, has_consumers: bool) -> Option<Images> {
+        let on = self.streams.iter().filter(|stream| stream.last.is_none());
+        on.map(|stream| Images { old: stream.view.has_old(), new: stream.view.has_new() })
+            .chain(has_consumers.then(Images::default))
+            .reduce(|a, b| Images { old: a.old || b.old, new: a.new || b.new })
+    }
+
+    /// The stream with this label.
+    #[must_use]
+    pub fn stream(&self, label: u64) -> Option<&Stream> {
+        self.streams.iter().find(|stream| stream.label == label)
+    }
+
+    /// Encodes the value for [`Settings::decode`].
+    #[must_use]
+    pub fn encode(&self, group: GroupId) -> Bytes {
+        let has_followers = self.regions.is_some() || !self.indexes.is_empty();
+        let mut out = vec![if has_followers { FORMAT_WITH_FOLLOWERS } else { FORMAT }];
+        out.put_u64(self.version);
+        out.put_u16(cursor::count(self.streams.len()));
+        for stream in &self.streams {
+            out.put_u64(stream.label);
+            out.put_u8(match stream.view {
+                StreamView::KeysOnly => 1,
+                StreamView::NewImage => 2,
+                StreamView::OldImage => 3,
+                StreamView::NewAndOldImages => 4,
+                StreamView::ImagesAndConflicts => 5,
+            });
+            out.put_u64(stream.first);
+            out.put_u64(stream.last.unwrap_or(u64::MAX));
+        }
+        match &self.expiry {
+            None => out.put_u8(0),
+            Some(expiry) => {
+                out.put_u8(1 + u8::from(expiry.is_queued));
+                cursor::put_text(&mut out, &expiry.attribute);
+            }
+        }
+        if has_followers {
+            out.put_u64(self.passed_on_until);
+            out.put_u8(u8::from(self.regions.is_some()));
+            self.regions.iter().for_each(|regions| regions.put(&mut out));
+        }
+        for TableIndex { index, epoch } in &self.indexes {
+            out.put_u64(*epoch);
+            cursor::put_text(&mut out, &index.name);
+            spec::put_key(&mut out, index.partition_keys());
+            spec::put_key(&mut out, index.sort_keys());
+            spec::put_projection(&mut out, &index.projection);
+        }
+        cursor::close(&key_of(group), out)
+    }
+
+    /// Reads the settings of a group's partition.
+    ///
+    /// # Errors
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than
+    /// this code.
+    pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
+        let place = format!("the settings of group {}", group.0);
+        let has_followers = value.first() != Some(&FORMAT);
+        let known = if has_followers { FORMAT_WITH_FOLLOWERS } else { FORMAT };
+        let mut cursor = cursor::open(&key_of(group), value, known, &place)?;
+        Self::parse(&mut cursor, has_followers)
+            .filter(|_| cursor.is_empty())
+            .ok_or_else(|| Error::corruption(place, 0, "not settings"))
+    }
+
+    fn parse(cursor: &mut Cursor, has_followers: bool) -> Option<Self> {
+        let version = cursor.u64()?;
+        let count = usize::from(cursor.u16()?);
+        if count > STREAMS_MAX {
+            return None;
+        }
+        let streams = (0..count).map(|_| {
+            let label = cursor.u64()?;
+            let view = match cursor.u8()? {
+                1 => StreamView::KeysOnly,
+                2 => StreamView::NewImage,
+                3 => StreamView::OldImage,
+                4 => StreamView::NewAndOldImages,
+                5 => StreamView::ImagesAndConflicts,
+                _ => return None,
+            };
+            let (first, last) = (cursor.u64()?, cursor.u64()?);
+            Some(Stream { label, view, first, last: (last != u64::MAX).then_some(last) })
+        });
+        let streams = streams.collect::<Option<_>>()?;
+        let expiry = match cursor.u8()? {
+            0 => None,
+            queued @ (1 | 2) => Some(Expiry {
+                attribute: cursor.text(ATTRIBUTE_BYTES_MAX)?,
+                is_queued: queued == 2,
+            }),
+            _ => return None,
+        };
+        let mut settings = Self { version, streams, expiry, ..Self::default() };
+        if !has_followers {
+            return Some(settings);
+        }
+        settings.passed_on_until = cursor.u64()?;
+        if regions::flag(cursor)? {
+            settings.regions = Some(Regions::parse(cursor)?);
+        }
+        while !cursor.is_empty() {
+            let epoch = cursor.u64()?;
+            let name = cursor.text(TABLE_NAME_BYTES_MAX)?;
+            let (partition, sort, more) = spec::keys(cursor)?;
+            let projection = spec::projection(cursor)?;
+            let index = GlobalIndex { name, partition, sort, more, projection };
+            settings.indexes.push(TableIndex { index, epoch });
+        }
+        let (has_any, count) = (settings.regions.is_some(), settings.indexes.len());
+        ((has_any || count > 0) && count <= GLOBAL_INDEXES_MAX).then_some(settings)
+    }
+
+    /// The settings of a group's partition, or the default ones if it has none.
+    ///
+    /// # Errors
+    /// Those of [`Settings::decode`], or a fault of the engine.
+    pub fn read(reader: &dyn Reader, group: GroupId) -> Result<Self> {
+        let value = reader.get(&key_of(group))?;
+        value.map_or_else(|| Ok(Self::default()), |value| Self::decode(group, &value))
+    }
+}
+
+/// The engine key of the settings.
+pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
+    EngineKey::Settings { group }.encode()
+}
+
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
+/// to the same bytes.
+///
+/// # Panics
+/// If it does not.
+pub fn fuzz_decode(data: &[u8]) -> Option<Settings> {
+    let group = GroupId(7);
+    let _ = Settings::decode(group, &Bytes::copy_from_slice(data));
+    let value = cursor::close(&key_of(group), data.to_vec());
+    let settings = Settings::decode(group, &value).ok()?;
+    assert_eq!(settings.encode(group), value, "{settings:?}");
+    Some(settings)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,337 @@
+//! Evaluates requests on the leader: turns them into absolute writes and outcomes.
+//!
+//! Every request sees the newest image of its item, which may be in flight (in the overlay) or applied (in the engine).
+//! Its changes go into the entry of this turn as stored values, and into the overlay as images. A write that replaces a
+//! whole item without a condition may not need the old item, if enough is known about it, see [`known`](super::known).
+//!
+//! # The hybrid clock
+//! Every write gets a stamp: the turn's wall clock in milliseconds, shifted up by 16 bits, or one more than the
+//! partition's highest stamp if that is greater. So stamps always increase within a partition, even if its leader
+//! changes: the highest stamp is in every entry and in the applied record, and a new leader continues after it. The
+//! stamps of a refused entry are not used again.
+//!
+//! # Counters
+//! Items and bytes are counted including the overlay (R10), and each entry contains the counters after it. Each entry
+//! in flight also remembers the counters before it, in case it is refused. The same is true for the size of the change
+//! log and for the settings.
+//!
+//! # Changes
+//! If the [`settings`](crate::partition::settings) require it, each write that changes an item has a note for the
+//! change log, and the entry contains the new size of the log. If nobody reads a partition's changes, this costs
+//! nothing.
+//!
+//! # Expiry
+//! If items expire, a write also queues its item under its expiry time, unless it is already queued under an earlier
+//! one, see [`expiry`](super::expiry).
+//!
+//! # Other regions
+//! Versions from other regions are merged: the later version of an item wins.
+//!
+//! # Invariants
+//! - A request that changes nothing writes nothing, not even a stamp. There are three exceptions: a request for
+//!   checksums creates an entry, an item may be removed from the expiry queue, and in tables of several regions, a
+//!   write that leaves an item as it is updates its stamp.
+//! - An outcome depends on the newest entry whose image it has read, or on its own entry (R4).
+//! - Entries are sealed in the order of their indexes, and refused in reverse order. Later entries are refused together
+//!   with an earlier one, because they were evaluated on top of it.
+
+mod collections;
+mod item_changes;
+mod merge;
+mod request;
+mod upkeep;
+mod usage;
+mod write;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_model::capacity::Usage;
+use stator_model::limits::{ITEM_BYTES_MAX, LOGGED_WRITE_BYTES_MAX};
+
+use super::entry::{self, EntryHeader};
+use super::known::{Era, KnownItems};
+use super::overlay::{Image, Overlay};
+use crate::partition::change_log::{self, ChangeLog};
+use crate::partition::record::{AppliedRecord, Counters};
+use crate::partition::settings::Settings;
+use crate::partition::source;
+use crate::partition::spec::PartitionSpec;
+use item_changes::{InFlightEntry, PartitionState};
+pub use merge::{Merge, Merged, Version};
+pub use request::{PartitionOutcome, PartitionRequest, WriteAnswer, WriteError, WriteOutcome};
+use upkeep::EXPIRY_WEIGHT_BYTES;
+pub use write::UPDATE_WEIGHT_BYTES;
+
+use crate::engine::Engine;
+use crate::error::{Error, Result};
+use crate::machine::{Draft, Evaluated, Evaluator};
+
+/// Maximum bytes of old and new items that the writes of a request add to an entry: enough for any item with its keys.
+const IMAGE_BUDGET_BYTES: usize = LOGGED_WRITE_BYTES_MAX + (64 << 10);
+
+/// Evaluates requests while its replica leads.
+pub struct PartitionEvaluator {
+    engine: Arc<dyn Engine>,
+    spec: Arc<PartitionSpec>,
+    overlay: Overlay,
+    /// The sizes of item collections, by engine key.
+    collections: Overlay<u64>,
+    known: Arc<KnownItems>,
+    era: Era,
+    /// The highest stamp that was seen or assigned.
+    highest_stamp: u64,
+    /// The term in which this replica leads, if it does.
+    term: Option<u64>,
+    /// The state of the partition after all entries in flight.
+    state: PartitionState,
+    /// The entries in flight, oldest first.
+    in_flight: VecDeque<InFlightEntry>,
+    /// How many more bytes of images the current request may add for the change log, beyond its estimated weight.
+    image_budget: usize,
+    /// The capacity that the current request has consumed, if it is metered.
+    usage: Option<Usage>,
+}
+
+impl PartitionEvaluator {
+    /// The evaluator of a replica on this engine. It does not lead yet. All partitions of a node share `known`.
+    #[must_use]
+    pub fn new(engine: Arc<dyn Engine>, spec: Arc<PartitionSpec>, known: Arc<KnownItems>) -> Self {
+        Self {
+            engine,
+            spec,
+            overlay: Overlay::new(),
+            collections: Overlay::new(),
+            era: known.begin(),
+            known,
+            highest_stamp: 0,
+            term: None,
+            state: PartitionState::default(),
+            in_flight: VecDeque::new(),
+            image_budget: 0,
+            usage: None,
+        }
+    }
+
+    /// The counters of the partition after all entries in flight.
+    #[must_use]
+    pub const fn counters(&self) -> Counters {
+        self.state.counters
+    }
+
+    /// The size of the change log after all entries in flight.
+    #[must_use]
+    pub const fn change_log(&self) -> ChangeLog {
+        self.state.changes
+    }
+
+    /// How many items have an image in the overlay.
+    #[must_use]
+    pub fn overlay_len(&self) -> usize {
+        self.overlay.len()
+    }
+}
+
+impl Evaluator for PartitionEvaluator {
+    type Request = PartitionRequest;
+    type Outcome = PartitionOutcome;
+
+    /// The bytes of the keys and whole items in the request. The result of an update is not known yet. It counts like
+    /// the newest image in the overlay, or [`UPDATE_WEIGHT_BYTES`], and may exceed that by the size of an item. So may
+    /// the old items for the change log, by up to [`LOGGED_WRITE_BYTES_MAX`].
+    fn weight(&self, request: &PartitionRequest) -> usize {
+        match request {
+            PartitionRequest::Write(write) => self.write_weight(write),
+            PartitionRequest::Writes(writes) => {
+                writes.iter().map(|write| self.write_weight(write)).sum()
+            }
+            PartitionRequest::Sums | PartitionRequest::Configure(_) => entry::HEADER_BYTES,
+            PartitionRequest::Trim(trim) => entry::HEADER_BYTES * (1 + trim.entries.len()),
+            PartitionRequest::Expire(items) => {
+                items.iter().map(|due| EXPIRY_WEIGHT_BYTES + 3 * due.item.len()).sum()
+            }
+            PartitionRequest::Queue { items, .. } => {
+                items.iter().map(|key| EXPIRY_WEIGHT_BYTES + key.len()).sum()
+            }
+            PartitionRequest::Merge(merge) => merge.weight(&self.spec),
+            PartitionRequest::Forget { items, .. } => {
+                items.iter().map(|key| entry::WRITE_BYTES + key.len()).sum()
+            }
+            PartitionRequest::Metered(request) => self.weight(request),
+        }
+    }
+
+    fn outcome_bytes(&self, outcome: &PartitionOutcome) -> usize {
+        let bytes = |outcome: &WriteOutcome| {
+            let item = match outcome {
+                Ok(answer) => answer.attributes.as_ref(),
+                Err(WriteError::Refused(error)) => error.item(),
+                Err(WriteError::Moved { .. } | WriteError::NoRoom) => None,
+            };
+            item.map_or(0, |item| item.as_bytes().len())
+        };
+        match outcome {
+            PartitionOutcome::Write(outcome) => bytes(outcome),
+            PartitionOutcome::Writes(outcomes) => outcomes.iter().map(bytes).sum(),
+            PartitionOutcome::Merged(_)
+            | PartitionOutcome::Sums { .. }
+            | PartitionOutcome::Done => 0,
+            PartitionOutcome::Metered(outcome, _) => self.outcome_bytes(outcome),
+        }
+    }
+
+    fn begin_leading(&mut self, term: u64) -> Result<()> {
+        let record = AppliedRecord::expect(self.engine.as_ref(), self.spec.group)?;
+        if !record.is_complete() || record.generation != self.spec.generation {
+            let place = format!("the applied record of group {}", self.spec.group.0);
+            return Err(Error::corruption(
+                place,
+                0,
+                "the replica's data is incomplete, so it cannot lead",
+            ));
+        }
+        self.stop_leading();
+        let settings = Settings::read(self.engine.as_ref(), self.spec.group)?;
+        let changes = ChangeLog::read(self.engine.as_ref(), self.spec.group)?;
+        let sources = source::read(self.engine.as_ref(), &self.spec)?.into();
+        let counters = record.counters;
+        let state = PartitionState { counters, changes, sources, ..PartitionState::default() };
+        self.state = state.with_settings(settings);
+        self.highest_stamp = self.highest_stamp.max(record.highest_stamp);
+        self.era = self.known.begin();
+        self.term = Some(term);
+        Ok(())
+    }
+
+    fn evaluate(
+        &mut self,
+        request: PartitionRequest,
+        draft: &mut Draft,
+    ) -> Result<Evaluated<PartitionOutcome>> {
+        assert_eq!(self.term, Some(draft.term), "evaluates in a term that it does not lead");
+        let filled = draft.payload.len();
+        self.image_budget = IMAGE_BUDGET_BYTES;
+        let evaluated = match request {
+            PartitionRequest::Write(write) => {
+                let (outcome, rests_on) = self.write(&write, draft)?;
+                Evaluated { outcome: PartitionOutcome::Write(outcome), rests_on }
+            }
+            PartitionRequest::Writes(writes) => {
+                let mut outcomes = Vec::with_capacity(writes.len());
+                let mut rests_on = 0;
+                for write in &writes {
+                    let (outcome, index) = self.write(write, draft)?;
+                    outcomes.push(outcome);
+                    rests_on = rests_on.max(index);
+                }
+                Evaluated { outcome: PartitionOutcome::Writes(outcomes), rests_on }
+            }
+            PartitionRequest::Sums => {
+                entry::ask_for_sums(&mut draft.payload);
+                let index = draft.index;
+                Evaluated { outcome: PartitionOutcome::Sums { index }, rests_on: index }
+            }
+            PartitionRequest::Configure(table) => {
+                self.configure(&table, draft);
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Trim(trim) => {
+                self.trim(&trim, draft);
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Expire(items) => {
+                for due in &items {
+                    if draft.payload.len() > ITEM_BYTES_MAX || !self.expire(due, draft)? {
+                        break;
+                    }
+                }
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Queue { version, items, are_last } => {
+                items.iter().try_for_each(|key| self.queue(key, draft))?;
+                if are_last && version == self.state.settings.version {
+                    self.all_queued(draft);
+                }
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Merge(merge) => {
+                let merged = self.merge(merge, draft)?;
+                let outcome = PartitionOutcome::Merged(merged);
+                Evaluated { outcome, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Forget { items, until } => {
+                self.remove_tombstones(&items, until, draft)?;
+                Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
+            }
+            PartitionRequest::Metered(request) => {
+                self.usage = Some(Usage::default());
+                let evaluated = self.evaluate(*request, draft);
+                let usage = self.usage.take().unwrap_or_default();
+                let Evaluated { outcome, rests_on } = evaluated?;
+                let outcome = PartitionOutcome::Metered(Box::new(outcome), usage);
+                // The inner call has counted the writes.
+                return Ok(Evaluated { outcome, rests_on });
+            }
+        };
+        draft.writes += u32::from(draft.payload.len() > filled);
+        Ok(evaluated)
+    }
+
+    fn seal(&mut self, mut draft: Draft) -> Bytes {
+        let mut newest_first = self.in_flight.iter().rev();
+        let (mut writes, mut counters, mut highest_stamp) =
+            (0, self.state.counters, self.highest_stamp);
+        if let Some(entry) = newest_first.find(|entry| entry.index == draft.index) {
+            (writes, counters, highest_stamp) =
+                (entry.writes, entry.after.counters, entry.highest_stamp);
+            if entry.after.changes != entry.before.changes {
+                let group = self.spec.group;
+                let size = entry.after.changes.encode(group);
+                entry::push(&mut draft.payload, &change_log::key_of(group), Some(&size));
+                writes += 1;
+            }
+        }
+        let header = EntryHeader {
+            term: draft.term,
+            generation: self.spec.generation,
+            highest_stamp,
+            counters,
+            asks_for_sums: entry::asks_for_sums(&draft.payload),
+        };
+        entry::seal(draft.payload, &header, writes)
+    }
+
+    fn applied(&mut self, index: u64) {
+        for (key, Image { item, queued, .. }) in self.overlay.applied(index) {
+            let item = item.as_ref().map(|(item, size)| (item, *size, queued));
+            self.known.note(self.era, &key, item);
+        }
+        self.collections.applied(index);
+        while self.in_flight.front().is_some_and(|entry| entry.index <= index) {
+            self.in_flight.pop_front();
+        }
+    }
+
+    /// Also removes all entries that were evaluated after this one.
+    fn refused(&mut self, index: u64) {
+        self.overlay.refused(index);
+        self.collections.refused(index);
+        while let Some(entry) = self.in_flight.back()
+            && entry.index >= index
+        {
+            self.state = entry.before.clone();
+            self.in_flight.pop_back();
+        }
+    }
+
+    fn stop_leading(&mut self) {
+        self.overlay.clear();
+        self.collections.clear();
+        self.in_flight.clear();
+        self.term = None;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! The requests to a partition's leader, and their outcomes.
+
+use bytes::Bytes;
+use stator_model::EncodedItem;
+use stator_model::api::ItemCollectionMetrics;
+use stator_model::capacity::Usage;
+use stator_model::error::Error as RequestError;
+use stator_model::write::{Action, PreparedWrite};
+
+use super::merge::{Merge, Merged};
+use crate::partition::change_log::Trim;
+use crate::partition::expiry::Due;
+use crate::partition::settings::TableSettings;
+
+/// A request to a partition's leader.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PartitionRequest {
+    /// One write.
+    Write(PreparedWrite),
+    /// Writes that do not depend on each other: those of one BatchWriteItem that belong to this partition. They share
+    /// an entry.
+    Writes(Vec<PreparedWrite>),
+    /// Make every replica keep a view of the partition as of the same entry, so that they can be compared.
+    Sums,
+    /// Apply the table's settings, if they are newer than the current ones.
+    Configure(TableSettings),
+    /// Delete the oldest changes from the change log.
+    Trim(Trim),
+    /// Remove these items from the expiry queue, and delete those that have expired.
+    Expire(Vec<Due>),
+    /// Add existing items to the expiry queue, because expiry was enabled later.
+    Queue {
+        /// The version of the settings that enabled it.
+        version: u64,
+        /// Their engine keys.
+        items: Vec<Bytes>,
+        /// Whether these are the last ones, so that all items are queued afterwards.
+        are_last: bool,
+    },
+    /// Merge versions from another region.
+    Merge(Merge),
+    /// Delete tombstones, because no region can send an older version of these items any more.
+    Forget {
+        /// Their items' engine keys.
+        items: Vec<Bytes>,
+        /// Tombstones that were created later are kept.
+        until: u64,
+    },
+    /// One of the other requests, with the capacity that it consumes.
+    Metered(Box<Self>),
+}
+
+impl PartitionRequest {
+    /// Whether the request frees space, or helps to do so, so that a nearly full disk still accepts it. Deletes and
+    /// expiry may write to the change log first, so they are refused if space `is_scarce`.
+    #[must_use]
+    pub fn makes_room(&self, is_scarce: bool) -> bool {
+        match self {
+            Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
+            Self::Expire(_) => !is_scarce,
+            Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
+            Self::Writes(writes) => {
+                !is_scarce && writes.iter().all(|write| matches!(write.action, Action::Delete))
+            }
+            Self::Metered(request) => request.makes_room(is_scarce),
+            _ => false,
+        }
+    }
+
+    /// Whether it writes items for a client or another region.
+    #[must_use]
+    pub fn writes_items(&self) -> bool {
+        match self {
+            Self::Write(_) | Self::Writes(_) | Self::Merge(_) => true,
+            Self::Metered(request) => request.writes_items(),
+            _ => false,
+        }
+    }
+}
+
+/// The outcome of a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PartitionOutcome {
+    /// The outcome of one write.
+    Write(WriteOutcome),
+    /// The outcomes of several writes, in their order.
+    Writes(Vec<WriteOutcome>),
+    /// The entry that requests checksums.
+    Sums {
+        /// Its index.
+        index: u64,
+    },
+    /// The result of merging versions from another region.
+    Merged(Merged),
+    /// The request was carried out.
+    Done,
+    /// The outcome of a metered request, and the capacity that it consumed.
+    Metered(Box<Self>, Usage),
+}
+
+/// The outcome of a write.
+pub type WriteOutcome = Result<WriteAnswer, WriteError>;
+
+/// A write that succeeded. There may have been nothing to change.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct WriteAnswer {
+    /// The attributes that `return_values` has requested.
+    pub attributes: Option<EncodedItem>,
+    /// The new size of the item's collection, if it was requested and the table has local indexes.
+    pub item_collection_metrics: Option<ItemCollectionMetrics>,
+}
+
+impl WriteAnswer {
+    pub(super) const fn of(attributes: Option<EncodedItem>) -> Self {
+        Self { attributes, item_collection_metrics: None }
+    }
+}
+
+/// A write that failed.
+#[derive(Clone, Debug, PartialEq)]
+pub enum WriteError {
+    /// The key is not in this partition's range. The caller has used an outdated route, and needs one that is newer
+    /// than this generation.
+    Moved {
+        /// The partition's generation here.
+        generation: u64,
+    },
+    /// The entry has no room for the old and the new item, which the change log needs. If this is not the only write of
+    /// its request, another entry may have room.
+    NoRoom,
+    /// The error for the client, for example a condition that failed, or an expression that does not fit the item.
+    Refused(RequestError),
+}
+
+impl From<RequestError> for WriteError {
+    fn from(error: RequestError) -> Self {
+        Self::Refused(error)
+    }
+}

@@ -1,0 +1,242 @@
+//! Evaluates the writes of clients: finds the newest image of the item, and decides what the write changes.
+
+use bytes::Bytes;
+use stator_model::EncodedItem;
+use stator_model::error::Error as RequestError;
+use stator_model::limits::{
+    INDEX_KEY_ATTRIBUTES_MAX, KEY_ATTRIBUTE_NAME_BYTES_MAX, PARTITION_KEY_BYTES_MAX,
+    SORT_KEY_BYTES_MAX,
+};
+use stator_model::write::{Action, Decision, PreparedWrite};
+
+use super::item_changes::{Cause, size_of};
+use super::{PartitionEvaluator, WriteAnswer, WriteError, WriteOutcome};
+use crate::error::Result;
+use crate::item::{Stamp, StoredItem};
+use crate::key::{ITEM_PREFIX_BYTES, item_key};
+use crate::machine::Draft;
+use crate::partition::entry;
+use crate::partition::expiry::{self, QueuePosition};
+use crate::partition::known::CachedItem;
+use crate::partition::overlay::Image;
+
+/// Estimated bytes that an update adds to an entry besides its key, because its result is not known before it is
+/// evaluated. If the item is in the overlay, its size there is used instead.
+pub const UPDATE_WEIGHT_BYTES: usize = 4 * 1024;
+
+/// Maximum bytes of the attributes that are the keys of a global index, with their names.
+const GLOBAL_INDEX_KEYS_BYTES_MAX: usize = PARTITION_KEY_BYTES_MAX
+    + SORT_KEY_BYTES_MAX
+    + 2 * INDEX_KEY_ATTRIBUTES_MAX * (4 * KEY_ATTRIBUTE_NAME_BYTES_MAX + 8);
+
+/// Approximate bytes before the item in a stored value. The name of a region may add to it.
+pub(super) const STORED_HEADER_BYTES: usize = 14;
+/// Approximate bytes that a tombstone adds to an entry besides the item's key.
+pub(super) const TOMBSTONE_WEIGHT_BYTES: usize = entry::WRITE_BYTES + ITEM_PREFIX_BYTES + 20;
+
+/// The old version of an item, as far as a write needs it.
+pub(super) struct OldItem {
+    /// Its size in bytes; `None` if it was absent.
+    pub(super) size: Option<u64>,
+    /// The item, if it was read.
+    pub(super) image: Option<EncodedItem>,
+    /// Its position in the expiry queue, if it has one.
+    pub(super) queued: Option<QueuePosition>,
+}
+
+/// The newest image of an item, and where it is from.
+pub(super) struct NewestImage {
+    pub(super) item: Option<EncodedItem>,
+    /// Its size in bytes, if this is known without decoding it.
+    pub(super) size: Option<u64>,
+    /// The index of the entry in flight that the image is from; zero if it is applied.
+    pub(super) index: u64,
+    /// When it was written. If a deletion is in flight, when it was deleted.
+    pub(super) stamp: Option<Stamp>,
+    /// Its position in the expiry queue, if it has one.
+    pub(super) queued: Option<QueuePosition>,
+}
+
+impl NewestImage {
+    /// The part that a write needs.
+    pub(super) fn into_old_item(self, key: &Bytes) -> Result<OldItem> {
+        let size = match (&self.item, self.size) {
+            (None, _) => None,
+            (Some(_), Some(size)) => Some(size),
+            (Some(item), None) => Some(size_of(item, key)?),
+        };
+        Ok(OldItem { size, image: self.item, queued: self.queued })
+    }
+}
+
+impl PartitionEvaluator {
+    pub(super) fn write_weight(&self, write: &PreparedWrite) -> usize {
+        let value = match &write.action {
+            Action::Put(item) => item.as_bytes().len(),
+            Action::Delete if self.state.settings.regions.is_some() => {
+                TOMBSTONE_WEIGHT_BYTES + write.key.bytes().len()
+            }
+            Action::Delete => 0,
+            Action::Update(_) => {
+                match self.overlay.get(&item_key(self.spec.table_id, &write.key)) {
+                    Some((_, Image { item: Some((item, _)), .. })) => item.as_bytes().len(),
+                    _ => UPDATE_WEIGHT_BYTES,
+                }
+            }
+        };
+        let key = ITEM_PREFIX_BYTES + write.key.bytes().len();
+        // In each index, it may remove one entry and add another.
+        let index_entry = entry::WRITE_BYTES + 1 + key + 2 * SORT_KEY_BYTES_MAX;
+        let indexes = self.spec.key_schema.local_indexes.len();
+        // The size of its collection changes, too.
+        let index_entries = (2 * indexes + usize::from(indexes > 0)) * index_entry;
+        entry::WRITE_BYTES + key + STORED_HEADER_BYTES + value + index_entries
+    }
+
+    /// The outcome of one write, and the index of the entry that it depends on.
+    pub(super) fn write(
+        &mut self,
+        write: &PreparedWrite,
+        draft: &mut Draft,
+    ) -> Result<(WriteOutcome, u64)> {
+        let (mut outcome, mut rests_on) = self.write_item(write, draft)?;
+        if write.return_item_collection_metrics
+            && let Ok(answer) = &mut outcome
+            && let Some((metrics, index)) = self.metrics_of(&write.key)?
+        {
+            answer.item_collection_metrics = Some(metrics);
+            rests_on = rests_on.max(index);
+        }
+        Ok((outcome, rests_on))
+    }
+
+    fn write_item(
+        &mut self,
+        write: &PreparedWrite,
+        draft: &mut Draft,
+    ) -> Result<(WriteOutcome, u64)> {
+        if !self.spec.owns(write.key.hash()) {
+            return Ok((Err(WriteError::Moved { generation: self.spec.generation }), 0));
+        }
+        let key = item_key(self.spec.table_id, &write.key);
+        let keeps_old = self.state.images.is_some_and(|images| images.old);
+        let settings = &self.state.settings;
+        let is_indexed =
+            !self.spec.key_schema.local_indexes.is_empty() || !settings.indexes.is_empty();
+        let needs_old = keeps_old || is_indexed;
+        if !needs_old
+            && let Some(image) = write.leaves()
+            && let Some(old) = self.cached(&key)
+            && old.is_other_than(image)
+        {
+            self.count_usage_of_sizes(&key, old.size, image)?;
+            let old = OldItem { size: old.size, image: None, queued: old.queued };
+            self.change(key, &old, image.cloned(), Cause::Request, draft)?;
+            return Ok((Ok(WriteAnswer::default()), draft.index));
+        }
+        let old = self.find(&key)?;
+        if let Some(error) = self.early_index_error(write, old.item.as_ref()) {
+            return Ok((Err(error.into()), old.index));
+        }
+        let decision = match write.evaluate(&self.spec.key_schema, old.item.as_ref()) {
+            Ok(decision) => decision,
+            Err(error) => return Ok((Err(error.into()), old.index)),
+        };
+        let (image, attributes) = match decision {
+            Decision::Put { image, attributes } => (Some(image), attributes),
+            Decision::Delete { attributes } => (None, attributes),
+            Decision::Unchanged { attributes } => {
+                self.count_usage(&write.key, &key, [old.item.as_ref(); 2])?;
+                if self.state.settings.regions.is_none() {
+                    return Ok((Ok(WriteAnswer::of(attributes)), old.index));
+                }
+                let (image, old) = (old.item.clone(), old.into_old_item(&key)?);
+                self.change(key, &old, image, Cause::Unchanged, draft)?;
+                return Ok((Ok(WriteAnswer::of(attributes)), draft.index));
+            }
+            Decision::ConditionFailed { item } => {
+                self.count_usage(&write.key, &key, [old.item.as_ref(); 2])?;
+                let error = RequestError::conditional_check_failed(item);
+                return Ok((Err(error.into()), old.index));
+            }
+        };
+        if let (Some(image), Action::Update(_)) = (&image, &write.action)
+            && let Err(error) = self.check_index_keys(&write.key, old.item.as_ref(), image)
+        {
+            return Ok((Err(write.word_index_error(error).into()), old.index));
+        }
+        let index = old.index;
+        let old = old.into_old_item(&key)?;
+        if !self.reserve_image_bytes(&key, [old.image.as_ref(), image.as_ref()])? {
+            return Ok((Err(WriteError::NoRoom), index));
+        }
+        if self.may_have_full_collections()
+            && let Some(collection_change) =
+                self.collection_change(&key, [old.image.as_ref(), image.as_ref()])?
+            && let Err((error, sized_by)) = collection_change.check()
+        {
+            return Ok((Err(error.into()), index.max(sized_by)));
+        }
+        self.count_usage(&write.key, &key, [old.image.as_ref(), image.as_ref()])?;
+        self.change(key, &old, image, Cause::Request, draft)?;
+        Ok((Ok(WriteAnswer::of(attributes)), draft.index))
+    }
+
+    /// Reserves room for what a write adds besides the new item: the old item, if the change log stores it, and entries
+    /// in local indexes. Returns false if there is not enough.
+    pub(super) fn reserve_image_bytes(
+        &mut self,
+        key: &Bytes,
+        images: [Option<&EncodedItem>; 2],
+    ) -> Result<bool> {
+        let mut bytes = 0;
+        if let [Some(old), _] = images {
+            let keys = self.state.settings.indexes.len() * GLOBAL_INDEX_KEYS_BYTES_MAX;
+            bytes += old.as_bytes().len().min(keys);
+        }
+        for image in images.into_iter().flatten() {
+            if self.state.images.is_some_and(|images| images.old) {
+                bytes += image.as_bytes().len() + key.len();
+            }
+            let index_entries = self.index_engine_keys(key, Some(image))?;
+            bytes += index_entries
+                .iter()
+                .flatten()
+                .map(|it| entry::WRITE_BYTES + it.len())
+                .sum::<usize>();
+        }
+        let left = self.image_budget.checked_sub(bytes);
+        // A later write must not overtake this one.
+        self.image_budget = left.unwrap_or(0);
+        Ok(left.is_some())
+    }
+
+    /// The cached data about an item, unless the item is in the overlay.
+    fn cached(&self, key: &Bytes) -> Option<CachedItem> {
+        if self.overlay.get(key).is_some() {
+            return None;
+        }
+        self.known.find(self.era, key)
+    }
+
+    /// The newest image of an item.
+    pub(super) fn find(&self, key: &Bytes) -> Result<NewestImage> {
+        if let Some((index, Image { item, stamp, queued })) = self.overlay.get(key) {
+            let size = item.as_ref().map(|(_, size)| *size);
+            let item = item.as_ref().map(|(item, _)| item.clone());
+            return Ok(NewestImage { item, size, index, stamp: Some(*stamp), queued: *queued });
+        }
+        let stored = self.engine.get(key)?;
+        let stored = stored.map(|value| StoredItem::open(&value, key)).transpose()?;
+        let stamp = stored.as_ref().map(|stored| stored.stamp);
+        let item = stored.map(|stored| stored.item);
+        let queued = match (&self.state.settings.expiry, &item) {
+            (Some(expiry), Some(item)) => match self.known.find(self.era, key) {
+                Some(known) => known.queued,
+                None => expiry::assumed_position(item, &expiry.attribute)?,
+            },
+            _ => None,
+        };
+        Ok(NewestImage { item, size: None, index: 0, stamp, queued })
+    }
+}
