@@ -1,11 +1,11 @@
-//! Fuzz targets for Stator: what they have in common. `scripts/fuzz.sh` builds and runs them.
+//! Shared code of Stator's fuzz targets. `scripts/fuzz.sh` builds and runs them.
 
 pub mod protobuf;
 pub mod targets;
 
 pub use libfuzzer_sys;
 
-/// The program of a target. One whose inputs are protobuf, from so many bytes on, has them changed as that.
+/// Defines a target's binary. `protobuf behind N` adds a protobuf-aware mutator for the input after its first N bytes.
 #[macro_export]
 macro_rules! target {
     ($name:ident) => {
@@ -17,8 +17,8 @@ macro_rules! target {
                                               size: usize,
                                               max_size: usize,
                                               seed: u32| {
-            let by_bytes = $crate::libfuzzer_sys::fuzzer_mutate;
-            $crate::protobuf::mutate(data, (size, max_size), $first, seed, by_bytes)
+            let mutate_bytes = $crate::libfuzzer_sys::fuzzer_mutate;
+            $crate::protobuf::mutate(data, (size, max_size), $first, seed, mutate_bytes)
         });
         $crate::libfuzzer_sys::fuzz_crossover!(|one: &[u8],
                                                 other: &[u8],

@@ -1,13 +1,13 @@
-//! Changes protobuf messages as what they are: the lengths around a change stay true, so that inputs are understood far inside.
+//! A protobuf-aware mutator. It keeps length prefixes correct, so that mutated inputs still decode and reach deep code.
 //!
-//! Nothing is known of the messages' types. Bytes that read as a message are taken for one; if they were a text, no harm is done.
-#![allow(unreachable_pub, reason = "the programs of the fuzz package see this from outside")]
+//! It has no schema: any bytes that parse as a message are treated as one. Mistaking a string for a message is harmless.
+#![allow(unreachable_pub, reason = "the fuzz binaries use these items")]
 
-/// How deep messages are looked into.
+/// The maximum nesting depth to parse.
 const DEPTH_MAX: usize = 64;
 
-/// Changes bytes in place, as libFuzzer's own `by_bytes` does, which changes what has no structure.
-type ByBytes = fn(&mut [u8], usize, usize) -> usize;
+/// An in-place mutator for unstructured bytes, such as libFuzzer's `fuzzer_mutate`.
+type ByteMutator = fn(&mut [u8], usize, usize) -> usize;
 
 #[derive(Clone, Debug)]
 struct Field {
@@ -24,32 +24,32 @@ enum Value {
     Message(Vec<Field>),
 }
 
-/// Changes `data[..size]`, a message from `first` on, into one of at most `size_max` bytes, and answers of how many.
+/// Mutates the message in `data[first..size]`. Returns the new size of the input, at most `size_max`.
 pub fn mutate(
     data: &mut [u8],
     (size, size_max): (usize, usize),
     first: usize,
     seed: u32,
-    by_bytes: ByBytes,
+    mutate_bytes: ByteMutator,
 ) -> usize {
     let mut rng = Rng(u64::from(seed) << 1 | 1);
     let fields = data[..size].get(first..).and_then(|message| parse(message, DEPTH_MAX));
     let Some(mut fields) = fields.filter(|fields| !fields.is_empty() && !rng.one_in(8)) else {
-        return by_bytes(data, size, size_max);
+        return mutate_bytes(data, size, size_max);
     };
     for _ in 0..=rng.below(3) {
-        change(&mut fields, &mut rng, by_bytes);
+        change(&mut fields, &mut rng, mutate_bytes);
     }
     let message = encode(&fields);
     if first + message.len() > size_max {
-        return by_bytes(data, size, size_max);
+        return mutate_bytes(data, size, size_max);
     }
     data[first..first + message.len()].copy_from_slice(&message);
     first + message.len()
 }
 
-/// Joins what some fields of two messages are, and answers of how many bytes it is. For inputs that are sequences: what one of them
-/// begins the other may go on with.
+/// Joins leading fields of `one` with trailing fields of `other`, and returns the size. For sequences of calls, this continues
+/// one sequence with another.
 pub fn cross(one: &[u8], other: &[u8], into: &mut [u8], first: usize, seed: u32) -> usize {
     let mut rng = Rng(u64::from(seed) << 1 | 1);
     let fields = |data: &[u8]| data.get(first..).and_then(|message| parse(message, 0));
@@ -58,20 +58,20 @@ pub fn cross(one: &[u8], other: &[u8], into: &mut [u8], first: usize, seed: u32)
     others.drain(..rng.below(others.len() + 1));
     fields.extend(others);
     let joined = [&one[..first], &encode(&fields)].concat();
-    let Some(room) = into.get_mut(..joined.len()) else { return 0 };
-    room.copy_from_slice(&joined);
+    let Some(output) = into.get_mut(..joined.len()) else { return 0 };
+    output.copy_from_slice(&joined);
     joined.len()
 }
 
-/// One change somewhere in a message.
-fn change(fields: &mut Vec<Field>, rng: &mut Rng, by_bytes: ByBytes) {
+/// Applies one random mutation.
+fn change(fields: &mut Vec<Field>, rng: &mut Rng, mutate_bytes: ByteMutator) {
     let all = count(fields);
     if all == 0 {
         return;
     }
-    let (from, at) = place(fields, rng.below(all));
+    let (from, at) = locate(fields, rng.below(all));
     let other = from[at].clone();
-    let (fields, at) = place(fields, rng.below(all));
+    let (fields, at) = locate(fields, rng.below(all));
     match rng.below(10) {
         0 => drop(fields.remove(at)),
         1 => fields.insert(at, fields[at].clone()),
@@ -82,17 +82,17 @@ fn change(fields: &mut Vec<Field>, rng: &mut Rng, by_bytes: ByBytes) {
             let to = rng.below(fields.len());
             fields.swap(at, to);
         }
-        _ => fields[at].value.change(rng, by_bytes),
+        _ => fields[at].value.change(rng, mutate_bytes),
     }
 }
 
-/// How many fields there are, those of messages within among them.
+/// The number of fields, including nested ones.
 fn count(fields: &[Field]) -> usize {
     fields.iter().map(|field| 1 + field.value.count()).sum()
 }
 
-/// The field of this number in the order in which they are written, by its message and its place there.
-fn place(fields: &mut Vec<Field>, mut number: usize) -> (&mut Vec<Field>, usize) {
+/// Finds the `number`th field in encoding order. Returns its parent message and its index there.
+fn locate(fields: &mut Vec<Field>, mut number: usize) -> (&mut Vec<Field>, usize) {
     let mut at = 0;
     while number > fields[at].value.count() {
         number -= 1 + fields[at].value.count();
@@ -101,8 +101,10 @@ fn place(fields: &mut Vec<Field>, mut number: usize) -> (&mut Vec<Field>, usize)
     if number == 0 {
         return (fields, at);
     }
-    let Value::Message(inner) = &mut fields[at].value else { unreachable!("only these count") };
-    place(inner, number - 1)
+    let Value::Message(inner) = &mut fields[at].value else {
+        unreachable!("only messages have nested fields")
+    };
+    locate(inner, number - 1)
 }
 
 impl Value {
@@ -110,10 +112,10 @@ impl Value {
         if let Self::Message(fields) = self { count(fields) } else { 0 }
     }
 
-    fn change(&mut self, rng: &mut Rng, by_bytes: ByBytes) {
-        let of_bytes = |bytes: &mut [u8]| {
+    fn change(&mut self, rng: &mut Rng, mutate_bytes: ByteMutator) {
+        let mutate_fixed = |bytes: &mut [u8]| {
             let len = bytes.len();
-            by_bytes(bytes, len, len);
+            mutate_bytes(bytes, len, len);
         };
         match self {
             Self::Varint(number) => {
@@ -125,8 +127,8 @@ impl Value {
                     _ => rng.below(16) as u64,
                 }
             }
-            Self::Fixed64(bytes) => of_bytes(bytes),
-            Self::Fixed32(bytes) => of_bytes(bytes),
+            Self::Fixed64(bytes) => mutate_fixed(bytes),
+            Self::Fixed32(bytes) => mutate_fixed(bytes),
             Self::Bytes(_) | Self::Message(_) => {
                 let mut bytes = match self {
                     Self::Message(fields) => encode(fields),
@@ -135,7 +137,7 @@ impl Value {
                 };
                 let size = bytes.len();
                 bytes.resize(size + 16, 0);
-                let size = by_bytes(&mut bytes, size, size + 16);
+                let size = mutate_bytes(&mut bytes, size, size + 16);
                 bytes.truncate(size);
                 *self = Self::Bytes(bytes);
             }
@@ -181,14 +183,14 @@ fn varint(bytes: &mut &[u8]) -> Option<u64> {
 fn encode(fields: &[Field]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for Field { number, value } in fields {
-        let mut long = |content: &[u8]| {
+        let mut put_delimited = |content: &[u8]| {
             put_varint(&mut bytes, number << 3 | 2);
             put_varint(&mut bytes, content.len() as u64);
             bytes.extend(content);
         };
         match value {
-            Value::Bytes(content) => long(content),
-            Value::Message(inner) => long(&encode(inner)),
+            Value::Bytes(content) => put_delimited(content),
+            Value::Message(inner) => put_delimited(&encode(inner)),
             Value::Varint(content) => {
                 put_varint(&mut bytes, number << 3);
                 put_varint(&mut bytes, *content);
@@ -214,7 +216,7 @@ fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
-/// Numbers that follow from the seed that libFuzzer gives.
+/// A random number generator, seeded by libFuzzer.
 struct Rng(u64);
 
 impl Rng {

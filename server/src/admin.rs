@@ -1,16 +1,16 @@
-//! The admin port: is the node alive, is it ready, and what does it count.
+//! The admin port: liveness, readiness and metrics.
 //!
 //! ```text
-//! GET /livez    200 while the process answers at all
-//! GET /readyz   200 [] when clients may be sent here, else 503 and the reasons as a JSON list of texts
-//! GET /metrics  everything that is counted, as OpenMetrics text
+//! GET /livez    200 while the process responds
+//! GET /readyz   200 [] if the node can serve clients, else 503 and the reasons as a JSON list of strings
+//! GET /metrics  all metrics, as OpenMetrics text
 //! ```
 //!
-//! It is a port of its own so that it answers when the other one is full, and so that it can be reached from elsewhere.
+//! It is a separate port, so that it responds when the client port is saturated, and can be exposed to a different network.
 //!
 //! # Bounds
-//! A connection serves one request and lives for ten seconds at most, and 32 are open at once: whoever opens more waits,
-//! whoever says nothing is cut off. Bodies are not read. One gathering of metrics runs at a time.
+//! A connection serves one request and is closed after at most ten seconds. At most 32 are open at once; further ones wait.
+//! Request bodies are not read. Only one request gathers metrics at a time.
 
 use std::future::Future;
 use std::io;
@@ -33,14 +33,14 @@ mod bounded;
 #[cfg(test)]
 mod tests;
 
-/// What the admin port asks the node.
+/// The node's state, as the admin port needs it.
 pub trait AdminSource: Send + Sync + 'static {
-    /// Whether clients may be sent here. Answers at once.
+    /// Checks whether the node can serve clients. Does not block.
     ///
     /// # Errors
-    /// Why not, in the words of people.
+    /// The human-readable reasons why it cannot.
     fn ready(&self) -> Result<(), Vec<String>>;
-    /// Sets the metrics that are levels. It runs on a thread where it may wait for a lock or a disk, and not twice at once.
+    /// Updates the gauges. It may block on a lock or the disk, and is never called concurrently.
     fn gather(&self);
 }
 
@@ -51,13 +51,13 @@ struct Admin {
     gathering: Arc<Mutex<()>>,
 }
 
-/// How long answers under way may take once the port is to close.
+/// How long requests in flight may take after shutdown begins.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Serves the admin port until `shutdown` is done.
+/// Serves the admin port until `shutdown` completes.
 ///
 /// # Errors
-/// If the listener fails for good.
+/// The listener fails permanently.
 pub async fn run(
     listener: TcpListener,
     source: Arc<dyn AdminSource>,
@@ -73,7 +73,7 @@ pub async fn run(
         },
     );
     let grace = async move {
-        // It changes only by being dropped.
+        // This returns when the sender is dropped.
         let _ = stopped.changed().await;
         tokio::time::sleep(GRACE).await;
     };
@@ -92,7 +92,7 @@ fn router(admin: Arc<Admin>) -> Router {
         .with_state(admin)
 }
 
-/// Ends the connection with the answer.
+/// Closes the connection after this response.
 async fn one_request(mut response: Response) -> Response {
     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
@@ -103,13 +103,13 @@ async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
         Ok(()) => (StatusCode::OK, Vec::new()),
         Err(reasons) => (StatusCode::SERVICE_UNAVAILABLE, reasons),
     };
-    // A list of texts always has a JSON form.
+    // Serializing a list of strings cannot fail.
     let body = serde_json::to_string(&reasons).unwrap_or_default();
     (status, [(header::CONTENT_TYPE, "application/json")], body + "\n").into_response()
 }
 
 async fn metrics(State(admin): State<Arc<Admin>>) -> Response {
-    // The guard goes with the work: who asks and goes away does not start a second gathering beside it.
+    // The blocking task owns the guard, so the lock stays held even if the client disconnects.
     let guard = Arc::clone(&admin.gathering).lock_owned().await;
     let gathered = run_blocking(move || {
         let _guard = guard;

@@ -47,7 +47,7 @@ const WRITE_BYTES_MAX: usize = stator_model::limits::LOGGED_WRITE_BYTES_MAX + (9
 /// The smallest size of the log's files.
 const LOG_SEGMENT_MIN: ByteSize = ByteSize::mib(8);
 
-/// The least that requests and entries in flight may take of a small log: the largest write fits several times.
+/// The lowest limit for requests and entries in flight, however small the log is. The largest write fits several times.
 const IN_FLIGHT_BYTES_MIN: usize = 6 << 20;
 
 /// The settings of a node. Each field is a key of the file, a variable and a flag; [`PartialConfig`] documents them.
@@ -119,7 +119,7 @@ pub struct NodeConfig {
     pub query_threads: usize,
     /// The timing and limits of Raft groups. Only tests change them: they are not settings of a node (R2).
     pub timing: stator_consensus::Config,
-    /// The newest format that this node knows, for tests of programs that know others.
+    /// The newest format that this node supports. Tests change it to act as another version.
     pub newest_format: u32,
     /// The file of simulated faults, for tests: see the module `faults`.
     #[cfg(feature = "faults")]

@@ -8,7 +8,7 @@
 //! DIR/rebuilding  exists while the engine is rebuilt: see `dir::rebuild`
 //! DIR/snapshots/  snapshots of partitions that are being received
 //! DIR/clock.toml the cluster's time, for a restart of the process: see `clock::steady`
-//! DIR/spare       reserves disk space, which is freed when the disk is full: see `node::room`
+//! DIR/spare       reserves disk space, which is freed when the disk is full: see `stator_replicas::disk_space`
 //! ```
 //!
 //! # Invariants
@@ -43,13 +43,13 @@ mod tests;
 
 const LOCK: &str = "lock";
 const IDENTITY: &str = "node.toml";
-/// What `stator cluster` keeps in its directory, beside those of its nodes.
+/// The file that `stator cluster` keeps beside its nodes' directories.
 const LOCAL_CLUSTER: &str = "cluster.json";
 /// The ending of a file that is about to replace another one.
 const TEMPORARY: &str = ".new";
 const IDENTITY_TEMPORARY: &str = "node.toml.new";
 /// Files that a new directory may contain: those of a first start that was interrupted, and the one that `mkfs` creates.
-const NOBODYS: [&str; 3] = [LOCK, IDENTITY_TEMPORARY, "lost+found"];
+const ALLOWED_IN_NEW_DIR: [&str; 3] = [LOCK, IDENTITY_TEMPORARY, "lost+found"];
 const SUBDIRECTORIES: [&str; 3] = ["log", "engine", "snapshots"];
 
 /// A data directory, which this process holds until the value is dropped.
@@ -71,7 +71,7 @@ impl DataDir {
         let mut lock = lock(path)?;
         let identity = match identity::read(&path.join(IDENTITY))? {
             Some(found) => {
-                agrees(path, &found, engine, mode)?;
+                check_engine_and_mode(path, &found, engine, mode)?;
                 found
             }
             None => {
@@ -83,7 +83,7 @@ impl DataDir {
         for name in SUBDIRECTORIES {
             make(&path.join(name))?;
         }
-        sign(&mut lock);
+        write_pid(&mut lock);
         Ok(Self { path: path.to_owned(), identity: Mutex::new(identity), _lock: lock })
     }
 
@@ -218,7 +218,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DirError> {
         if name == IDENTITY {
             return Ok(());
         }
-        if !NOBODYS.iter().any(|nobodys| name == *nobodys) {
+        if !ALLOWED_IN_NEW_DIR.iter().any(|allowed| name == *allowed) {
             foreign = Some(name);
         }
     }
@@ -252,12 +252,17 @@ fn holder(lock: &mut File) -> Option<u32> {
 
 /// Writes the id of this process into its lock file. Only error messages use it, so it is not synced and may fail on a full disk. It always
 /// has the same length, so the file needs no truncation.
-fn sign(lock: &mut File) {
+fn write_pid(lock: &mut File) {
     let _ = lock.rewind().and_then(|()| writeln!(lock, "{:<10}", std::process::id()));
 }
 
 /// Refuses a directory with another engine, or of the other mode.
-fn agrees(dir: &Path, found: &Identity, engine: EngineKind, mode: Mode) -> Result<(), DirError> {
+fn check_engine_and_mode(
+    dir: &Path,
+    found: &Identity,
+    engine: EngineKind,
+    mode: Mode,
+) -> Result<(), DirError> {
     let dir = || dir.to_owned();
     if found.engine != engine {
         return Err(DirError::Engine { dir: dir(), made: found.engine, asked: engine });

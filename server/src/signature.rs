@@ -10,7 +10,7 @@
 //!
 //! # Caveats
 //! - A node has no region of its own, so it accepts all.
-//! - As with the service, a request that is sent again within 15 minutes, or the time of its presigned URL, has a valid signature. Only encryption
+//! - As with DynamoDB, a request that is sent again within 15 minutes, or the time of its presigned URL, has a valid signature. Only encryption
 //!   prevents that.
 
 mod authorization;
@@ -37,7 +37,7 @@ use crate::config::AccessKeys;
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SERVICE: &str = "dynamodb";
 const TERMINATOR: &str = "aws4_request";
-/// How times are written.
+/// The timestamp format.
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// How far the clocks of client and node may differ, in seconds.
 const SKEW_MAX: i64 = 15 * 60;
@@ -49,7 +49,7 @@ const CONTENT_HASH: &str = "x-amz-content-sha256";
 /// Why a request is refused.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Denial {
-    /// The name of the service's exception.
+    /// The name of DynamoDB's exception.
     pub(crate) exception: &'static str,
     pub(crate) message: String,
 }

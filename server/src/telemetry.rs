@@ -85,7 +85,7 @@ impl RequestIds {
     #[must_use]
     pub fn make_long(&self) -> Arc<str> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        // No digit of the numbers, so that no two ids are the same.
+        // `Z` is not a hex digit, so the parts stay separate and ids stay unique.
         let prefix = self.prefix.replace('-', "Z").to_uppercase();
         let width = LONG_ID_BYTES.saturating_sub(prefix.len());
         format!("{prefix}{number:0>width$X}").into()
@@ -173,7 +173,7 @@ struct Rate {
 }
 
 impl Rate {
-    /// Accepts one in this second, and returns how many were refused before it; `None` if this one is refused.
+    /// Takes a permit for this second. Returns how many were refused since the last permit, or `None` if the limit is reached.
     fn take(&self, second: u64) -> Option<u64> {
         // Threads that change the second at the same time may accept a few more, which does no harm in a log.
         if self.second.swap(second, Ordering::Relaxed) != second {

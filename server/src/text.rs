@@ -1,7 +1,7 @@
 //! Text files as people save them: UTF-8 with or without a byte order mark, or UTF-16.
 //!
 //! Settings and items on the command line are read through this module. Files in other encodings are refused with a message that names the
-//! encoding and the fix: guessing a code page would change letters without a word.
+//! encoding and the fix: guessing a code page would silently change letters.
 
 /// The byte order marks of the encodings, and of one that is refused.
 const MARK_UTF8: &[u8] = b"\xef\xbb\xbf";
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_named() {
+    fn invalid_encodings_are_named_in_the_error() {
         for (bytes, part) in [
             (&b"a\nb\xe9c"[..], "line 2 is not UTF-8 (byte 0xE9)"),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-32"),

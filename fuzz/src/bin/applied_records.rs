@@ -1,3 +1,3 @@
-//! Records of what is applied.
+//! Records of a replica's applied state.
 #![no_main]
 stator_fuzz::target!(applied_records);

@@ -1,3 +1,3 @@
-//! Changes, as change logs keep them.
+//! Change log records.
 #![no_main]
 stator_fuzz::target!(changes);

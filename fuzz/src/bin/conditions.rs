@@ -1,3 +1,3 @@
-//! Condition and filter expressions, parsed and judged.
+//! Condition and filter expressions, parsed and evaluated.
 #![no_main]
 stator_fuzz::target!(conditions);

@@ -1,3 +1,3 @@
-//! Items as they travel and are stored.
+//! Encoded items.
 #![no_main]
 stator_fuzz::target!(items, protobuf behind 0);

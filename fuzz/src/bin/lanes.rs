@@ -1,3 +1,3 @@
-//! What comes by lanes.
+//! Lane frames.
 #![no_main]
 stator_fuzz::target!(lanes);

@@ -1,3 +1,3 @@
-//! What a replica of a group may be sent.
+//! Raft messages to a replica.
 #![no_main]
 stator_fuzz::target!(replicas, protobuf behind 0);

@@ -1,3 +1,3 @@
-//! Records of replicas.
+//! Stored partition specs.
 #![no_main]
 stator_fuzz::target!(specs);

@@ -1,3 +1,3 @@
-//! Items behind the header that they are stored with.
+//! Stored items with their headers.
 #![no_main]
 stator_fuzz::target!(stored_items);

@@ -1,3 +1,3 @@
-//! Attribute values by themselves.
+//! Single attribute values.
 #![no_main]
 stator_fuzz::target!(values, protobuf behind 0);

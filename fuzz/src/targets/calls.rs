@@ -1,8 +1,8 @@
-//! Sequences of calls, and a running node that answers them by way of its service: the one that clients and nodes come to, but for the
-//! socket and HTTP/2. What comes by lanes comes by a socket.
+//! Runs sequences of calls against a live node. gRPC calls go directly to its service, without a socket or HTTP/2. Lanes use a
+//! socket.
 //!
-//! A node takes many inputs before it is made anew, so that an input may meet what others have left. What breaks it need not be the
-//! last one alone: all that the node was given is one input, too, and is kept where `STATOR_FUZZ_SERIES` says when something panics.
+//! A node is reused for many inputs, so a failure may depend on earlier ones. On a panic, all inputs that the node has received
+//! are written, as one input, to the path in `STATOR_FUZZ_SERIES`.
 
 use std::cell::{Cell, RefCell};
 use std::panic::PanicHookInfo;
@@ -23,18 +23,18 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status, Streaming};
 
-/// How many inputs a node is given.
+/// The number of inputs after which the node is recreated.
 const INPUTS_MAX: usize = 1000;
-/// How many messages of an answer are read: some go on for ever.
+/// The maximum number of messages read from an answer, because some streams never end.
 const ANSWERS_MAX: usize = 4;
 /// How long a node may take to start.
-const PATIENCE: Duration = Duration::from_secs(100);
-/// How long an answer is waited for. Some calls wait for something, or somebody, that never comes; then their callers leave.
-const ANSWER_TIME: Duration = Duration::from_millis(100);
-/// How long a node may take to answer what it has to answer, on a busy machine.
-const ALIVE_TIME: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(100);
+/// The timeout of a fuzzed call. Some calls legitimately block, and are cancelled after this time.
+const CALL_TIMEOUT: Duration = Duration::from_millis(100);
+/// The timeout of a call that must be answered, long enough for a busy machine.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An input: calls, in their order. Two inputs one after the other are one as well.
+/// A fuzz input: a sequence of calls. The concatenation of two inputs is also a valid input.
 #[derive(Clone, PartialEq, Message)]
 pub struct Calls {
     #[prost(message, repeated, tag = "1")]
@@ -43,77 +43,77 @@ pub struct Calls {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Call {
-    /// A place in the target's list of methods.
+    /// An index into the target's list of methods.
     #[prost(uint32, tag = "1")]
     pub method: u32,
     #[prost(message, repeated, tag = "2")]
     pub headers: Vec<Header>,
-    /// One, unless the call is a stream.
+    /// One message, unless the call is a stream.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub messages: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Header {
-    /// A place in the target's list of headers.
+    /// An index into the target's list of headers.
     #[prost(uint32, tag = "1")]
     pub name: u32,
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
 
-/// Something of a list, whatever the number.
+/// The element at `number` modulo the list's length.
 pub(super) fn pick<T>(list: &[T], number: u32) -> &T {
     &list[number as usize % list.len()]
 }
 
-/// A node that runs, and all that it is driven by.
-pub(super) struct Running {
+/// A running node with its runtime and directory.
+pub(super) struct RunningNode {
     pub(super) service: FuzzService,
     pub(super) node: Option<Node>,
-    /// Whether a call was not answered in time since this was last looked at.
-    pub(super) was_late: Cell<bool>,
+    /// Whether a call has timed out since the flag was last cleared.
+    pub(super) timed_out: Cell<bool>,
     pub(super) runtime: Runtime,
     pub(super) _directory: tempfile::TempDir,
 }
 
-impl Running {
-    /// Starts a node in a directory that goes with it.
+impl RunningNode {
+    /// Starts a node in a temporary directory.
     pub(super) fn start(node: impl AsyncFnOnce(&std::path::Path) -> Node) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().expect("a runtime");
         let (node, service) = runtime.block_on(async {
             let node = node(directory.path()).await;
-            node.wait_ready(PATIENCE).await.expect("it serves");
+            node.wait_ready(START_TIMEOUT).await.expect("it serves");
             let service = FuzzService::open(&node).await.expect("it has a service");
             (node, service)
         });
-        let was_late = Cell::new(false);
-        Self { service, node: Some(node), was_late, runtime, _directory: directory }
+        let timed_out = Cell::new(false);
+        Self { service, node: Some(node), timed_out, runtime, _directory: directory }
     }
 
-    /// What a call is answered, unless that is too long in coming.
+    /// Makes a call. Returns `None` if it times out.
     pub(super) fn call(
         &self,
         path: &'static str,
         metadata: MetadataMap,
         messages: Vec<Bytes>,
     ) -> Option<Result<Vec<Bytes>, Status>> {
-        let answered = self.call_within(ANSWER_TIME, path, metadata, messages);
-        self.was_late.set(self.was_late.get() || answered.is_none());
+        let answered = self.call_within(CALL_TIMEOUT, path, metadata, messages);
+        self.timed_out.set(self.timed_out.get() || answered.is_none());
         answered
     }
 
-    /// What a call is answered that a node answers at once, whatever it was given before.
+    /// Makes a call that the node must answer, whatever inputs came before. Panics if it times out.
     pub(super) fn probe(
         &self,
         path: &'static str,
         metadata: MetadataMap,
         message: Bytes,
     ) -> Result<Vec<Bytes>, Status> {
-        let answered = self.call_within(ALIVE_TIME, path, metadata, vec![message]);
-        answered.expect("the node answers nothing any more")
+        let answered = self.call_within(PROBE_TIMEOUT, path, metadata, vec![message]);
+        answered.expect("the node has stopped answering")
     }
 
     fn call_within(
@@ -149,7 +149,7 @@ impl Running {
         service.streaming(request, PathAndQuery::from_static(path), Raw).await
     }
 
-    /// Begins a stream with one message, and keeps it open for as long as what is given lives. None if it is refused.
+    /// Opens a stream with one message. It stays open until the result is dropped. Returns `None` if it is refused.
     pub(super) fn open(
         &self,
         path: &'static str,
@@ -158,40 +158,40 @@ impl Running {
     ) -> Option<(MetadataMap, Streaming<Bytes>)> {
         let messages = futures::stream::iter([message]).chain(futures::stream::pending());
         let opened = self.begin(path, metadata, messages);
-        let opened = async { tokio::time::timeout(ALIVE_TIME, opened).await };
-        let opened = self.runtime.block_on(opened).expect("a stream is taken or refused");
+        let opened = async { tokio::time::timeout(PROBE_TIMEOUT, opened).await };
+        let opened = self.runtime.block_on(opened).expect("a stream is accepted or refused");
         let (metadata, stream, _) = opened.ok()?.into_parts();
         Some((metadata, stream))
     }
 
-    /// Says something on a lane of its own, piece by piece, and has `hear` wait for what is answered.
+    /// Writes `pieces` to a new lane, then calls `read_replies`.
     pub(super) fn lane<T>(
         &self,
         pieces: &[Bytes],
-        hear: impl AsyncFnOnce(TcpStream) -> std::io::Result<T>,
+        read_replies: impl AsyncFnOnce(TcpStream) -> std::io::Result<T>,
     ) -> std::io::Result<T> {
-        let said = async {
+        let exchange = async {
             let mut lane = TcpStream::connect(self.service.lanes()).await?;
             lane.set_nodelay(true)?;
             for piece in pieces {
                 lane.write_all(piece).await?;
             }
-            hear(lane).await
+            read_replies(lane).await
         };
-        let said = async { tokio::time::timeout(ALIVE_TIME, said).await };
-        self.runtime.block_on(said).expect("the node answers nothing any more on a lane")
+        let exchange = async { tokio::time::timeout(PROBE_TIMEOUT, exchange).await };
+        self.runtime.block_on(exchange).expect("the node has stopped answering on a lane")
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningNode {
     fn drop(&mut self) {
-        // Its threads are waited for, and may wait for tasks of the runtime.
+        // Dropping the node joins its threads, which may wait for tasks of this runtime.
         let node = self.node.take();
         self.runtime.block_on(async { tokio::task::spawn_blocking(move || drop(node)).await }).ok();
     }
 }
 
-/// Adds headers to those that are there. What cannot be a header's value is left out.
+/// Adds the input's headers to `metadata`, and skips invalid values.
 pub(super) fn add_headers(metadata: &mut MetadataMap, names: &[&'static str], given: &[Header]) {
     for Header { name, value } in given {
         if let Ok(value) = MetadataValue::<Ascii>::try_from(value.as_ref()) {
@@ -200,47 +200,47 @@ pub(super) fn add_headers(metadata: &mut MetadataMap, names: &[&'static str], gi
     }
 }
 
-/// Something that is made anew after so many inputs; it is there once it is needed.
-pub(super) struct Kept<T: Send + 'static>(RefCell<Option<(usize, T)>>);
+/// State that is shared by consecutive inputs. It is created on first use, and recreated after `INPUTS_MAX` inputs.
+pub(super) struct Fixture<T: Send + 'static>(RefCell<Option<(usize, T)>>);
 
-impl<T: Send> Kept<T> {
-    pub(super) const fn nothing() -> Self {
+impl<T: Send> Fixture<T> {
+    pub(super) const fn empty() -> Self {
         Self(RefCell::new(None))
     }
 }
 
-impl<T: Send> Drop for Kept<T> {
-    /// A runtime cannot be left by a thread that is about to end.
+impl<T: Send> Drop for Fixture<T> {
+    /// Drops the state on another thread, because a runtime cannot be shut down in a thread-local's destructor.
     fn drop(&mut self) {
-        let kept = self.0.take();
-        std::thread::spawn(move || drop(kept)).join().ok();
+        let fixture = self.0.take();
+        std::thread::spawn(move || drop(fixture)).join().ok();
     }
 }
 
-/// Gives an input to what is kept, which is made if it is not there. It is let go of if the input says that it is spent.
-pub(super) fn play<T: Send>(
-    kept: &'static LocalKey<Kept<T>>,
+/// Runs one input against the fixture, which `start` creates if needed. Discards the fixture if `input` returns true.
+pub(super) fn run_input<T: Send>(
+    fixture: &'static LocalKey<Fixture<T>>,
     start: fn() -> T,
     data: &[u8],
     input: impl FnOnce(&T, Calls) -> bool,
 ) {
     let Ok(calls) = Calls::decode(data) else { return };
-    kept.with(|kept| {
-        let mut kept = kept.0.borrow_mut();
-        let (taken, on) = kept.get_or_insert_with(|| {
+    fixture.with(|fixture| {
+        let mut fixture = fixture.0.borrow_mut();
+        let (input_count, state) = fixture.get_or_insert_with(|| {
             begin_series();
             (0, start())
         });
-        *taken += 1;
+        *input_count += 1;
         series().extend(data);
-        let is_spent = input(on, calls);
-        if is_spent || *taken >= INPUTS_MAX {
-            *kept = None;
+        let needs_reset = input(state, calls);
+        if needs_reset || *input_count >= INPUTS_MAX {
+            *fixture = None;
         }
     });
 }
 
-/// All that the node was given.
+/// All inputs that the current node has received.
 static SERIES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
 fn series() -> std::sync::MutexGuard<'static, Vec<u8>> {
@@ -254,14 +254,14 @@ fn begin_series() {
     HOOKED.call_once(|| {
         let next = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic: &PanicHookInfo<'_>| {
-            // The panic is told of in any case.
+            // The panic is reported even if this write fails.
             let _ = std::fs::write(&path, &*series());
             next(panic);
         }));
     });
 }
 
-/// Messages as bytes.
+/// A codec that passes messages through as bytes.
 struct Raw;
 
 impl Codec for Raw {

@@ -1,4 +1,4 @@
-//! What clients may send to a node: every method, with any messages and headers, one after another. The node keeps all in memory.
+//! Fuzzes the client service of an in-memory node with sequences of calls that have arbitrary messages and headers.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -16,11 +16,11 @@ use tokio::io::AsyncReadExt as _;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::calls::{Call, Calls, Kept, Running, add_headers, pick, play};
+use super::calls::{Call, Calls, Fixture, RunningNode, add_headers, pick, run_input};
 use super::planted;
 
-/// Whether bytes are a message of a method's.
-type IsSound = fn(&[u8]) -> bool;
+/// Checks whether bytes decode as a method's request.
+type IsValid = fn(&[u8]) -> bool;
 
 macro_rules! methods {
     ($($name:literal: $request:ident,)*) => {
@@ -28,11 +28,11 @@ macro_rules! methods {
     };
 }
 
-/// In place of a method: the messages are what is said on a lane, and each may be a part of a frame.
+/// A pseudo-method: the messages are written to a lane, and may be partial frames.
 const LANE: &str = "lane";
 
-/// By their places here inputs name them: new ones go to the end, where the lane is.
-const METHODS: &[(&str, IsSound)] = methods! {
+/// Inputs refer to methods by index, so add new ones at the end. The macro appends `LANE`.
+const METHODS: &[(&str, IsValid)] = methods! {
     "CreateTable": CreateTableRequest,
     "DescribeTable": DescribeTableRequest,
     "ListTables": ListTablesRequest,
@@ -55,16 +55,16 @@ const METHODS: &[(&str, IsSound)] = methods! {
 
 const HEADERS: [&str; 4] = [REQUEST_ID, DETAIL_BYTES_MAX, "grpc-timeout", "x-unknown"];
 
-/// The table that is there for every input.
+/// The table that exists at the start of every input.
 const TABLE: &str = "music";
 
 thread_local! {
-    static RUNNING: Kept<Running> = const { Kept::nothing() };
+    static RUNNING: Fixture<RunningNode> = const { Fixture::empty() };
 }
 
-/// Calls of clients: each is answered, and what is refused is refused in DynamoDB's words.
+/// Client calls: the node keeps answering, and refuses requests with DynamoDB's errors.
 pub fn clients(data: &[u8]) {
-    play(&RUNNING, start, data, |running, calls: Calls| {
+    run_input(&RUNNING, start, data, |running, calls: Calls| {
         let answers = calls.calls.into_iter().filter_map(|call| answer(running, call));
         let answers: Vec<_> = answers.collect();
         let is = |path: &str, answer: &(&str, Result<_, ErrorKind>)| {
@@ -73,7 +73,7 @@ pub fn clients(data: &[u8]) {
         let refused = |(_, answer): &(_, Result<_, ErrorKind>)| {
             matches!(answer, Err(ErrorKind::ConditionalCheckFailed))
         };
-        let is_without_table = running.was_late.take() && !reads(running);
+        let is_without_table = running.timed_out.take() && !probe_table(running);
         planted::bug(&[&|| answers.iter().any(refused), &|| {
             answers.iter().skip_while(|it| !refused(it)).any(|it| is("/UpdateItem", it))
         }]);
@@ -81,30 +81,33 @@ pub fn clients(data: &[u8]) {
     });
 }
 
-/// What a call comes to, judged.
-fn answer(running: &Running, call: Call) -> Option<(&'static str, Result<Vec<Bytes>, ErrorKind>)> {
-    let (path, is_sound) = *pick(METHODS, call.method);
+/// Makes one call and checks its error, if any. Returns `None` on a timeout.
+fn answer(
+    running: &RunningNode,
+    call: Call,
+) -> Option<(&'static str, Result<Vec<Bytes>, ErrorKind>)> {
+    let (path, is_valid) = *pick(METHODS, call.method);
     if path == LANE {
-        // A lane that the node has ended may say so in many ways.
+        // The node may close the lane, which causes various IO errors.
         return Some((path, Ok(lane(running, call.messages).unwrap_or_default())));
     }
-    let is_sound = matches!(&call.messages[..], [message] if is_sound(message));
+    let is_valid = matches!(&call.messages[..], [message] if is_valid(message));
     let mut metadata = MetadataMap::new();
     add_headers(&mut metadata, &HEADERS, &call.headers);
     let answered = running.call(path, metadata, call.messages)?;
-    Some((path, answered.map_err(|status| refusal(path, is_sound, &status))))
+    Some((path, answered.map_err(|status| refusal(path, is_valid, &status))))
 }
 
-/// What is answered on a lane: something to every call, unless there is among them what is none, for then the node hangs up.
-fn lane(running: &Running, mut pieces: Vec<Bytes>) -> std::io::Result<Vec<Bytes>> {
-    let due = lane::fuzz_read(&pieces.concat()).len();
+/// Returns the replies on a lane: one for each call, unless an invalid frame makes the node close it.
+fn lane(running: &RunningNode, mut pieces: Vec<Bytes>) -> std::io::Result<Vec<Bytes>> {
+    let expected = lane::fuzz_read(&pieces.concat()).len();
     pieces.insert(0, Bytes::from_static(&HELLO));
     running.lane(&pieces, async |mut lane| {
         let mut hello = [0; HELLO.len()];
         lane.read_exact(&mut hello).await?;
         assert_eq!(hello, HELLO);
         let (mut input, mut answers) = (BytesMut::new(), Vec::new());
-        while answers.len() < due {
+        while answers.len() < expected {
             match lane::next(&mut input) {
                 Next::Frame(frame) => {
                     let answer = Reply::read(frame).expect("a node's frames are answers");
@@ -112,15 +115,15 @@ fn lane(running: &Running, mut pieces: Vec<Bytes>) -> std::io::Result<Vec<Bytes>
                 }
                 Next::Part(_) if lane.read_buf(&mut input).await? == 0 => break,
                 Next::Part(_) => {}
-                Next::Broken => panic!("a node says what is no frame"),
+                Next::Broken => panic!("the node sent an invalid frame"),
             }
         }
         Ok(answers)
     })
 }
 
-/// Whatever a node was given before, it reads an item. False if the table is gone.
-fn reads(running: &Running) -> bool {
+/// Asserts that the node still serves a read. Returns false if the table has been deleted.
+fn probe_table(running: &RunningNode) -> bool {
     let key = [("p".to_owned(), "alive".into()), ("s".to_owned(), 1.into())].into();
     let get = GetItem { table_name: TABLE.into(), key, ..GetItem::default() };
     let (_, request) = encode_request(get.into()).expect("a request");
@@ -130,18 +133,18 @@ fn reads(running: &Running) -> bool {
     refused.is_none()
 }
 
-/// Why a call was refused. Only what is no message at all is refused by gRPC itself.
-fn refusal(path: &str, is_sound: bool, status: &Status) -> ErrorKind {
+/// Checks an error and returns its kind. Only an undecodable message may cause an internal error, or one from gRPC itself.
+fn refusal(path: &str, is_valid: bool, status: &Status) -> ErrorKind {
     let received = from_status(status, Effect::Read);
-    assert!(received.from_stator || !is_sound, "{path} is not answered by the node: {status}");
+    assert!(received.from_stator || !is_valid, "{path} is not answered by the node: {status}");
     let kind = received.error.kind();
-    assert!(kind != ErrorKind::InternalServerError || !is_sound, "{path} failed: {status}");
+    assert!(kind != ErrorKind::InternalServerError || !is_valid, "{path} failed: {status}");
     kind
 }
 
 /// A node with a table.
-fn start() -> Running {
-    let running = Running::start(async |_| {
+fn start() -> RunningNode {
+    let running = RunningNode::start(async |_| {
         let config = NodeConfig {
             log_segment: ByteSize::mib(8),
             log_budget: ByteSize::mib(64),
@@ -162,7 +165,7 @@ fn start() -> Running {
         };
         let node = running.node.as_ref().expect("it runs");
         let call = async |request: Request| node.call(&request, "fuzz".into(), None).await;
-        call(create.into()).await.expect("it is made");
+        call(create.into()).await.expect("created");
         let is_active = async || {
             let described = call(DescribeTable { table_name: TABLE.into() }.into()).await;
             matches!(described, Ok(Answer::DescribeTable(it)) if it.table.status == TableStatus::Active)

@@ -1,5 +1,4 @@
-//! Every decoder and parser that meets bytes of others, as a function of any bytes: it must not panic, and what is understood must
-//! mean the same when it is written and read once more.
+//! Targets for every decoder and parser of untrusted bytes. None may panic, and decoded values must survive a round trip.
 
 use bytes::Bytes;
 use stator_model::api::{GetItemAnswer, Names, Values};
@@ -21,7 +20,7 @@ use stator_storage::partition::entry::Write;
 
 use super::planted;
 
-/// Items as they travel and are stored: what is an item is one in its canonical form, and the same one.
+/// Encoded items: every item that decodes has a canonical form, which decodes to the same item.
 pub fn items(data: &[u8]) {
     let given = EncodedItem::from_bytes(Bytes::copy_from_slice(data));
     let decoded = given.decode();
@@ -30,7 +29,7 @@ pub fn items(data: &[u8]) {
     let Ok(item) = decoded else { return };
     let canonical = EncodedItem::encode(&item);
     assert_eq!(canonical.decode().as_ref(), Ok(&item));
-    let (made, size) = given.canonicalize().expect("what decodes has a canonical form");
+    let (made, size) = given.canonicalize().expect("a valid item has a canonical form");
     assert_eq!(made, canonical);
     assert_eq!(size, stator_model::size::item_size(&item));
     for name in item.keys() {
@@ -42,7 +41,7 @@ pub fn items(data: &[u8]) {
     }]);
 }
 
-/// Attribute values by themselves.
+/// Single attribute values.
 pub fn values(data: &[u8]) {
     let Ok(value) = stator_model::codec::value_from_bytes(&Bytes::copy_from_slice(data)) else {
         return;
@@ -52,7 +51,7 @@ pub fn values(data: &[u8]) {
     planted::bug(&[&|| depth(&value) > 4, &|| depth(&value) > 5, &|| depth(&value) > 6]);
 }
 
-/// How many values are around the innermost one.
+/// The nesting depth of a value.
 fn depth(value: &AttributeValue) -> usize {
     match value {
         AttributeValue::L(list) => 1 + list.iter().map(depth).max().unwrap_or(0),
@@ -113,7 +112,7 @@ pub fn keys(data: &[u8]) {
     }
 }
 
-/// What expressions may name and compare with: something of each type.
+/// Name placeholders, and value placeholders of various types, for expressions.
 fn placeholders() -> (Names, Values) {
     let name = |placeholder: &str, name: &str| (placeholder.to_owned(), name.to_owned());
     let value = |placeholder: &str, value| (placeholder.to_owned(), value);
@@ -133,7 +132,7 @@ fn placeholders() -> (Names, Values) {
     (names, values)
 }
 
-/// An item with something of each type under the names that the corpus uses.
+/// An item with values of various types, under the names that the corpus uses.
 fn sample() -> Item {
     let (_, values) = placeholders();
     let mut item: Item = values
@@ -145,18 +144,18 @@ fn sample() -> Item {
     item
 }
 
-/// Parses a text as an expression, if it is one; the placeholders that it does not use are nobody's business here.
+/// Parses `data` as an expression. Unused placeholders are allowed.
 fn parsed<T>(
     data: &[u8],
     parse: impl Fn(&str, &mut Substitutions<'_>) -> stator_model::Result<T>,
 ) -> Option<T> {
     let text = std::str::from_utf8(data).ok()?;
     let (names, values) = placeholders();
-    let mut substitutions = Substitutions::new(&names, &values).expect("these are in order");
+    let mut substitutions = Substitutions::new(&names, &values).expect("valid placeholders");
     parse(text, &mut substitutions).ok()
 }
 
-/// Condition and filter expressions, parsed and judged.
+/// Condition and filter expressions, parsed and evaluated.
 pub fn conditions(data: &[u8]) {
     for kind in [ExpressionKind::Condition, ExpressionKind::Filter] {
         if let Some(condition) = parsed(data, |text, with| Condition::parse(kind, text, with)) {
@@ -171,7 +170,7 @@ pub fn conditions(data: &[u8]) {
     }
 }
 
-/// Update expressions, parsed and applied: what comes out is an item, or is refused.
+/// Update expressions: applying one gives a valid item or an error.
 pub fn updates(data: &[u8]) {
     let Some(update) = parsed(data, Update::parse) else { return };
     for before in [sample(), Item::new()] {
@@ -188,7 +187,7 @@ pub fn updates(data: &[u8]) {
     }
 }
 
-/// Projection expressions, parsed and applied: what is left was there.
+/// Projection expressions: the result has only attributes of the original item.
 pub fn projections(data: &[u8]) {
     let Some(projection) = parsed(data, Projection::parse) else { return };
     let whole = sample();
@@ -263,7 +262,7 @@ pub fn entries(data: &[u8]) {
     ]);
 }
 
-/// Items behind the header that they are stored with.
+/// Stored items with their headers.
 pub fn stored_items(data: &[u8]) {
     let Some(stored) = stator_storage::item::fuzz_open(data) else { return };
     planted::bug(&[
@@ -282,7 +281,7 @@ pub fn engine_keys(data: &[u8]) {
     planted::bug(&[&|| table_id > 1 << 24, &|| hash < 1 << 48, &|| key.len() > 20]);
 }
 
-/// Records of replicas.
+/// Stored partition specs.
 pub fn specs(data: &[u8]) {
     let Some(spec) = stator_storage::partition::spec::fuzz_decode(data) else { return };
     planted::bug(&[
@@ -293,7 +292,7 @@ pub fn specs(data: &[u8]) {
     ]);
 }
 
-/// Records of what is applied.
+/// Records of a replica's applied state.
 pub fn applied_records(data: &[u8]) {
     let Some(record) = stator_storage::partition::record::fuzz_decode(data) else { return };
     planted::bug(&[
@@ -304,7 +303,7 @@ pub fn applied_records(data: &[u8]) {
     ]);
 }
 
-/// Changes, as change logs keep them.
+/// Change log records.
 pub fn changes(data: &[u8]) {
     let Some(change) = stator_storage::partition::change::fuzz_decode(data) else { return };
     planted::bug(&[
@@ -335,14 +334,14 @@ pub fn snapshot_frames(data: &[u8]) {
     ]);
 }
 
-/// The operation that the first byte names, and what is behind it.
+/// Splits an input into the operation (the first byte) and the message.
 fn operation(data: &[u8]) -> Option<(Operation, Bytes)> {
     let (first, rest) = data.split_first()?;
     let operation = Operation::try_from(i32::from(*first)).ok()?;
     Some((operation, Bytes::copy_from_slice(rest)))
 }
 
-/// Requests of every operation, decoded, validated and prepared: what is sent on means the same there.
+/// Requests of every operation, decoded, validated and prepared. Encoding a request for forwarding must not change it.
 pub fn requests(data: &[u8]) {
     let Some((operation, bytes)) = operation(data) else { return };
     let Ok(request) = decode_request(operation, bytes) else { return };
@@ -366,10 +365,10 @@ pub fn requests(data: &[u8]) {
             _ => {}
         }
     }
-    // An empty key is the same on the wire as none, and is refused where it comes in: from the second time on all is as it was.
+    // An empty key, which validation refuses, is encoded like a missing key. So compare only after the first round trip.
     let again = |request| {
-        let (operation, bytes) = encode_request(request).expect("what was received can be sent");
-        decode_request(operation, bytes).expect("what was sent can be received")
+        let (operation, bytes) = encode_request(request).expect("a decoded message encodes");
+        decode_request(operation, bytes).expect("an encoded message decodes")
     };
     let once = again(request);
     assert_eq!(again(once.clone()), once);
@@ -385,10 +384,10 @@ pub fn requests(data: &[u8]) {
 pub fn answers(data: &[u8]) {
     let Some((operation, bytes)) = operation(data) else { return };
     let Ok(answer) = decode_answer(operation, bytes) else { return };
-    // An empty key, which no node answers, is the same on the wire as none: from the second time on all is as it was.
+    // An empty key, which no node returns, is encoded like a missing key. So compare only after the first round trip.
     let again = |answer| {
-        let bytes = encode_answer(answer).expect("what was received can be sent");
-        decode_answer(operation, bytes).expect("what was sent can be received")
+        let bytes = encode_answer(answer).expect("a decoded message encodes");
+        decode_answer(operation, bytes).expect("an encoded message decodes")
     };
     let once = again(answer);
     assert_eq!(again(once.clone()), once);
@@ -414,7 +413,7 @@ pub fn json(data: &[u8]) {
     if let Ok(item) = as_json::item_from_plain_json(&value) {
         // Plain JSON has fewer types: a second pass changes nothing more.
         let plain = as_json::item_to_plain_json(&item);
-        let again = as_json::item_from_plain_json(&plain).expect("what was written can be read");
+        let again = as_json::item_from_plain_json(&plain).expect("the output parses");
         assert_eq!(as_json::item_to_plain_json(&again), plain);
     }
 }
@@ -430,14 +429,14 @@ pub fn dynamodb(data: &[u8]) {
     ]);
 }
 
-/// Signed requests of DynamoDB's API, whose body is the same with a signature and without.
+/// Signed DynamoDB requests: the decoded body is the same whether or not the signature is checked.
 pub fn signatures(data: &[u8]) {
     let body = stator_server::fuzz_signature(data);
     let head = || data.split(|byte| *byte == b'\n').take_while(|line| !line.is_empty()).count();
     planted::bug(&[&|| body.is_some(), &|| head() > 11, &|| head() > 12]);
 }
 
-/// What comes by lanes: to a node from a client, and the other way.
+/// Lane frames in both directions.
 pub fn lanes(data: &[u8]) {
     let calls = stator_proto::lane::fuzz_read(data);
     planted::bug(&[

@@ -1,4 +1,4 @@
-//! Files that people load.
+//! Files that `stator load` reads.
 
 use std::io::Cursor;
 
@@ -8,7 +8,7 @@ use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json};
 
 use super::planted;
 
-/// Any file: valid items are the same in another format.
+/// Any file: its valid items must survive a round trip through DynamoDB JSON.
 pub fn files(data: &[u8]) {
     let read = |file: Vec<u8>| {
         let key = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };

@@ -1,12 +1,12 @@
-//! Everything that meets bytes of others, as functions of any bytes: a panic is a finding, and so is a broken promise.
+//! The fuzz targets, as functions of arbitrary bytes. Any panic or failed assertion is a bug.
 //!
-//! The fuzz targets are these functions; a test of the project runs them over the corpus.
+//! The fuzz binaries call these functions, and a regular test runs them over the corpus.
 //!
-//! - `decoders`: what reads bytes, and parses. `files`: what people load.
-//! - `clients` and `peers`: the two services of a running node, by sequences of `calls`.
-//! - `replicas`: a replica of a group, and what others may send it.
-//! - `planted`: bugs that show that the fuzzer finds what it is to find.
-#![allow(unreachable_pub, reason = "the programs of the fuzz package see this from outside")]
+//! - `decoders`: decoders and parsers. `files`: the input of `stator load`.
+//! - `clients` and `peers`: the two services of a running node, driven by sequences of `calls`.
+//! - `replicas`: Raft messages to one replica.
+//! - `planted`: deliberate bugs that test the fuzzer itself.
+#![allow(unreachable_pub, reason = "the fuzz binaries use these items")]
 
 pub mod calls;
 mod clients;
@@ -22,10 +22,10 @@ pub use files::files;
 pub use peers::peers;
 pub use replicas::replicas;
 
-/// A function of any bytes.
+/// A fuzz target.
 pub type Target = fn(&[u8]);
 
-/// All of them, by name: the names of the fuzz targets, and of the corpus's folders.
+/// All targets, by the name of their binary and corpus folder.
 pub const ALL: [(&str, Target); 28] = [
     ("items", items),
     ("values", values),

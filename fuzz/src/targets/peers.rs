@@ -1,6 +1,7 @@
-//! What other nodes may send to a node, or who says that it is one: introductions, frames of messages, requests sent on, snapshots.
+//! Fuzzes the peer service: identity headers, Raft messages, forwarded requests and snapshots.
 //!
-//! The node has founded its cluster alone, and has taken in a second one, which the inputs play. Both hold replicas of a group.
+//! The node creates a cluster alone, and a fake second node joins it. The inputs act as that node. Both are members of one
+//! group.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,7 +18,7 @@ use stator_server::{Node, Sockets};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::metadata::MetadataMap;
 
-use super::calls::{Call, Calls, Header, Kept, Running, add_headers, pick, play};
+use super::calls::{Call, Calls, Fixture, Header, RunningNode, add_headers, pick, run_input};
 use super::planted;
 
 const MESSAGES: &str = "/stator.peer.v1.Peer/Messages";
@@ -28,10 +29,10 @@ const JOIN: &str = "/stator.peer.v1.Peer/Join";
 const STATUS: &str = "/stator.peer.v1.Peer/ReplicaStatus";
 const SNAPSHOT: &str = "/stator.peer.v1.Peer/SendSnapshot";
 
-/// In place of a method: each message is a batch, on the lane beside a stream of messages.
+/// A pseudo-method: each message is sent as a batch on the lane of a message stream.
 const LANE: &str = "lane";
 
-/// By their places here inputs name them: new ones go to the end.
+/// Inputs refer to methods by index, so add new ones at the end.
 const METHODS: [&str; 12] = [
     MESSAGES,
     FORWARD,
@@ -54,52 +55,57 @@ const HEADERS: [&str; 6] =
 pub const GROUP: u64 = 1000 << 32;
 const TABLE_ID: u32 = 1000;
 
-/// The data directory of the node that inputs play.
+/// The incarnation (data directory id) of the fake node.
 const INCARNATION: u64 = 7;
 
-/// The id that the seeds' snapshots have in their group.
+/// The snapshot id that the seed inputs use.
 const SNAPSHOT_ID: [u8; 8] = 7u64.to_be_bytes();
 
-/// A replica of a later term takes hardly anything from inputs any more.
+/// Above this term, the replica ignores almost all inputs as stale.
 const TERM_MAX: u64 = 1 << 40;
 
 thread_local! {
-    static RUNNING: Kept<(Running, Introduction)> = const { Kept::nothing() };
+    static RUNNING: Fixture<(RunningNode, PeerIdentity)> = const { Fixture::empty() };
 }
 
-/// What the second node says of itself. No input can know it: where one says nothing, this is said.
-struct Introduction {
+/// The fake node's identity. Inputs cannot guess it, so it is the default for their headers.
+struct PeerIdentity {
     cluster_id: String,
     founders: String,
     node_id: u64,
 }
 
-/// Calls of nodes: each is answered, whatever it brings.
+/// Peer calls: the node keeps answering, whatever they contain.
 pub fn peers(data: &[u8]) {
-    play(&RUNNING, start, data, |(running, own), calls: Calls| {
+    run_input(&RUNNING, start, data, |(running, identity), calls: Calls| {
         let answers: Vec<_> =
-            calls.calls.into_iter().map(|call| answer(running, own, call)).collect();
+            calls.calls.into_iter().map(|call| answer(running, identity, call)).collect();
         let is_answered = |path: &str| {
             answers.iter().any(|(answered, answers)| *answered == path && !answers.is_empty())
         };
         planted::bug(&[&|| is_answered(STATUS), &|| is_answered(FORWARD), &|| {
             is_answered(SNAPSHOT)
         }]);
-        let was_spoken_to = answers.iter().any(|(path, _)| [MESSAGES, REMOVE, LANE].contains(path));
-        (was_spoken_to || running.was_late.take()) && is_spent(running, own)
+        let may_have_changed =
+            answers.iter().any(|(path, _)| [MESSAGES, REMOVE, LANE].contains(path));
+        (may_have_changed || running.timed_out.take()) && needs_reset(running, identity)
     });
 }
 
-/// What a call comes to.
-fn answer(running: &Running, own: &Introduction, call: Call) -> (&'static str, Vec<Bytes>) {
+/// Makes one call. Returns its path and the answer's messages.
+fn answer(
+    running: &RunningNode,
+    identity: &PeerIdentity,
+    call: Call,
+) -> (&'static str, Vec<Bytes>) {
     let path = *pick(&METHODS, call.method);
     if path == LANE {
-        // A node that does not listen to this one hangs up.
-        let _ = lane(running, own, &call.messages);
+        // The node may refuse the sender and close the lane.
+        let _ = lane(running, identity, &call.messages);
         return (path, Vec::new());
     }
-    let messages = call.messages.into_iter().map(|message| complete(path, own, message));
-    let answers = running.call(path, own.metadata(&call.headers), messages.collect());
+    let messages = call.messages.into_iter().map(|message| complete(path, identity, message));
+    let answers = running.call(path, identity.metadata(&call.headers), messages.collect());
     let answers = answers.and_then(Result::ok).unwrap_or_default();
     if path == FORWARD
         && let Some(answer) = answers.first()
@@ -111,38 +117,38 @@ fn answer(running: &Running, own: &Introduction, call: Call) -> (&'static str, V
     (path, answers)
 }
 
-/// Says batches on a lane, and waits until the node has taken them.
-fn lane(running: &Running, own: &Introduction, batches: &[Bytes]) -> std::io::Result<()> {
+/// Sends batches on a lane, and waits until the node has read them.
+fn lane(running: &RunningNode, identity: &PeerIdentity, batches: &[Bytes]) -> std::io::Result<()> {
     let hello = wire::Hello {
         format_version: 1,
-        node_id: own.node_id,
+        node_id: identity.node_id,
         incarnation: INCARNATION,
-        cluster_id: own.cluster_id.clone(),
-        founders: own.founders.clone(),
+        cluster_id: identity.cluster_id.clone(),
+        founders: identity.founders.clone(),
     };
     let frame = Some(peer_frame::Frame::Hello(hello));
     let hello = wire::PeerFrame { frame }.encode_to_vec().into();
-    let opened = running.open(MESSAGES, own.metadata(&[]), hello);
+    let opened = running.open(MESSAGES, identity.metadata(&[]), hello);
     let Some((ticket, _stream)) = opened else { return Ok(()) };
     let ticket = ticket.get(PEER_LANE).and_then(|ticket| ticket.to_str().ok());
     let ticket = ticket.and_then(|ticket| u64::from_str_radix(ticket, 16).ok());
-    let mut said = PEER_HELLO.to_vec();
-    said.extend(ticket.expect("a stream has a ticket").to_le_bytes());
+    let mut outgoing = PEER_HELLO.to_vec();
+    outgoing.extend(ticket.expect("a stream has a ticket").to_le_bytes());
     for batch in batches {
-        said.extend((batch.len() as u32).to_le_bytes());
-        said.extend(batch);
+        outgoing.extend((batch.len() as u32).to_le_bytes());
+        outgoing.extend(batch);
     }
-    running.lane(&[said.into()], async |mut lane| {
+    running.lane(&[outgoing.into()], async |mut lane| {
         lane.shutdown().await?;
         let mut answers = Vec::new();
         lane.read_to_end(&mut answers).await.map(drop)
     })
 }
 
-/// Whether the group has come to an end here, or to a term that few inputs reach; if that is not known, it has.
-fn is_spent(running: &Running, own: &Introduction) -> bool {
+/// Whether the replica has stopped, has a term above `TERM_MAX`, or reports no status.
+fn needs_reset(running: &RunningNode, identity: &PeerIdentity) -> bool {
     let request = wire::ReplicaStatusRequest { groups: vec![GROUP] };
-    let answers = running.probe(STATUS, own.metadata(&[]), request.encode_to_vec().into());
+    let answers = running.probe(STATUS, identity.metadata(&[]), request.encode_to_vec().into());
     let answer = answers.ok().and_then(|answers| answers.into_iter().next());
     let answer = answer.and_then(|answer| wire::ReplicaStatusResponse::decode(answer).ok());
     let status = answer.and_then(|answer| answer.groups.into_iter().next());
@@ -150,17 +156,17 @@ fn is_spent(running: &Running, own: &Introduction) -> bool {
         .is_none_or(|status| status.term > TERM_MAX || status.role() == wire::ReplicaRole::Stopped)
 }
 
-impl Introduction {
-    /// The second node's, but for what an input says otherwise.
+impl PeerIdentity {
+    /// The fake node's headers, overridden by those of the input.
     fn metadata(&self, given: &[Header]) -> MetadataMap {
         let mut metadata = MetadataMap::new();
-        let said = [
+        let outgoing = [
             (PEER_CLUSTER, self.cluster_id.clone()),
             (PEER_NODE, self.node_id.to_string()),
             (PEER_INCARNATION, format!("{INCARNATION:x}")),
             (PEER_FOUNDERS, self.founders.clone()),
         ];
-        for (name, value) in said {
+        for (name, value) in outgoing {
             metadata.insert(name, value.parse().expect("plain text"));
         }
         add_headers(&mut metadata, &HEADERS, given);
@@ -168,15 +174,15 @@ impl Introduction {
     }
 }
 
-/// Puts in what no input can know, where it says nothing: the cluster's id, and checksums.
-fn complete(path: &str, own: &Introduction, message: Bytes) -> Bytes {
+/// Fills in empty fields that an input cannot guess: the cluster's identity, and checksums.
+fn complete(path: &str, identity: &PeerIdentity, message: Bytes) -> Bytes {
     if path == MESSAGES
         && let Ok(wire::PeerFrame { frame: Some(peer_frame::Frame::Hello(mut hello)) }) =
             wire::PeerFrame::decode(message.clone())
         && hello.cluster_id.is_empty()
     {
-        hello.cluster_id.clone_from(&own.cluster_id);
-        hello.founders.clone_from(&own.founders);
+        hello.cluster_id.clone_from(&identity.cluster_id);
+        hello.founders.clone_from(&identity.founders);
         let frame = Some(peer_frame::Frame::Hello(hello));
         return wire::PeerFrame { frame }.encode_to_vec().into();
     }
@@ -185,11 +191,11 @@ fn complete(path: &str, own: &Introduction, message: Bytes) -> Bytes {
             wire::SnapshotFrame::decode(message.clone())
         && chunk.crc32 == 0
     {
-        // The checksum within is of the snapshot's id, too, behind the first frame.
-        let mut within = crc32fast::Hasher::new();
-        within.update(if chunk.number == 0 { &[] } else { &SNAPSHOT_ID });
-        within.update(&chunk.data);
-        chunk.data = [&chunk.data[..], &within.finalize().to_be_bytes()].concat().into();
+        // After the first chunk, the inner checksum also covers the snapshot id.
+        let mut inner_crc = crc32fast::Hasher::new();
+        inner_crc.update(if chunk.number == 0 { &[] } else { &SNAPSHOT_ID });
+        inner_crc.update(&chunk.data);
+        chunk.data = [&chunk.data[..], &inner_crc.finalize().to_be_bytes()].concat().into();
         chunk.crc32 = crc32fast::hash(&chunk.data);
         let frame = Some(snapshot_frame::Frame::Chunk(chunk));
         return wire::SnapshotFrame { frame }.encode_to_vec().into();
@@ -197,10 +203,10 @@ fn complete(path: &str, own: &Introduction, message: Bytes) -> Bytes {
     message
 }
 
-/// A node that knows the one that inputs play.
-fn start() -> (Running, Introduction) {
+/// Starts a node, and joins the fake node to it.
+fn start() -> (RunningNode, PeerIdentity) {
     let mut founders = String::new();
-    let running = Running::start(async |directory| {
+    let running = RunningNode::start(async |directory| {
         let any = NodeConfig {
             listen: ([127, 0, 0, 1], 0).into(),
             admin_listen: None,
@@ -221,11 +227,11 @@ fn start() -> (Running, Introduction) {
         };
         Node::serve(config, sockets).await.expect("it starts")
     });
-    let mut own = Introduction { cluster_id: String::new(), founders, node_id: 2 };
-    let call = |path, own: &Introduction, request: Vec<u8>| {
-        // It may take longer than an answer is waited for; each may be asked for again.
+    let mut identity = PeerIdentity { cluster_id: String::new(), founders, node_id: 2 };
+    let call = |path, identity: &PeerIdentity, request: Vec<u8>| {
+        // These calls may exceed `CALL_TIMEOUT`. They are idempotent, so retry.
         loop {
-            let answers = running.call(path, own.metadata(&[]), vec![request.clone().into()]);
+            let answers = running.call(path, identity.metadata(&[]), vec![request.clone().into()]);
             if let Some(answers) = answers {
                 return answers.expect("it is done").remove(0);
             }
@@ -237,15 +243,15 @@ fn start() -> (Running, Introduction) {
         incarnation: INCARNATION,
         ..wire::JoinRequest::default()
     };
-    let joined = wire::JoinResponse::decode(call(JOIN, &own, join.encode_to_vec()));
+    let joined = wire::JoinResponse::decode(call(JOIN, &identity, join.encode_to_vec()));
     let joined = joined.expect("an answer");
-    (own.cluster_id, own.node_id) = (joined.cluster_id, joined.node_id);
+    (identity.cluster_id, identity.node_id) = (joined.cluster_id, joined.node_id);
     let ensure = wire::EnsureReplicasRequest { specs: vec![spec()] };
-    call(ENSURE, &own, ensure.encode_to_vec());
-    (running, own)
+    call(ENSURE, &identity, ensure.encode_to_vec());
+    (running, identity)
 }
 
-/// The first node's replica, which follows unless the second one is silent.
+/// The real node's replica. The fake node is the preferred leader.
 fn spec() -> wire::ReplicaSpec {
     let id = KeyAttribute { name: "id".into(), key_type: KeyType::S };
     wire::ReplicaSpec {

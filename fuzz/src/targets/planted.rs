@@ -1,9 +1,9 @@
-//! Bugs planted to see that the fuzzer finds what lies deep. They are there if `STATOR_FUZZ_PLANTED` is in the environment.
+//! Deliberate bugs that check whether the fuzzer reaches deep states. Set `STATOR_FUZZ_PLANTED` to enable them.
 
 use std::sync::LazyLock;
 
-/// A bug behind several steps, none of which a seed takes to the end. Each is a function of its own, so that the fuzzer sees how far an
-/// input has come.
+/// Panics if all `steps` hold, which no seed input achieves. Each step is a separate function, so that coverage shows an input's
+/// progress.
 pub(super) fn bug(steps: &[&dyn Fn() -> bool]) {
     static ARE_PLANTED: LazyLock<bool> =
         LazyLock::new(|| std::env::var_os("STATOR_FUZZ_PLANTED").is_some());

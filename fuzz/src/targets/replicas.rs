@@ -1,5 +1,5 @@
-//! What a replica may be sent by the others of its group, in any order, between ticks, writes of callers and restarts: it stays a
-//! replica. The host is the real one, and so are evaluator and applier; log and time are played.
+//! Sends a replica arbitrary Raft messages, mixed with ticks, writes and restarts. The replica must not stop. The host,
+//! evaluator and applier are real; the log and time are simulated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,54 +25,54 @@ use stator_storage::partition::{
 use self::disk::Disk;
 use super::planted;
 
-/// The log of the tests of consensus, which refuses loudly what the real one refuses.
+/// The fake log of the consensus tests. It panics on writes that the real log refuses.
 #[path = "../../../consensus/tests/cluster/disk.rs"]
 #[allow(dead_code, unreachable_pub, reason = "those tests need more of it")]
 mod disk;
 
-/// The replica, its group, and what it begins behind.
+/// The id of the replica under test.
 const OWN: u64 = 2;
 const GROUP: GroupId = GroupId(7 << 32);
 
-/// Ticks in one step: more than an election takes.
+/// The maximum ticks per step, more than an election timeout.
 const TICKS_MAX: u32 = 64;
-/// Turns that follow from one event.
+/// The maximum turns that one event may cause.
 const TURNS_MAX: usize = 1000;
 
-/// An input: what happens to the replica, in its order.
+/// A fuzz input: a sequence of steps.
 #[derive(Clone, PartialEq, Message)]
 pub struct Steps {
     #[prost(message, repeated, tag = "1")]
     pub steps: Vec<Step>,
 }
 
-/// All of it happens, from top to bottom.
+/// One step. Its fields take effect in order.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
-    /// As it travels. Without a class it came with a snapshot.
+    /// A message in wire format. An unspecified class means a snapshot message.
     #[prost(message, optional, tag = "1")]
     pub message: Option<wire::GroupMessage>,
     #[prost(uint32, tag = "2")]
     pub ticks: u32,
-    /// The key of an item that a caller writes; none if it is empty.
+    /// The key of an item to write. Empty for no write.
     #[prost(string, tag = "3")]
     pub put: String,
-    /// Whether the process ends, and begins again.
+    /// Whether to restart the replica.
     #[prost(bool, tag = "4")]
     pub restart: bool,
 }
 
-/// Messages to a replica: none stops it.
+/// Raft messages: none may stop the replica.
 pub fn replicas(data: &[u8]) {
     let Ok(input) = Steps::decode(data) else { return };
     let mut replica = Replica::new();
     for step in input.steps {
         if let Some(message) = step.message {
-            replica.tell(Event::Message(peer_message(message)));
+            replica.handle(Event::Message(peer_message(message)));
         }
         for _ in 0..step.ticks.min(TICKS_MAX) {
             replica.now_ns += replica.config.tick.as_nanos() as u64;
-            replica.tell(Event::Tick);
+            replica.handle(Event::Tick);
         }
         if !step.put.is_empty() {
             replica.put(&step.put);
@@ -100,18 +100,18 @@ struct Replica {
     spec: Arc<PartitionSpec>,
     applier: PartitionApplier,
     now_ns: u64,
-    /// An entry that a leader had committed is none: the shell stops such a replica.
+    /// A committed entry could not be applied. A real node stops such a replica.
     is_damaged: bool,
 }
 
 impl Replica {
-    /// The second of three that were just made.
+    /// Creates the second replica of a new group of three.
     fn new() -> Self {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
         let spec = Arc::new(spec());
         let (index, term) = Recovered::fresh().applied;
         let first = AppliedMark { index, term, voters: vec![1, 2, 3] };
-        initialise(engine.as_ref(), &spec, Some(&first)).expect("it is begun");
+        initialise(engine.as_ref(), &spec, Some(&first)).expect("initialised");
         let (config, log) = (Config::default(), Disk::default());
         let mut replica = Self {
             config,
@@ -141,20 +141,20 @@ impl Replica {
         );
         let view = Arc::new(ReplicaView::default());
         let start = StartGroup { spec, recovered, fresh, evaluator, view };
-        self.tell(Event::Start(Box::new(start)));
+        self.handle(Event::Start(Box::new(start)));
     }
 
-    /// Ends the host, and begins another one with what the log and the engine hold.
+    /// Replaces the host with one that recovers from the log and the engine.
     fn restart(&mut self) {
         self.host = Host::new(self.config, Arc::new(self.log.clone()));
         let mut recovered = self.log.recover(GROUP).expect("its first records are synced");
-        let mark = self.applier.record().expect("it is sound").mark;
+        let mark = self.applier.record().expect("valid").mark;
         recovered.applied = (mark.index, mark.term);
         self.start(recovered, false);
     }
 
-    /// Something happens, and all that follows from it.
-    fn tell(&mut self, event: Event<PartitionEvaluator, ()>) {
+    /// Handles an event and all events that it causes.
+    fn handle(&mut self, event: Event<PartitionEvaluator, ()>) {
         let mut events = vec![event];
         for _ in 0..TURNS_MAX {
             if events.is_empty() {
@@ -176,13 +176,13 @@ impl Replica {
                     Err(_) => self.is_damaged = true,
                 }
             }
-            // Its files are nowhere.
+            // There are no snapshot files, so every installation fails.
             events.extend(effects.install.iter().map(|_| Event::SnapshotLost { group: GROUP }));
             if self.is_damaged {
                 return;
             }
         }
-        panic!("the replica does not come to rest");
+        panic!("the replica never becomes idle");
     }
 
     fn put(&mut self, key: &str) {
@@ -191,7 +191,7 @@ impl Replica {
         let Ok(write) = put.prepare(&self.spec.key_schema) else { return };
         let request = PartitionRequest::Write(write);
         let deadline_ns = self.now_ns + Duration::from_secs(1).as_nanos() as u64;
-        self.tell(Event::Submit { group: GROUP, request, deadline_ns, token: () });
+        self.handle(Event::Submit { group: GROUP, request, deadline_ns, token: () });
     }
 }
 

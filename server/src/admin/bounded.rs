@@ -1,4 +1,4 @@
-//! A listener whose connections are few and short.
+//! A listener that limits the number and lifetime of its connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-/// Connections at once.
+/// The maximum number of open connections.
 pub(super) const CONNECTIONS_MAX: usize = 32;
-/// How long one lives.
+/// The maximum lifetime of a connection.
 pub(super) const LIFE_MAX: Duration = Duration::from_secs(10);
 
-/// Takes a permit before it accepts, so that what is over the bound waits in the kernel's queue.
+/// Acquires a permit before it accepts, so that excess connections wait in the kernel's backlog.
 pub(super) struct BoundedListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
@@ -35,11 +35,11 @@ impl Listener for BoundedListener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
-        // The semaphore is never closed; if it were, nobody would count.
+        // The semaphore is never closed, so this always gets a permit.
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
         let (stream, address) = Listener::accept(&mut self.listener).await;
-        let end = Box::pin(tokio::time::sleep(LIFE_MAX));
-        (Connection { stream, end, _permit: permit }, address)
+        let deadline = Box::pin(tokio::time::sleep(LIFE_MAX));
+        (Connection { stream, deadline, _permit: permit }, address)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -47,21 +47,21 @@ impl Listener for BoundedListener {
     }
 }
 
-/// A connection that fails when its time is over, whatever it waits for.
+/// A connection whose pending reads and writes fail after `LIFE_MAX`.
 pub(super) struct Connection {
     stream: TcpStream,
-    end: Pin<Box<Sleep>>,
+    deadline: Pin<Box<Sleep>>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
-    /// What the stream answers, unless it has to wait and the time is over.
-    fn or_end<T>(
+    /// Turns a pending result into a timeout error once the deadline has passed.
+    fn or_timeout<T>(
         &mut self,
         cx: &mut Context<'_>,
         polled: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
-        if polled.is_pending() && self.end.as_mut().poll(cx).is_ready() {
+        if polled.is_pending() && self.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         polled
@@ -75,7 +75,7 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        self.or_end(cx, polled)
+        self.or_timeout(cx, polled)
     }
 }
 
@@ -86,16 +86,16 @@ impl AsyncWrite for Connection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.or_end(cx, polled)
+        self.or_timeout(cx, polled)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_flush(cx);
-        self.or_end(cx, polled)
+        self.or_timeout(cx, polled)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.or_end(cx, polled)
+        self.or_timeout(cx, polled)
     }
 }

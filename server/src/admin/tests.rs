@@ -40,31 +40,31 @@ impl AdminSource for Node {
     }
 }
 
-struct Served {
+struct TestServer {
     node: Arc<Node>,
     address: SocketAddr,
     stop: oneshot::Sender<()>,
     task: JoinHandle<std::io::Result<()>>,
 }
 
-async fn serve() -> Served {
+async fn serve() -> TestServer {
     let metrics = Arc::new(Metrics::new(1, 0));
     let node = Arc::new(Node { metrics: Some(metrics.clone()), ..Node::default() });
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let address = listener.local_addr().expect("address");
     let (stop, stopped) = oneshot::channel::<()>();
     let shutdown = async {
-        // A test that lets go of `stop` is served on.
+        // Keep serving if the test drops `stop`.
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
     };
     let task = tokio::spawn(run(listener, node.clone(), metrics, shutdown));
-    Served { node, address, stop, task }
+    TestServer { node, address, stop, task }
 }
 
-/// Everything that is answered until the connection ends.
-async fn ask(address: SocketAddr, request: &str) -> String {
+/// Sends a request, and reads until the connection closes.
+async fn exchange(address: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("connected");
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut answer = String::new();
@@ -73,7 +73,7 @@ async fn ask(address: SocketAddr, request: &str) -> String {
 }
 
 async fn get(address: SocketAddr, path: &str) -> (u16, String) {
-    let answer = ask(address, &format!("GET {path} HTTP/1.1\r\nhost: a\r\n\r\n")).await;
+    let answer = exchange(address, &format!("GET {path} HTTP/1.1\r\nhost: a\r\n\r\n")).await;
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
     assert!(head.to_ascii_lowercase().contains("connection: close"), "{head}");
     (head.split(' ').nth(1).expect("status").parse().expect("status"), body.to_owned())
@@ -81,22 +81,23 @@ async fn get(address: SocketAddr, path: &str) -> (u16, String) {
 
 #[tokio::test]
 async fn a_live_node_may_not_be_ready_and_says_why() {
-    let Served { node, address, .. } = serve().await;
+    let TestServer { node, address, .. } = serve().await;
     assert_eq!(get(address, "/livez").await, (200, "ok\n".into()));
     assert_eq!(get(address, "/readyz").await, (200, "[]\n".into()));
     *node.reasons.lock().expect("reasons") = vec!["no \"leader\"".into(), "disk".into()];
     assert_eq!(get(address, "/readyz").await, (503, "[\"no \\\"leader\\\"\",\"disk\"]\n".into()));
     assert_eq!(get(address, "/livez").await.0, 200);
     assert_eq!(get(address, "/").await.0, 404);
-    let posted = ask(address, "POST /livez HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n").await;
+    let posted =
+        exchange(address, "POST /livez HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n").await;
     assert!(posted.starts_with("HTTP/1.1 405 "), "a body is not waited for: {posted}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_are_gathered_when_asked_for_and_not_twice_at_once() {
-    let Served { node, address, .. } = serve().await;
-    let asked: Vec<_> = (0..8).map(|_| tokio::spawn(get(address, "/metrics"))).collect();
-    for answer in asked {
+    let TestServer { node, address, .. } = serve().await;
+    let requests: Vec<_> = (0..8).map(|_| tokio::spawn(get(address, "/metrics"))).collect();
+    for answer in requests {
         let (status, text) = answer.await.expect("answered");
         assert_eq!(status, 200);
         assert!(text.contains("\nstator_disk_free_bytes 4711\n"), "gathered before it is encoded");
@@ -104,27 +105,27 @@ async fn metrics_are_gathered_when_asked_for_and_not_twice_at_once() {
     }
     assert_eq!(node.gathered.load(Ordering::SeqCst), 8);
     assert!(!node.overlapped.load(Ordering::SeqCst));
-    let head = ask(address, "GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    let head = exchange(address, "GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n").await;
     assert!(head.contains("content-type: application/openmetrics-text; version=1.0.0"), "{head}");
 }
 
-/// Time stands still but for what the test waits for, so the ten seconds pass at once.
+/// The clock is paused and advances automatically, so the ten seconds pass at once.
 #[tokio::test(start_paused = true)]
-async fn connections_that_say_nothing_are_cut_off() {
-    let Served { address, .. } = serve().await;
+async fn stalled_connections_are_closed() {
+    let TestServer { address, .. } = serve().await;
     let mut silent = TcpStream::connect(address).await.expect("connected");
     silent.write_all(b"GET /livez HTTP/1.1\r\nx:").await.expect("sent");
     let begun = tokio::time::Instant::now();
     let mut answer = Vec::new();
-    // Cut off, by an end or by a reset.
+    // The connection may end with EOF or with a reset.
     let _ = silent.read_to_end(&mut answer).await;
     assert!(begun.elapsed() <= LIFE_MAX + Duration::from_secs(1), "{:?}", begun.elapsed());
     assert!(answer.is_empty());
 }
 
 #[tokio::test]
-async fn those_over_the_bound_wait_for_the_others() {
-    let Served { address, .. } = serve().await;
+async fn connections_over_the_limit_wait() {
+    let TestServer { address, .. } = serve().await;
     let mut silent = Vec::new();
     for _ in 0..CONNECTIONS_MAX {
         silent.push(TcpStream::connect(address).await.expect("connected"));
@@ -137,8 +138,8 @@ async fn those_over_the_bound_wait_for_the_others() {
 }
 
 #[tokio::test]
-async fn it_stops_when_told_whoever_is_connected() {
-    let Served { address, stop, task, .. } = serve().await;
+async fn open_connections_do_not_block_shutdown() {
+    let TestServer { address, stop, task, .. } = serve().await;
     let mut held = TcpStream::connect(address).await.expect("connected");
     held.write_all(b"GET /li").await.expect("sent");
     assert_eq!(get(address, "/livez").await.0, 200);

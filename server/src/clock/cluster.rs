@@ -1,14 +1,15 @@
-//! The cluster's time: the only one by which anything is deleted or hidden because its time has come.
+//! The cluster's time: the only clock that may expire or hide data.
 //!
-//! Nodes send their wall clocks to each other with their Raft messages. Each node keeps them as offsets from its own monotonic clock. The
-//! cluster's time is the latest time that a majority of the nodes that hold the catalog has reached, so one wrong clock decides nothing.
-//! Where fewer than three nodes hold the catalog, the other nodes count, too. There is no such time while fewer than a majority of the clocks
-//! are known, or agree with each other.
+//! Nodes send their wall clocks with their Raft messages, and store the others' as offsets from their own monotonic clock. The
+//! cluster's time is the latest time that a majority of the catalog's nodes has reached, so a single wrong clock has no effect.
+//! If fewer than three nodes hold the catalog, the other nodes count too. The time is unknown unless a majority of the clocks
+//! are known and agree.
 //!
-//! Nodes of version 0.1.0 do not send their clocks. They are polled for them ([`crate::node`]), so that a clock that was set right counts as it is.
+//! Nodes of version 0.1.0 do not send their clocks. They are polled instead ([`crate::node`]), so that a corrected clock is
+//! noticed.
 //!
-//! A single node has no other clock to compare with, and a time server can set all clocks wrong at once. So a time that jumps ahead of the
-//! monotonic clock is followed only after it has lasted for as long as the jump is wide, a day at most.
+//! A single node has no other clock to compare with, and a time server can set all clocks wrong at once. So a forward jump is
+//! accepted only after a delay as long as the jump itself, at most a day.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -21,49 +22,50 @@ use super::steady::Steady;
 
 /// How far clocks may be apart and still agree, in milliseconds.
 pub(crate) const APART_MAX_MS: u64 = 60_000;
-/// A machine whose wall clock is as close to the cluster's time as this goes by its own, in milliseconds.
+/// A node uses its own wall clock while that is within this many milliseconds of the cluster's time.
 const CLOSE_MS: u64 = 1000;
-/// How long a node's clock is believed to go on as it did when the node was last heard.
-const READING_NS: u64 = DAY_MS * 1_000_000;
+/// How long a reading of another node's clock stays valid.
+const READING_LIFETIME_NS: u64 = DAY_MS * 1_000_000;
 pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-/// A connected node whose clock was read so long ago does not send it with its messages.
+/// A reading of this age means that a connected node does not send its clock, and must be polled.
 const OUTDATED_NS: u64 = 10 * 1_000_000_000;
-/// With so many nodes that hold the catalog, only their clocks count.
+/// If at least this many nodes hold the catalog, only their clocks count.
 const VOTERS_ENOUGH: usize = 3;
 /// No time was agreed on yet.
 const UNKNOWN: i64 = i64::MIN;
 
-/// The clocks of this node, of which the wall clock follows the cluster's time.
+/// This node's clocks, with a wall clock that follows the cluster's time.
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
     own: NodeId,
     /// The nodes that hold the catalog.
     catalog: Vec<NodeId>,
     state: Mutex<State>,
-    /// The cluster's time less the monotonic clock, in milliseconds, as last agreed on.
+    /// The last agreed time minus the monotonic clock, in milliseconds.
     offset_ms: AtomicI64,
     is_agreed: AtomicBool,
 }
 
 struct State {
-    heard: BTreeMap<NodeId, Reading>,
+    readings: BTreeMap<NodeId, Reading>,
     steady: Steady,
 }
 
 /// A node's wall clock.
 #[derive(Clone, Copy)]
 struct Reading {
-    /// That clock less this node's monotonic clock, in milliseconds.
+    /// That clock minus this node's monotonic clock, in milliseconds.
     offset_ms: i64,
-    heard_ns: u64,
+    read_at_ns: u64,
 }
 
 /// How the nodes' wall clocks compare.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClockReport {
-    /// Whether there is a cluster's time.
+    /// Whether a majority of the clocks agree.
     pub(crate) is_agreed: bool,
-    /// How far each known clock is ahead of the cluster's time, in milliseconds; without one, of this node's clock.
+    /// How far each known clock is ahead of the cluster's time, in milliseconds. Relative to this node's clock if there is no
+    /// agreement.
     pub(crate) ahead_ms: BTreeMap<NodeId, i64>,
 }
 
@@ -88,31 +90,31 @@ impl ClusterClock {
             own,
             catalog,
             offset_ms: AtomicI64::new(steady.offset_ms().unwrap_or(UNKNOWN)),
-            state: Mutex::new(State { heard: BTreeMap::new(), steady }),
+            state: Mutex::new(State { readings: BTreeMap::new(), steady }),
             is_agreed: AtomicBool::new(false),
         };
         clock.compare();
         Arc::new(clock)
     }
 
-    /// The machine's wall clock, in milliseconds since the Unix epoch: what other nodes are sent.
+    /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix epoch.
     pub(crate) fn machine_ms(&self) -> u64 {
         self.machine.wall_ms()
     }
 
-    /// The cluster's time, in milliseconds since the Unix epoch. Without one, nothing may be deleted or hidden because its time has come.
+    /// The cluster's time, in milliseconds since the Unix epoch. While it is `None`, nothing may expire.
     pub(crate) fn agreed_ms(&self) -> Option<u64> {
         self.is_agreed.load(Ordering::Acquire).then(|| self.wall_ms())
     }
 
-    /// The time before which everything is older than `age_ms`, if there is a cluster's time. What was written before the time jumped ahead
-    /// has an older time than it should have, so such jumps do not count.
+    /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward jumps are subtracted,
+    /// because they make earlier writes look older than they are.
     pub(crate) fn older_than(&self, age_ms: u64) -> Option<u64> {
         let jumped_ms = self.state().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
         Some(self.agreed_ms()?.saturating_sub(age_ms).saturating_sub(jumped_ms))
     }
 
-    /// The time without its jumps, for a restart of the process.
+    /// The state of the jump filter, to be stored across restarts.
     pub(crate) fn steady(&self) -> Steady {
         self.state().steady.clone()
     }
@@ -121,34 +123,36 @@ impl ClusterClock {
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
         let now_ns = self.machine.monotonic_ns();
         let state = self.state();
-        let reading = state.heard.get(&node);
-        reading.is_none_or(|reading| now_ns.saturating_sub(reading.heard_ns) >= OUTDATED_NS)
+        let reading = state.readings.get(&node);
+        reading.is_none_or(|reading| now_ns.saturating_sub(reading.read_at_ns) >= OUTDATED_NS)
     }
 
     /// Drops the readings of the other nodes' clocks.
     #[cfg(all(test, feature = "faults"))]
     pub(crate) fn forget(&self) {
-        self.state().heard.clear();
+        self.state().readings.clear();
     }
 
-    /// A node's wall clock shows this time; 0 is no time.
+    /// Records a reading of a node's wall clock. Ignores 0, which means unknown.
     pub(crate) fn hear(&self, node: NodeId, wall_ms: u64) {
         if wall_ms == 0 {
             return;
         }
-        let heard_ns = self.machine.monotonic_ns();
-        let reading = Reading { offset_ms: offset(wall_ms, heard_ns), heard_ns };
-        self.state().heard.insert(node, reading);
+        let read_at_ns = self.machine.monotonic_ns();
+        let reading = Reading { offset_ms: offset(wall_ms, read_at_ns), read_at_ns };
+        self.state().readings.insert(node, reading);
         self.compare();
     }
 
-    /// Compares all known clocks, and takes up the time that they agree on.
+    /// Compares all known clocks, and adopts the time that they agree on.
     pub(crate) fn compare(&self) -> ClockReport {
         let (now_ns, wall_ms) = (self.machine.monotonic_ns(), self.machine.wall_ms());
         let mut state = self.state();
-        state.heard.retain(|_, reading| now_ns.saturating_sub(reading.heard_ns) < READING_NS);
-        let heard = state.heard.iter().map(|(node, reading)| (*node, reading.offset_ms));
-        let mut clocks: BTreeMap<NodeId, i64> = heard.collect();
+        state
+            .readings
+            .retain(|_, reading| now_ns.saturating_sub(reading.read_at_ns) < READING_LIFETIME_NS);
+        let readings = state.readings.iter().map(|(node, reading)| (*node, reading.offset_ms));
+        let mut clocks: BTreeMap<NodeId, i64> = readings.collect();
         clocks.insert(self.own, offset(wall_ms, now_ns));
         let mut voters: BTreeSet<NodeId> = self.catalog.iter().copied().collect();
         if voters.len() < VOTERS_ENOUGH {
@@ -176,8 +180,8 @@ impl Clock for ClusterClock {
         self.machine.monotonic_ns()
     }
 
-    /// The cluster's time as last agreed on, carried on by the monotonic clock. The machine's wall clock if that is close, or nothing was
-    /// agreed on yet.
+    /// The last agreed time, advanced by the monotonic clock. Returns the machine's wall clock if that is close to it, or if no
+    /// time was agreed yet.
     fn wall_ms(&self) -> u64 {
         let own_ms = self.machine.wall_ms();
         let agreed_ms = match self.offset_ms.load(Ordering::Acquire) {
@@ -210,7 +214,7 @@ mod tests {
     const HOUR_MS: u64 = 60 * 60 * 1000;
     const NOW_MS: u64 = 1_700_000_000_000;
 
-    /// The clock of node 1 of three, and the machine's clocks under it.
+    /// The clock of node 1 when `catalog` nodes hold the catalog, and the underlying machine clock.
     fn first_of(catalog: u64) -> (Arc<ClusterClock>, Arc<TestClock>) {
         let machine = Arc::new(TestClock::new(5_000_000_000, NOW_MS));
         let catalog = (1..=catalog).map(NodeId).collect();
@@ -243,13 +247,17 @@ mod tests {
         clock.hear(NodeId(2), NOW_MS + 8 * HOUR_MS);
         assert_eq!(clock.agreed_ms(), None);
         machine.advance_ms(10);
-        assert_eq!(clock.wall_ms(), NOW_MS - APART_MAX_MS + 10, "stamps go on as they did");
+        assert_eq!(
+            clock.wall_ms(),
+            NOW_MS - APART_MAX_MS + 10,
+            "stamps keep the last agreed offset"
+        );
         let wrong: Vec<_> = clock.compare().wrong().map(|(node, _)| node).collect();
         assert_eq!(wrong, [NodeId(2)]);
     }
 
     #[test]
-    fn where_one_node_holds_the_catalog_the_others_have_a_say() {
+    fn with_one_catalog_node_the_other_clocks_count_too() {
         let (clock, machine) = first_of(1);
         assert_eq!(clock.agreed_ms(), Some(NOW_MS));
         clock.hear(NodeId(2), NOW_MS);
@@ -260,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_is_believed_for_a_day_after_its_node_was_heard() {
+    fn a_clock_reading_is_valid_for_a_day() {
         let (clock, machine) = first_of(3);
         clock.hear(NodeId(2), NOW_MS);
         machine.advance_ms(DAY_MS - 1);
@@ -298,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_before_a_jump_is_not_older_for_it() {
+    fn a_forward_jump_does_not_age_earlier_writes() {
         let (clock, machine) = first_of(1);
         assert_eq!(clock.older_than(HOUR_MS), Some(NOW_MS - HOUR_MS));
         machine.set_wall_ms(NOW_MS + 2 * HOUR_MS);
@@ -324,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_does_not_make_a_jump_believed_sooner() {
+    fn a_restart_does_not_shorten_the_wait_after_a_jump() {
         let (clock, machine) = first_of(1);
         machine.set_wall_ms(NOW_MS + 8 * HOUR_MS);
         clock.compare();

@@ -1,7 +1,7 @@
-//! The cluster's time without its jumps ahead, which outlives the process.
+//! Delays forward jumps of the cluster's time, even across restarts of the process.
 //!
-//! `DIR/clock.toml` has it as an offset from the monotonic clock, which goes on until the machine restarts. So a clock that was set ahead is not
-//! believed sooner because the node restarts.
+//! `DIR/clock.toml` stores the time as an offset from the monotonic clock, which runs until the machine reboots. So restarting a
+//! node does not make it accept a jump sooner.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -16,18 +16,18 @@ use crate::dir::{DirError, write_whole};
 const FILE: &str = "clock.toml";
 /// How many jumps of the time are remembered.
 const JUMPS_MAX: usize = 32;
-/// A stored time that differs by less is not replaced, in milliseconds.
+/// The stored time is rewritten only if it is off by at least this many milliseconds.
 const STORED_WITHIN_MS: u64 = 1000;
 
-/// What the file contains.
+/// The content of the file.
 #[derive(Serialize, Deserialize)]
-struct Stored {
-    /// Tells this run of the machine from others.
+struct ClockFile {
+    /// The boot for which the offset is valid.
     boot_id: String,
     steady: Steady,
 }
 
-/// The id of this run of the machine, if the system has one.
+/// The id of the machine's current boot, if the system has one.
 fn boot_id() -> Option<String> {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     Some(id.trim().to_owned()).filter(|id| !id.is_empty())
@@ -38,9 +38,9 @@ fn boot_id() -> Option<String> {
 #[serde(default)]
 pub(crate) struct Steady {
     offset_ms: Option<i64>,
-    /// Since when the measured time is far ahead of that, or behind.
+    /// A jump that is not accepted yet: whether it is forward, and when it was first seen.
     jumped: Option<(bool, u64)>,
-    /// Jumps ahead that were followed: when, and how wide they were.
+    /// Accepted forward jumps: when each was accepted, in nanoseconds, and its size in milliseconds.
     followed: VecDeque<(u64, u64)>,
 }
 
@@ -50,7 +50,7 @@ impl Steady {
         self.offset_ms
     }
 
-    /// What to take for the time when it is measured like this.
+    /// Takes a measured offset, and returns the offset to use.
     pub(super) fn follow(&mut self, measured_ms: i64, now_ns: u64) -> i64 {
         let offset_ms = self.offset_ms.unwrap_or(measured_ms);
         let jump_ms = measured_ms.abs_diff(offset_ms);
@@ -84,21 +84,21 @@ impl Steady {
 
     /// The time that a node stored in its directory, if the machine has not restarted since.
     pub(crate) fn read(dir: &Path) -> Option<Self> {
-        let stored: Stored = toml::from_str(&fs::read_to_string(dir.join(FILE)).ok()?).ok()?;
+        let stored: ClockFile = toml::from_str(&fs::read_to_string(dir.join(FILE)).ok()?).ok()?;
         (stored.boot_id == boot_id()?).then_some(stored.steady)
     }
 
     /// Stores the time in a node's directory.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A disk error.
     pub(crate) fn store(&self, dir: &Path) -> Result<(), DirError> {
         let Some(boot_id) = boot_id() else { return Ok(()) };
-        let text = toml::to_string(&Stored { boot_id, steady: self.clone() });
+        let text = toml::to_string(&ClockFile { boot_id, steady: self.clone() });
         text.map_or(Ok(()), |text| write_whole(dir, FILE, &text))
     }
 
-    /// Whether a stored time is as good as this one.
+    /// Whether `stored` is close enough that it need not be rewritten.
     pub(crate) fn is_close_to(&self, stored: &Self) -> bool {
         let apart_ms = match (self.offset_ms, stored.offset_ms) {
             (Some(one), Some(other)) => one.abs_diff(other),

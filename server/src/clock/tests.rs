@@ -5,18 +5,18 @@ use tokio::time::Instant;
 use super::{Clock, RealClock, TestClock};
 
 #[test]
-fn the_monotonic_clock_goes_on_in_nanoseconds() {
+fn the_monotonic_clock_advances_in_nanoseconds() {
     let (begun, instant) = (RealClock.monotonic_ns(), Instant::now());
     std::thread::sleep(Duration::from_millis(20));
     let (elapsed_ns, upper) = (RealClock.monotonic_ns() - begun, instant.elapsed());
     assert!(elapsed_ns >= 20_000_000, "{elapsed_ns}");
-    // The reading is taken before the second one of `Instant`.
+    // The two clocks are not read at the same instant, so allow a margin.
     assert!(u128::from(elapsed_ns) <= upper.as_nanos() + 20_000_000, "{elapsed_ns}");
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-fn the_monotonic_clock_counts_from_the_start_of_the_machine_asleep_or_not() {
+fn the_monotonic_clock_counts_from_boot_including_suspend() {
     let uptime = std::fs::read_to_string("/proc/uptime").expect("uptime");
     let seconds: f64 = uptime.split(' ').next().expect("a figure").parse().expect("seconds");
     let ours = RealClock.monotonic_ns() as f64 / 1e9;
@@ -37,5 +37,9 @@ fn a_test_clock_stands_still_until_it_is_set() {
     assert_eq!((clock.monotonic_ns(), clock.wall_ms()), (2_000_005, 1_002));
     clock.set_wall_ms(1);
     clock.set_monotonic_ns(7);
-    assert_eq!((clock.monotonic_ns(), clock.wall_ms()), (2_000_005, 1), "one never goes back");
+    assert_eq!(
+        (clock.monotonic_ns(), clock.wall_ms()),
+        (2_000_005, 1),
+        "the monotonic clock never goes back"
+    );
 }

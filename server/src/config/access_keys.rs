@@ -18,7 +18,7 @@ use super::ConfigError;
 const ID_VARIABLE: &str = "STATOR_ACCESS_KEY_ID";
 const SECRET_VARIABLE: &str = "STATOR_SECRET_ACCESS_KEY";
 
-/// The longest id of a key, as in the service.
+/// The longest id of a key, as in DynamoDB.
 const ID_BYTES_MAX: usize = 128;
 
 /// Access keys by their ids. Without any, all credentials are accepted.
@@ -122,7 +122,7 @@ impl AccessKeys {
     }
 
     fn insert(&mut self, id: String, key: AccessKey) -> Result<(), String> {
-        // Credentials in requests are separated by these.
+        // These characters are separators in the `Authorization` header.
         let fits = |byte: u8| byte.is_ascii_graphic() && !b"/,=".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(fits) {
             return Err(format!(

@@ -273,11 +273,11 @@ impl PartialConfig {
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let mut settings = Self::default();
-        for (variable, name, text) in names::setting(variables) {
+        for (variable, name, text) in names::prefixed_variables(variables) {
             let refused = match settings.set_text(&name.to_ascii_lowercase(), &text) {
                 Ok(()) => continue,
                 Err(Problem::NotAllowed(allowed)) => ConfigError::new(&variable, text, allowed),
-                Err(Problem::Unknown) => match names::stray(&variable, &name, &text) {
+                Err(Problem::Unknown) => match names::unknown_variable(&variable, &name, &text) {
                     Some(refused) => refused,
                     None => continue,
                 },

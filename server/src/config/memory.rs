@@ -21,7 +21,7 @@ pub struct MemoryPlan {
     pub in_flight_requests: u64,
 }
 
-/// What every node needs, however small: code, threads, and memory that the allocator keeps. It is taken from the engine's cache.
+/// The fixed overhead of a node: code, threads, and memory that the allocator keeps. It is taken from the engine's cache.
 const BASE: u64 = 24 << 20;
 
 impl MemoryPlan {
@@ -45,18 +45,18 @@ impl MemoryPlan {
         }
     }
 
-    /// The limits of the groups, none above those of `most`. Entries in flight and entries to apply get three eighths of the queues' part
-    /// each. The cache of entries may use what these two leave.
+    /// The limits of the Raft groups, capped by `ceiling`. Entries in flight and entries to apply each get three eighths of
+    /// `queues`. The entry cache may use the part of that which is free.
     #[must_use]
-    pub fn consensus(&self, most: Config) -> Config {
+    pub fn consensus(&self, ceiling: Config) -> Config {
         let bytes = |eighths: u64| usize::try_from(self.queues / 8 * eighths).unwrap_or(usize::MAX);
         Config {
-            in_flight_bytes_max: most.in_flight_bytes_max.min(bytes(3)),
-            host_in_flight_bytes_max: most.host_in_flight_bytes_max.min(bytes(3)),
-            apply_backlog_bytes_max: most.apply_backlog_bytes_max.min(bytes(3)),
-            host_apply_backlog_bytes_max: most.host_apply_backlog_bytes_max.min(bytes(3)),
-            host_cache_bytes_max: most.host_cache_bytes_max.min(bytes(6)),
-            ..most
+            in_flight_bytes_max: ceiling.in_flight_bytes_max.min(bytes(3)),
+            host_in_flight_bytes_max: ceiling.host_in_flight_bytes_max.min(bytes(3)),
+            apply_backlog_bytes_max: ceiling.apply_backlog_bytes_max.min(bytes(3)),
+            host_apply_backlog_bytes_max: ceiling.host_apply_backlog_bytes_max.min(bytes(3)),
+            host_cache_bytes_max: ceiling.host_cache_bytes_max.min(bytes(6)),
+            ..ceiling
         }
     }
 

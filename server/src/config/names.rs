@@ -14,7 +14,7 @@ const OTHER_VARIABLES: &[&str] = if cfg!(feature = "faults") {
 };
 
 /// Selects the variables with the prefix that are not empty. Each item is the whole name, the name without the prefix, and the value.
-pub(super) fn setting(
+pub(super) fn prefixed_variables(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> impl Iterator<Item = (String, String, String)> {
     variables.into_iter().filter(|(_, text)| !text.is_empty()).filter_map(|(variable, text)| {
@@ -30,9 +30,9 @@ pub(super) fn setting(
 pub fn check_variables(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(), ConfigError> {
-    for (variable, name, text) in setting(variables) {
+    for (variable, name, text) in prefixed_variables(variables) {
         if !NAMES.contains(&name.to_ascii_lowercase().as_str())
-            && let Some(refused) = stray(&variable, &name, &text)
+            && let Some(refused) = unknown_variable(&variable, &name, &text)
         {
             return Err(refused.at("environment"));
         }
@@ -41,27 +41,27 @@ pub fn check_variables(
 }
 
 /// Explains what is wrong with a variable that is not a setting; `None` if another program may use it.
-pub(super) fn stray(variable: &str, name: &str, text: &str) -> Option<ConfigError> {
+pub(super) fn unknown_variable(variable: &str, name: &str, text: &str) -> Option<ConfigError> {
     let plain = name.to_ascii_lowercase();
-    if OTHER_VARIABLES.contains(&plain.as_str()) || foreign(name, text) {
+    if OTHER_VARIABLES.contains(&plain.as_str()) || is_platform_variable(name, text) {
         return None;
     }
     if is_encryption(name) {
         return Some(encryption(variable));
     }
-    let known = meant(&plain, OTHER_VARIABLES);
+    let known = closest_name(&plain, OTHER_VARIABLES);
     let known = known.map(|known| format!("{VARIABLE}{}", known.to_uppercase()));
     Some(unknown(variable, "", known.as_deref()))
 }
 
 /// Refuses an unknown key of a file.
 pub(super) fn unknown_key(name: &str) -> ConfigError {
-    if is_encryption(name) { encryption(name) } else { unknown(name, "", meant(name, &[])) }
+    if is_encryption(name) { encryption(name) } else { unknown(name, "", closest_name(name, &[])) }
 }
 
 /// Whether a container platform set the variable. For a service `stator` or `stator-db`, Kubernetes sets variables like
 /// `STATOR_SERVICE_HOST` and `STATOR_DB_PORT=tcp://10.0.0.1:7400` in each container.
-fn foreign(name: &str, text: &str) -> bool {
+fn is_platform_variable(name: &str, text: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let ends = |end: &[&str]| words.ends_with(end);
     let service =
@@ -71,7 +71,7 @@ fn foreign(name: &str, text: &str) -> bool {
     service || port || (ends(&["PORT"]) && text.contains("://"))
 }
 
-/// Whether the name is about encryption, which does not exist.
+/// Whether the name is a TLS setting. Stator does not support TLS.
 fn is_encryption(name: &str) -> bool {
     name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tls"))
 }
@@ -94,14 +94,18 @@ pub(super) fn unknown_section(name: &str, section: &toml::Table) -> ConfigError 
     if is_encryption(name) {
         return encryption(&format!("[{name}]"));
     }
-    let whole = section.keys().find_map(|key| meant(&format!("{name}_{key}"), &[]));
-    let known = whole.or_else(|| section.keys().find_map(|key| meant(key, &[])));
-    unknown(&format!("[{name}]"), "there are no sections, ", known.or_else(|| meant(name, &[])))
+    let whole = section.keys().find_map(|key| closest_name(&format!("{name}_{key}"), &[]));
+    let known = whole.or_else(|| section.keys().find_map(|key| closest_name(key, &[])));
+    unknown(
+        &format!("[{name}]"),
+        "there are no sections, ",
+        known.or_else(|| closest_name(name, &[])),
+    )
 }
 
 /// Finds the setting, or other name, that a misspelt name most likely means: one that differs by at most two letters, and by fewer than
 /// half of its own.
-fn meant(name: &str, others: &[&'static str]) -> Option<&'static str> {
+fn closest_name(name: &str, others: &[&'static str]) -> Option<&'static str> {
     let plain = name.to_ascii_lowercase().replace('-', "_");
     if plain.len() > 64 {
         return None;
@@ -111,7 +115,7 @@ fn meant(name: &str, others: &[&'static str]) -> Option<&'static str> {
     (letters <= 2 && 2 * letters < near.len() + 1).then_some(near)
 }
 
-/// Counts the letters to change, add or remove to turn one text into the other.
+/// The edit distance between two texts.
 fn distance(a: &str, b: &str) -> usize {
     let b = b.as_bytes();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -16,7 +16,7 @@ fn variables(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect()
 }
 
-/// What a file's text is refused with.
+/// The error message for a config file with this text.
 fn refusal(text: &str) -> String {
     let built = PartialConfig::from_toml(text).and_then(PartialConfig::build);
     let line = built.expect_err(text).to_string();
@@ -29,7 +29,7 @@ fn built(text: &str) -> NodeConfig {
 }
 
 #[test]
-fn nothing_said_is_the_defaults() {
+fn an_empty_config_gives_the_defaults() {
     assert_eq!(built(""), NodeConfig::default());
     assert_eq!(load(None, NO_VARIABLES, PartialConfig::default()).expect("valid"), built(""));
 }
@@ -116,7 +116,7 @@ fn a_file_sets_everything() {
 }
 
 #[test]
-fn flags_go_before_variables_and_variables_before_the_file() {
+fn flags_override_variables_and_variables_override_the_file() {
     let dir = tempfile::tempdir().expect("tempdir");
     let file = dir.path().join("stator.toml");
     fs::write(&file, "region = 'file'\nzone = 'file'\nquery_threads = 7").expect("written");
@@ -182,7 +182,7 @@ fn web_pages_are_allowed_by_their_origins() {
 }
 
 #[test]
-fn variables_of_platforms_and_other_commands_are_left_alone_and_wrong_ones_named() {
+fn unrelated_variables_are_ignored_and_invalid_values_reported() {
     let platform = variables(&[
         ("STATOR_PORT", "tcp://10.0.0.1:7400"),
         ("STATOR_PORT_7400_TCP_ADDR", "10.0.0.1"),
@@ -203,7 +203,7 @@ fn variables_of_platforms_and_other_commands_are_left_alone_and_wrong_ones_named
 }
 
 #[test]
-fn a_variable_that_sets_nothing_is_named_with_what_was_meant() {
+fn an_unknown_variable_is_reported_with_a_suggestion() {
     let refusal = |name: &str, text: &str| {
         let pairs = [("STATOR_ZONE", "a"), (name, text)];
         let wrong = PartialConfig::from_env(variables(&pairs)).expect_err(name);
@@ -215,18 +215,18 @@ fn a_variable_that_sets_nothing_is_named_with_what_was_meant() {
     assert!(line.starts_with(start), "{line}");
     assert!(refusal("STATOR_ENDPOINT", "x").contains("(perhaps STATOR_ENDPOINTS)"));
     assert!(refusal("STATOR_COLOUR", "x").contains("unknown setting STATOR_COLOUR: the"));
-    // Not what a platform puts there.
+    // Kubernetes sets this variable to a URL, never to a plain number.
     assert!(refusal("STATOR_PORT", "7400").contains("unknown setting STATOR_PORT"));
     assert!(refusal("STATOR_TLS_KEY", "a.pem").contains("does not support encryption"));
     let faults = variables(&[("STATOR_FAULTS", "faults.toml")]);
-    assert_eq!(check_variables(faults).is_ok(), cfg!(feature = "faults"), "builds for tests alone");
-    // A command that talks to a database does not judge a node's values.
+    assert_eq!(check_variables(faults).is_ok(), cfg!(feature = "faults"), "only in test builds");
+    // Client commands do not validate the values of a node's settings.
     let pairs = [("STATOR_MEMORY", "lots"), ("STATOR_CONFIG", "x"), ("STATOR_COLOUR", "")];
     assert_eq!(check_variables(variables(&pairs)), Ok(()));
 }
 
 #[test]
-fn a_value_of_several_lines_is_refused_in_one() {
+fn the_error_for_a_multi_line_value_has_one_line() {
     let wrong = PartialConfig::from_env(variables(&[("STATOR_ENGINE", "sled\r\nfjall\n")]));
     let line = wrong.expect_err("wrong").to_string();
     assert!(line.starts_with("environment: invalid STATOR_ENGINE = sled fjall: "), "{line}");
@@ -243,14 +243,14 @@ fn lists_are_arrays_in_a_file_and_commas_elsewhere() {
 }
 
 #[test]
-fn an_unknown_key_is_named_with_what_was_meant() {
+fn an_unknown_key_is_reported_with_a_suggestion() {
     let line = refusal("memroy = '1GiB'");
     assert!(
         line.starts_with("unknown setting memroy (perhaps memory): the settings are"),
         "{line}"
     );
     assert!(refusal("request-timeout = '5s'").contains("(perhaps request_timeout)"));
-    assert!(refusal("colour = 1").starts_with("unknown setting colour: "), "nothing near");
+    assert!(refusal("colour = 1").starts_with("unknown setting colour: "), "no similar setting");
     assert!(refusal("[timing]\ntick = 1").starts_with("unknown setting [timing]: "), "R2");
     for (text, meant) in [
         (
@@ -265,7 +265,7 @@ fn an_unknown_key_is_named_with_what_was_meant() {
 }
 
 #[test]
-fn a_file_is_named_with_its_line() {
+fn errors_name_the_file_and_line() {
     let dir = tempfile::tempdir().expect("tempdir");
     let file = dir.path().join("stator.toml");
     fs::write(&file, "# ours\nregion = 'a'\nzone = \n").expect("written");
@@ -301,7 +301,7 @@ fn a_file_may_be_saved_in_other_encodings_of_unicode() {
 }
 
 #[test]
-fn the_admin_port_is_the_next_one_unless_told() {
+fn the_admin_port_defaults_to_the_next_port() {
     let admin = |text: &str| built(text).admin_listen.map(|address| address.to_string());
     assert_eq!(admin("listen = '127.0.0.1:8000'").as_deref(), Some("127.0.0.1:8001"));
     assert_eq!(admin("listen = '127.0.0.1:0'").as_deref(), Some("127.0.0.1:0"));
@@ -327,7 +327,7 @@ fn binding_beyond_loopback_needs_insecure() {
 }
 
 #[test]
-fn encryption_is_refused_and_promised_nowhere() {
+fn tls_settings_are_refused_and_never_suggested() {
     for text in ["[tls]", "[tls]\ncertificate = 'a.pem'", "tls = true", "tls_key = 'b.pem'"] {
         assert!(refusal(text).contains("does not support encryption"), "{text}");
     }
@@ -335,7 +335,7 @@ fn encryption_is_refused_and_promised_nowhere() {
 }
 
 #[test]
-fn every_wrong_value_is_named_with_what_is_allowed() {
+fn errors_name_the_invalid_value_and_the_allowed_ones() {
     for (text, start, allowed) in [
         ("listen = 'localhost:7400'", "listen = \"localhost:7400\"", "an IP address and a port"),
         ("listen = 7400", "listen = 7400", "an IP address and a port"),
@@ -393,7 +393,7 @@ fn every_wrong_value_is_named_with_what_is_allowed() {
 }
 
 #[test]
-fn injected_times_are_checked_and_reads_decide_on_leases() {
+fn timing_is_validated_and_the_read_mode_controls_leases() {
     let mut config = NodeConfig::default();
     assert!(config.consensus().leases);
     config.reads = ReadMode::ReadIndex;
@@ -404,7 +404,7 @@ fn injected_times_are_checked_and_reads_decide_on_leases() {
 }
 
 #[test]
-fn a_node_is_known_by_where_it_listens_unless_told() {
+fn the_advertised_address_defaults_to_the_listen_address() {
     let listening = "127.0.0.1:50123".parse().expect("address");
     assert_eq!(built("listen = '127.0.0.1:0'").advertised(listening), "127.0.0.1:50123");
     assert_eq!(built("advertise = 'db:1'").advertised(listening), "db:1");
@@ -413,7 +413,7 @@ fn a_node_is_known_by_where_it_listens_unless_told() {
 #[test]
 fn the_largest_item_fits_into_an_entry_of_the_smallest_log() {
     use stator_model::{AttributeValue, EncodedItem, Item, limits};
-    // Two bytes of the limit for an empty text in a list are one as DynamoDB counts and four as they are stored.
+    // The worst case: an empty string in a list counts as one byte of item size, but is stored in four.
     let texts = vec![AttributeValue::from(""); limits::ITEM_BYTES_MAX - 8];
     let item = Item::from([("a".to_owned(), AttributeValue::L(texts))]);
     let item = EncodedItem::encode(&item);
@@ -429,12 +429,12 @@ fn the_largest_item_fits_into_an_entry_of_the_smallest_log() {
     assert_eq!(
         NodeConfig::default().entry_bytes_max(),
         smallest.entry_bytes_max(),
-        "others may have it"
+        "other nodes may have the smallest log"
     );
 }
 
 #[test]
-fn the_founders_go_with_every_call_and_are_a_short_list() {
+fn the_list_of_founders_must_fit_in_a_header() {
     let node = |n: usize, bytes: usize| format!("{:0>bytes$}:1", format!("n{n}"));
     let list = |count: usize, bytes: usize| {
         let mut nodes: Vec<String> = (1..count).map(|n| node(n, bytes)).collect();

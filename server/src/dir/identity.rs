@@ -45,7 +45,7 @@ pub struct CatalogMember {
     pub incarnation: Option<u64>,
 }
 
-/// Lengths that must be the same on all nodes of a cluster, because leases depend on them (R2). In microseconds.
+/// Durations that must be the same on all nodes of a cluster, because leases depend on them (R2). In microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lengths {
@@ -65,7 +65,7 @@ impl Lengths {
         }
     }
 
-    /// With their names, here and in the catalog.
+    /// The values with their names, which `node.toml` and the catalog share.
     pub(crate) const fn named(self) -> [(&'static str, u64); 2] {
         [("election_us", self.election_us), ("lease_us", self.lease_us)]
     }

@@ -137,7 +137,7 @@ mod tests {
     use crate::dir::Mode;
 
     /// A data directory with something in its engine.
-    fn made(path: &Path, content: &str) -> DataDir {
+    fn dir_with_data(path: &Path, content: &str) -> DataDir {
         let dir = DataDir::open(path, EngineKind::Fjall, Mode::Cluster).expect("opened");
         fs::write(dir.engine().join("data"), content).expect("written");
         dir
@@ -147,7 +147,7 @@ mod tests {
         DataDir::open(path, EngineKind::Fjall, Mode::Cluster).expect("opened")
     }
 
-    fn held(folder: &Path) -> String {
+    fn read_data(folder: &Path) -> String {
         fs::read_to_string(folder.join("data")).expect("it is there")
     }
 
@@ -160,27 +160,27 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("data");
         for round in 1..=3 {
-            let dir = made(&path, &round.to_string());
-            assert!(!dir.is_rebuilding().expect("asked"));
+            let dir = dir_with_data(&path, &round.to_string());
+            assert!(!dir.is_rebuilding().expect("readable"));
             let aside = dir.begin_rebuild().expect("begun").expect("there was one");
             assert_eq!(aside, path.join(format!("engine.aside-{round}")));
-            assert!(dir.is_rebuilding().expect("asked") && is_empty(&dir.engine()));
+            assert!(dir.is_rebuilding().expect("readable") && is_empty(&dir.engine()));
             dir.end_rebuild().expect("ended");
             dir.end_rebuild().expect("ended before");
         }
         for round in 1..=3 {
-            assert_eq!(held(&path.join(format!("engine.aside-{round}"))), round.to_string());
+            assert_eq!(read_data(&path.join(format!("engine.aside-{round}"))), round.to_string());
         }
         fs::remove_dir_all(path.join("engine")).expect("removed");
         assert_eq!(reopened(&path).begin_rebuild().expect("begun"), None, "nothing to set aside");
     }
 
     #[test]
-    fn it_goes_on_after_a_crash_wherever_that_was() {
+    fn a_rebuild_resumes_after_a_crash_at_any_step() {
         for crash in ["noted", "renamed", "made", "begun"] {
             let folder = tempfile::tempdir().expect("a folder");
             let path = folder.path().join("data");
-            let dir = made(&path, "former");
+            let dir = dir_with_data(&path, "former");
             let aside = path.join("engine.aside-1");
             if crash == "begun" {
                 dir.begin_rebuild().expect("begun");
@@ -197,21 +197,23 @@ mod tests {
             }
             drop(dir);
             let dir = reopened(&path);
-            assert!(dir.is_rebuilding().expect("asked"), "{crash}");
+            assert!(dir.is_rebuilding().expect("readable"), "{crash}");
             for _ in 0..2 {
-                assert_eq!(dir.begin_rebuild().expect("gone on"), Some(aside.clone()), "{crash}");
+                assert_eq!(dir.begin_rebuild().expect("resumed"), Some(aside.clone()), "{crash}");
             }
-            assert_eq!(held(&aside), "former", "{crash}");
+            assert_eq!(read_data(&aside), "former", "{crash}");
             assert!(!path.join("engine.aside-2").exists(), "{crash}");
             match crash {
-                "begun" => assert_eq!(held(&dir.engine()), "new", "what it has got so far stays"),
+                "begun" => {
+                    assert_eq!(read_data(&dir.engine()), "new", "the partly rebuilt engine is kept")
+                }
                 _ => assert!(is_empty(&dir.engine()), "{crash}"),
             }
         }
     }
 
     #[test]
-    fn a_note_that_is_none_is_refused() {
+    fn an_invalid_note_is_refused() {
         for text in [
             "",
             "begun = 1",
@@ -219,11 +221,11 @@ mod tests {
             "begun = false\naside = \"engine.aside-\"",
         ] {
             let folder = tempfile::tempdir().expect("a folder");
-            let dir = made(folder.path(), "former");
+            let dir = dir_with_data(folder.path(), "former");
             fs::write(folder.path().join(NOTE), text).expect("written");
             let error = dir.begin_rebuild().expect_err("refused");
             assert!(error.to_string().contains("rebuilding"), "{error}");
-            assert_eq!(held(&dir.engine()), "former");
+            assert_eq!(read_data(&dir.engine()), "former");
         }
     }
 }

@@ -11,7 +11,7 @@ fn open(dir: &Path) -> Result<DataDir, DirError> {
     DataDir::open(dir, Fjall, Mode::Cluster)
 }
 
-/// Every file and directory below, with its bytes: what "nothing touched" is judged by.
+/// All files and directories under `dir` with their contents, to check that nothing changed.
 fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut left = vec![dir.to_owned()];
@@ -28,17 +28,17 @@ fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     found
 }
 
-/// Opening the directory is refused with these words, and leaves it as it was.
-fn refused(dir: &Path, engine: crate::config::EngineKind, mode: Mode, words: &str) {
+/// Asserts that opening fails with an error that contains `expected`, and changes nothing.
+fn assert_refused(dir: &Path, engine: crate::config::EngineKind, mode: Mode, expected: &str) {
     let before = contents(dir);
     let error = DataDir::open(dir, engine, mode).expect_err("refused").to_string();
-    assert!(error.contains(words), "{error:?} should say {words:?}");
+    assert!(error.contains(expected), "{error:?} should say {expected:?}");
     assert_eq!(error.lines().count(), 1, "{error:?}");
-    assert_eq!(contents(dir), before, "touched");
+    assert_eq!(contents(dir), before, "the directory was changed");
 }
 
 #[test]
-fn a_directory_is_made_and_known_again() {
+fn a_new_directory_keeps_its_identity_when_reopened() {
     let parent = tempfile::tempdir().expect("tempdir");
     let path = parent.path().join("deep/data");
     let dir = open(&path).expect("made");
@@ -54,7 +54,7 @@ fn a_directory_is_made_and_known_again() {
 }
 
 #[test]
-fn two_directories_are_told_apart() {
+fn two_directories_have_different_incarnations() {
     let parent = tempfile::tempdir().expect("tempdir");
     let incarnation =
         |name: &str| open(&parent.path().join(name)).expect("made").identity().incarnation;
@@ -62,7 +62,7 @@ fn two_directories_are_told_apart() {
 }
 
 #[test]
-fn what_a_node_learns_survives() {
+fn identity_changes_survive_reopening() {
     let dir = tempfile::tempdir().expect("tempdir");
     let member =
         CatalogMember { node_id: 1, replica_id: 1, address: "db1:7400".into(), incarnation: None };
@@ -84,17 +84,17 @@ fn what_a_node_learns_survives() {
     assert_eq!(again.identity().catalog, members);
     assert_eq!(again.identity().lengths, lengths);
     for (cluster, node) in [("c-18", 3), ("c-17", 4)] {
-        let error = again.join(cluster, node).expect_err("another's").to_string();
+        let error = again.join(cluster, node).expect_err("another node's directory").to_string();
         assert!(error.contains("belongs to node 3 of cluster c-17, not to node"), "{error}");
     }
     assert_eq!(again.identity().node_id, Some(3));
 }
 
 #[test]
-fn one_process_opens_it_once() {
+fn one_process_cannot_open_a_directory_twice() {
     let dir = tempfile::tempdir().expect("tempdir");
     let first = open(dir.path()).expect("made");
-    refused(dir.path(), Fjall, Mode::Cluster, "is in use by this process");
+    assert_refused(dir.path(), Fjall, Mode::Cluster, "is in use by this process");
     drop(first);
     open(dir.path()).expect("free again");
 }
@@ -119,14 +119,19 @@ fn two_processes_do_not_share_it() {
         .spawn()
         .expect("started");
     let mut lines = BufReader::new(other.stderr.take().expect("piped")).lines();
-    assert!(lines.any(|line| line.expect("line") == "holding"), "the other never had it");
-    refused(dir.path(), Fjall, Mode::Cluster, &format!("is in use by process {}", other.id()));
+    assert!(lines.any(|line| line.expect("line") == "holding"), "the child never took the lock");
+    assert_refused(
+        dir.path(),
+        Fjall,
+        Mode::Cluster,
+        &format!("is in use by process {}", other.id()),
+    );
     other.kill().expect("killed");
     other.wait().expect("gone");
     open(dir.path()).expect("a lock ends with its process, however that ends");
 }
 
-#[expect(clippy::print_stderr, reason = "the other process is told by a line")]
+#[expect(clippy::print_stderr, reason = "the child signals its parent on stderr")]
 fn eprintln_line(line: &str) {
     eprintln!("{line}");
 }
@@ -135,14 +140,19 @@ fn eprintln_line(line: &str) {
 fn a_foreign_directory_is_left_alone() {
     let dir = tempfile::tempdir().expect("tempdir");
     fs::write(dir.path().join("thesis.txt"), "years").expect("written");
-    refused(dir.path(), Fjall, Mode::Cluster, "was not created by Stator: it contains thesis.txt");
+    assert_refused(
+        dir.path(),
+        Fjall,
+        Mode::Cluster,
+        "was not created by Stator: it contains thesis.txt",
+    );
     let file = dir.path().join("thesis.txt");
     let error = open(&file).expect_err("a file").to_string();
     assert!(error.ends_with("thesis.txt as the data directory: it is a file"), "{error}");
 }
 
 #[test]
-fn an_empty_directory_or_one_cut_short_is_taken() {
+fn an_empty_or_partly_created_directory_is_accepted() {
     for left in [&[][..], &["lost+found"], &["lock"], &["lock", "node.toml.new"]] {
         let dir = tempfile::tempdir().expect("tempdir");
         left.iter().for_each(|name| fs::write(dir.path().join(name), "x").expect("written"));
@@ -152,21 +162,21 @@ fn an_empty_directory_or_one_cut_short_is_taken() {
 }
 
 #[test]
-fn another_engine_or_use_is_refused_by_name() {
+fn a_different_engine_or_mode_is_refused() {
     let dir = tempfile::tempdir().expect("tempdir");
     drop(open(dir.path()).expect("made"));
-    // The lock file is signed by whoever opened the directory, which a process that is refused has not.
+    // A refused process must not overwrite the process id in the lock file.
     fs::write(dir.path().join("lock"), "1\n").expect("written");
-    let words = format!(
+    let expected = format!(
         "the directory {} was created with --engine fjall and cannot change to --engine sled",
         dir.path().display()
     );
-    refused(dir.path(), Sled, Mode::Cluster, &words);
-    refused(dir.path(), Fjall, Mode::Embedded, "belongs to a node of a cluster");
+    assert_refused(dir.path(), Sled, Mode::Cluster, &expected);
+    assert_refused(dir.path(), Fjall, Mode::Embedded, "belongs to a node of a cluster");
 
     let dir = tempfile::tempdir().expect("tempdir");
     drop(DataDir::open(dir.path(), Fjall, Mode::Embedded).expect("made"));
-    refused(dir.path(), Fjall, Mode::Cluster, "belongs to an embedded database");
+    assert_refused(dir.path(), Fjall, Mode::Cluster, "belongs to an embedded database");
 }
 
 #[test]
@@ -175,30 +185,30 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
     drop(open(dir.path()).expect("made"));
     let newer = format!("format = {}\nflux = 'capacitor'\n", FORMAT + 1);
     fs::write(dir.path().join("node.toml"), newer).expect("written");
-    refused(dir.path(), Fjall, Mode::Cluster, "has format 2, which a newer version");
+    assert_refused(dir.path(), Fjall, Mode::Cluster, "has format 2, which a newer version");
 }
 
 #[test]
-fn a_damaged_identity_is_refused_and_not_made_anew() {
+fn a_damaged_identity_is_refused_and_not_recreated() {
     let dir = tempfile::tempdir().expect("tempdir");
     drop(open(dir.path()).expect("made"));
     let file = dir.path().join("node.toml");
-    let whole = fs::read_to_string(&file).expect("read");
-    for (text, words) in [
+    let valid = fs::read_to_string(&file).expect("read");
+    for (text, expected) in [
         (String::new(), "the format is missing"),
         ("format = ".into(), "invalid file "),
-        (whole.replace("format = 1", "format = 0"), "unknown format 0"),
-        (whole.replace("format = 1", "format = -2"), "unknown format -2"),
-        (whole.replace("format = 1", "format = 1\nodd = 1"), "unknown field `odd`"),
-        (whole.replace("mode = \"cluster\"", "mode = 1"), "invalid type"),
-        (whole.replace("incarnation = \"", "incarnation = \"+"), "16 hexadecimal digits"),
-        (format!("{whole}#{}", "x".repeat(1 << 20)), "longer than"),
+        (valid.replace("format = 1", "format = 0"), "unknown format 0"),
+        (valid.replace("format = 1", "format = -2"), "unknown format -2"),
+        (valid.replace("format = 1", "format = 1\nodd = 1"), "unknown field `odd`"),
+        (valid.replace("mode = \"cluster\"", "mode = 1"), "invalid type"),
+        (valid.replace("incarnation = \"", "incarnation = \"+"), "16 hexadecimal digits"),
+        (format!("{valid}#{}", "x".repeat(1 << 20)), "longer than"),
     ] {
         fs::write(&file, text).expect("written");
-        refused(dir.path(), Fjall, Mode::Cluster, words);
+        assert_refused(dir.path(), Fjall, Mode::Cluster, expected);
     }
     fs::write(&file, [0xff, 0xfe]).expect("written");
-    refused(dir.path(), Fjall, Mode::Cluster, "node.toml");
+    assert_refused(dir.path(), Fjall, Mode::Cluster, "node.toml");
 }
 
 #[test]

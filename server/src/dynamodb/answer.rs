@@ -23,9 +23,10 @@ pub(super) fn write(
     // Only batches can use several tables.
     let consumed_capacity = consumed.first().map(Consumed::new);
     match answer {
-        Answer::GetItem(answer) => {
-            serde_json::to_vec(&Read { item: answer.item.as_ref().map(Encoded), consumed_capacity })
-        }
+        Answer::GetItem(answer) => serde_json::to_vec(&GetItemBody {
+            item: answer.item.as_ref().map(Encoded),
+            consumed_capacity,
+        }),
         Answer::PutItem(answer) => write_item(
             answer.attributes.as_ref(),
             answer.item_collection_metrics.as_ref(),
@@ -58,9 +59,11 @@ pub(super) fn write(
         Answer::BatchGetItem(answer) => {
             let responses = answer.responses.iter();
             let unprocessed = answer.unprocessed_keys.iter();
-            serde_json::to_vec(&BatchRead {
+            serde_json::to_vec(&BatchGetBody {
                 responses: responses.map(|(name, items)| (name, encoded(items))).collect(),
-                unprocessed_keys: unprocessed.map(|(name, get)| (name, Unread::new(get))).collect(),
+                unprocessed_keys: unprocessed
+                    .map(|(name, get)| (name, UnprocessedKeys::new(get)))
+                    .collect(),
                 consumed_capacity: consumed.iter().map(Consumed::new).collect(),
             })
         }
@@ -69,9 +72,11 @@ pub(super) fn write(
             let metrics = answer.item_collection_metrics.iter();
             let metrics =
                 metrics.map(|(name, metrics)| (name, metrics.iter().map(Metrics::new).collect()));
-            serde_json::to_vec(&BatchWritten {
+            serde_json::to_vec(&BatchWriteBody {
                 unprocessed_items: unprocessed
-                    .map(|(name, writes)| (name, writes.iter().map(Unwritten::new).collect()))
+                    .map(|(name, writes)| {
+                        (name, writes.iter().map(UnprocessedWrite::new).collect())
+                    })
                     .collect(),
                 item_collection_metrics: metrics.collect(),
                 consumed_capacity: consumed.iter().map(Consumed::new).collect(),
@@ -108,7 +113,7 @@ fn write_item(
     metrics: Option<&ItemCollectionMetrics>,
     consumed_capacity: Option<Consumed<'_>>,
 ) -> serde_json::Result<Vec<u8>> {
-    serde_json::to_vec(&Written {
+    serde_json::to_vec(&WriteItemBody {
         attributes: attributes.map(Encoded),
         item_collection_metrics: metrics.map(Metrics::new),
         consumed_capacity,
@@ -150,7 +155,7 @@ impl Serialize for Encoded<'_> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Read<'a> {
+struct GetItemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Encoded<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,7 +164,7 @@ struct Read<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Written<'a> {
+struct WriteItemBody<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     attributes: Option<Encoded<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -236,9 +241,9 @@ struct Page<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct BatchRead<'a> {
+struct BatchGetBody<'a> {
     responses: BTreeMap<&'a String, Vec<Encoded<'a>>>,
-    unprocessed_keys: BTreeMap<&'a String, Unread<'a>>,
+    unprocessed_keys: BTreeMap<&'a String, UnprocessedKeys<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     consumed_capacity: Vec<Consumed<'a>>,
 }
@@ -246,7 +251,7 @@ struct BatchRead<'a> {
 /// Keys that a batch did not read.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Unread<'a> {
+struct UnprocessedKeys<'a> {
     keys: Vec<TypedItem<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     projection_expression: Option<&'a str>,
@@ -255,7 +260,7 @@ struct Unread<'a> {
     consistent_read: bool,
 }
 
-impl<'a> Unread<'a> {
+impl<'a> UnprocessedKeys<'a> {
     fn new(get: &'a KeysAndAttributes) -> Self {
         Self {
             keys: get.keys.iter().map(TypedItem).collect(),
@@ -268,8 +273,8 @@ impl<'a> Unread<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct BatchWritten<'a> {
-    unprocessed_items: BTreeMap<&'a String, Vec<Unwritten<'a>>>,
+struct BatchWriteBody<'a> {
+    unprocessed_items: BTreeMap<&'a String, Vec<UnprocessedWrite<'a>>>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     item_collection_metrics: BTreeMap<&'a String, Vec<Metrics<'a>>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -278,7 +283,7 @@ struct BatchWritten<'a> {
 
 /// A write that a batch did not do.
 #[derive(Serialize)]
-enum Unwritten<'a> {
+enum UnprocessedWrite<'a> {
     #[serde(rename = "PutRequest")]
     Put {
         #[serde(rename = "Item")]
@@ -291,7 +296,7 @@ enum Unwritten<'a> {
     },
 }
 
-impl<'a> Unwritten<'a> {
+impl<'a> UnprocessedWrite<'a> {
     const fn new(write: &'a WriteRequest) -> Self {
         match write {
             WriteRequest::Put(item) => Self::Put { item: Encoded(item) },

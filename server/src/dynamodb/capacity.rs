@@ -10,7 +10,7 @@ use super::schema;
 /// Units for reads and for writes.
 pub(super) type Units = [i64; 2];
 
-/// The initial warm throughput on demand.
+/// The initial warm throughput of an on-demand table.
 const INITIAL: Units = [12_000, 4_000];
 const PROVISIONED: [&str; 2] = ["ReadCapacityUnits", "WriteCapacityUnits"];
 const ON_DEMAND: [&str; 2] = ["MaxReadRequestUnits", "MaxWriteRequestUnits"];
@@ -21,10 +21,10 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Capacity {
-    /// `None` on demand.
+    /// `None` in on-demand mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) provisioned: Option<Units>,
-    /// The limits on demand.
+    /// The throughput limits in on-demand mode.
     pub(super) on_demand_max: [Option<i64>; 2],
     /// The highest capacity so far. Warm throughput never decreases.
     warm: Units,
@@ -54,7 +54,7 @@ pub(super) enum CapacityOwner<'a> {
     Index(&'a str),
 }
 
-/// The most units that a request can name.
+/// The maximum number of units that a request can name.
 const UNITS_MAX: i64 = 1_000_000_000_000;
 
 fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
@@ -82,7 +82,7 @@ impl CapacityChange {
     /// Refuses more units than a request can name.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn check_bounds(&self, owner: CapacityOwner<'_>) -> Result<()> {
         let units = PROVISIONED.into_iter().zip(self.provisioned.into_iter().flatten());
         let Some((name, units)) = units.into_iter().find(|(_, units)| *units > UNITS_MAX) else {
@@ -95,10 +95,10 @@ impl CapacityChange {
         Err(Error::validation(format!("Given value {units} for {name} is out of bounds{of}")))
     }
 
-    /// Refuses provisioned units that are those already.
+    /// Refuses provisioned units that equal the current ones.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn check_changes(&self, old: Option<Units>, owner: CapacityOwner<'_>) -> Result<()> {
         let Some([read, write]) = self.provisioned.filter(|_| self.provisioned == old) else {
             return Ok(());
@@ -120,7 +120,7 @@ impl CapacityChange {
         self.warm[0].is_some() || self.warm[1].is_some()
     }
 
-    /// Whether it asks for something else, too.
+    /// Whether it sets provisioned units or on-demand limits.
     pub(super) const fn has_others(&self) -> bool {
         let [read, write] = self.on_demand_max;
         self.provisioned.is_some() || read.is_some() || write.is_some()
@@ -142,7 +142,7 @@ impl Capacity {
     /// Returns the capacity after a change. Without provisioned units, it is on demand.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn with(
         &self,
         change: &CapacityChange,
@@ -273,7 +273,7 @@ impl Capacity {
     }
 }
 
-/// A time as the service writes it: seconds since the Unix epoch, with milliseconds.
+/// A time as DynamoDB writes it: seconds since the Unix epoch, with milliseconds.
 pub(super) fn seconds(ms: u64) -> Value {
     (ms as f64 / 1000.0).into()
 }

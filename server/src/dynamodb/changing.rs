@@ -1,4 +1,4 @@
-//! The table descriptions that CreateTable, UpdateTable and DeleteTable return. The service has not made the change yet, so they differ from what
+//! The table descriptions that CreateTable, UpdateTable and DeleteTable return. DynamoDB has not made the change yet, so they differ from what
 //! DescribeTable returns a moment later.
 
 use serde_json::Value;
@@ -26,7 +26,7 @@ const OF_DELETED: [&str; 16] = [
     "Replicas",
 ];
 
-/// Calls a function with the table and each global index. The table has no name.
+/// Calls `change` for the table, with the name `None`, and for each global index.
 fn for_each(description: &mut Value, mut change: impl FnMut(Option<&str>, &mut Value)) {
     change(None, description);
     let indexes = description.get_mut("GlobalSecondaryIndexes").and_then(Value::as_array_mut);

@@ -98,7 +98,7 @@ fn local_index(table: &TableDescription, index: &LocalIndex, arn: &str) -> Value
         "IndexArn": format!("{arn}/index/{}", index.name),
         "KeySchema": key_schema(std::iter::once(&table.key_schema.partition), std::iter::once(&index.sort)),
         "Projection": projection(&index.projection),
-        // The table has no separate count.
+        // Local indexes are not counted separately, so report the table's figures.
         "ItemCount": table.item_count,
         "IndexSizeBytes": table.size_bytes,
     })

@@ -7,14 +7,14 @@ use stator_model::key::hash64;
 use super::fields::Fields;
 use super::schema::invalid;
 
-/// Where keys are that a request does not name by ARN.
+/// The ARN prefix for keys that a request names by id or alias.
 const ACCOUNT: &str = "arn:aws:kms:local:000000000000";
 const DEFAULT_KEY: &str = "alias/aws/dynamodb";
 
 /// The encryption that a request asks for.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Encryption {
-    /// With a key that belongs to the service. Tables are not described as encrypted then.
+    /// With a key that belongs to DynamoDB. Tables are not described as encrypted then.
     Default,
     /// With a key of KMS. `None` is the default one.
     Kms(Option<String>),
@@ -24,7 +24,7 @@ impl Encryption {
     /// Takes `SSESpecification`.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>> {
         let Some(mut specification) = fields.structure("SSESpecification") else { return Ok(None) };
         let is_enabled = specification.boolean("Enabled").unwrap_or_default();

@@ -15,7 +15,7 @@ const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 /// Why a request is refused or has failed.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// The body is not JSON, or a value has the wrong type. In some cases, the service has no message.
+    /// The body is not JSON, or a value has the wrong type. In some cases, DynamoDB has no message.
     Serialization(Cow<'static, str>),
     /// The body is longer than 16 MB.
     TooLarge,
@@ -119,7 +119,7 @@ fn exception(kind: ErrorKind) -> String {
     format!("{namespace}#{name}")
 }
 
-/// How errors about a request begin, if they do not depend on its table or item.
+/// The prefixes of errors that depend only on the request, not on its table or item.
 const OF_REQUEST: [&str; 7] = [
     "Invalid ConditionExpression:",
     "Invalid UpdateExpression:",
@@ -130,13 +130,14 @@ const OF_REQUEST: [&str; 7] = [
     "ReturnValues can only be",
 ];
 
-/// Words an error of the node as the service does for this operation.
+/// Rewrites a node's error to match DynamoDB's text for this operation.
 pub(super) fn worded(operation: &str, error: Error) -> Error {
     let is_of_request = OF_REQUEST.iter().any(|text| error.message().starts_with(text));
     if is_of_request { of_request(operation, error) } else { error }
 }
 
-/// Words an error that does not depend on the table or item. PutItem, UpdateItem and DeleteItem add `1 validation error detected`.
+/// Rewrites an error that does not depend on the table or item. PutItem, UpdateItem and DeleteItem add `1 validation error
+/// detected`.
 pub(super) fn of_request(operation: &str, error: Error) -> Error {
     if operation == "BatchWriteItem"
         && let Some(message) = error.message().strip_suffix(" numeric value: ")

@@ -18,13 +18,13 @@ impl<'a> Fields<'a> {
         Self(fields)
     }
 
-    /// A member, unless it is absent or null.
+    /// Removes and returns a member, unless it is absent or null.
     pub(super) fn take(&mut self, name: &str) -> Option<Document<'a>> {
         let at = self.0.iter().position(|(other, _)| other == name)?;
         Some(self.0.swap_remove(at).1).filter(|value| *value != Document::Null)
     }
 
-    /// A member that stays where it is, unless it is absent or null.
+    /// Borrows a member, unless it is absent or null.
     pub(super) fn get(&self, name: &str) -> Option<&Document<'a>> {
         let found = self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value);
         found.filter(|value| **value != Document::Null)
@@ -42,12 +42,12 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Whether a member is this text.
+    /// Removes a member, and returns whether it equals `text`.
     pub(super) fn is(&mut self, name: &str, text: &str) -> bool {
         self.take(name) == Some(Document::Text(text.into()))
     }
 
-    /// Whether a member that is needed again is this text.
+    /// Whether a member equals `text`. Does not remove it.
     pub(super) fn text_is(&self, name: &str, text: &str) -> bool {
         self.get(name) == Some(&Document::Text(text.into()))
     }

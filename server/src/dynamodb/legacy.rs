@@ -11,7 +11,7 @@ use stator_model::{Error, Result};
 
 use super::fields::Fields;
 
-/// The legacy parameters of all operations, in the order of the service's errors.
+/// The legacy parameters of all operations, in the order of DynamoDB's errors.
 const LEGACY: [&str; 7] = [
     "AttributesToGet",
     "AttributeUpdates",
@@ -30,7 +30,7 @@ const EXPRESSIONS: [&str; 5] = [
     "KeyConditionExpression",
 ];
 
-/// Refuses legacy parameters beside expressions. The service reports this before invalid values.
+/// Refuses legacy parameters beside expressions. DynamoDB reports this before invalid values.
 pub(super) fn refuse_mixing(fields: &Fields<'_>) -> Result<()> {
     let has_key_expression = fields.has("KeyConditionExpression");
     // KeyConditions can be combined with other expressions.

@@ -62,7 +62,7 @@ use crate::node::Inner;
 pub(crate) struct Call<'a> {
     operation: &'a str,
     work: Work,
-    /// Error texts depend on them.
+    /// The request's legacy parameters, which affect error texts.
     legacy: LegacyParameters,
     /// Whether the answer reports the consumed capacity.
     pub(crate) capacity: ReturnConsumedCapacity,
@@ -96,11 +96,11 @@ impl<'a> Call<'a> {
     /// Reads a request.
     ///
     /// # Errors
-    /// The service's error for an unknown operation, a malformed body or a violated constraint.
+    /// DynamoDB's error for an unknown operation, a malformed body or a violated constraint.
     pub(crate) fn read(target: Option<&'a str>, body: &[u8]) -> Result<Self, Refusal> {
         let (operation, shape) = match operations::named(target) {
             Ok(found) => found,
-            // The service looks at the body first.
+            // DynamoDB looks at the body first.
             Err(_) if !body.is_empty() && !reader::is_json(body) => return Err(reader::not_json()),
             Err(error) => return Err(error.into()),
         };
@@ -115,7 +115,7 @@ impl<'a> Call<'a> {
         Ok(Self { operation, work, legacy, capacity: capacity.unwrap_or_default(), arns })
     }
 
-    /// Whether a failed answer may have changed something.
+    /// Whether the call reads or writes.
     pub(crate) fn effect(&self) -> Effect {
         let is_read = match &self.work {
             Work::Constant(_) | Work::Endpoints => true,
@@ -131,7 +131,7 @@ impl<'a> Call<'a> {
     /// Executes the request and writes the answer.
     ///
     /// # Errors
-    /// The service's error.
+    /// DynamoDB's error.
     pub(crate) async fn answer(
         &self,
         node: &Inner,
@@ -193,7 +193,7 @@ async fn run(request: &Request, node: &Inner, bytes: usize, cx: &CallContext) ->
         && query.index_name.is_some()
         && query.filter_expression.is_some()
     {
-        // All other faults of a query come first, so it has to run.
+        // Every other error of a query takes precedence, so this check comes after running it.
         let table = node.service.table(&query.table_name, cx).await?;
         query.check_index_filter(table.schema(), &table.global_indexes())?;
     }
@@ -206,7 +206,7 @@ fn unwritable(error: serde_json::Error) -> Error {
     Error::internal(format!("The answer cannot be written: {error}"))
 }
 
-/// Converts a request. Returns its legacy parameters, too. The checks have the service's order.
+/// Converts a request. Returns its legacy parameters, too. The checks have DynamoDB's order.
 fn convert(operation: &str, mut fields: Fields<'_>) -> Result<(Work, LegacyParameters)> {
     order::check_written(operation, &fields)?;
     legacy::refuse_mixing(&fields)?;

@@ -69,7 +69,7 @@ pub(super) fn named(target: Option<&str>) -> Result<(&str, &'static Shape)> {
 /// Why an operation is refused.
 pub(super) fn refused(name: &str) -> Error {
     let text = if !stator_model::shape::OPERATIONS.contains(&name) {
-        // The service has no message for it.
+        // DynamoDB has no message for it.
         String::new()
     } else {
         let instead = INSTEAD.iter().find(|(names, _)| names.contains(&name));
@@ -102,7 +102,7 @@ pub(super) fn disabled(operation: &str, table: &TableDescription) -> Option<Valu
     let name = &table.table_name;
     Some(match operation {
         "DescribeContinuousBackups" => json!({"ContinuousBackupsDescription": {
-            // Always so in the service.
+            // DynamoDB always reports `ENABLED` here.
             "ContinuousBackupsStatus": "ENABLED",
             "PointInTimeRecoveryDescription": {"PointInTimeRecoveryStatus": "DISABLED"},
         }}),

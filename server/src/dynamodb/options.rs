@@ -59,7 +59,7 @@ fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
 
 const NOT_ON_DEMAND: &str = "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified";
 
-/// The reads per second of a partition in the service. A write counts as three reads.
+/// The reads per second of a partition in DynamoDB. A write counts as three reads.
 const PARTITION_READ_UNITS: u64 = 3000;
 const CLASSES: [&str; 2] = ["STANDARD", "STANDARD_INFREQUENT_ACCESS"];
 
@@ -89,7 +89,7 @@ impl Options {
     /// Returns the options after a change. `indexes` are the table's global indexes after it.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn with(
         &self,
         change: &OptionsChange,
@@ -111,7 +111,7 @@ impl Options {
         let table = self.table.with(&change.table, provisioned, owner, now_ms)?;
         let mut new = Self { table, ..self.clone() };
         if was_on_demand != on_demand {
-            // A table that was on demand from the beginning became so when it was created.
+            // A table that started in on-demand mode uses its creation time.
             let before = self.on_demand_since_ms.unwrap_or(record.created_ms);
             new.on_demand_since_ms = Some(if on_demand { now_ms } else { before });
         }
@@ -211,7 +211,7 @@ impl Options {
         shown
     }
 
-    /// How many partitions the service creates a provisioned table with.
+    /// How many partitions DynamoDB creates a provisioned table with.
     pub(super) fn first_partitions(&self) -> Option<u32> {
         let [read, write] = self.table.provisioned?.map(i64::unsigned_abs);
         let partitions = (read + 3 * write).div_ceil(PARTITION_READ_UNITS).max(1);
@@ -242,7 +242,7 @@ impl Options {
         // A table that was always provisioned has no summary.
         if self.is_on_demand() || self.on_demand_since_ms.is_some() {
             let mode = if self.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" };
-            // The service says the same in two places.
+            // DynamoDB reports the mode in two members.
             for (summary, member) in [
                 ("BillingModeSummary", "BillingMode"),
                 ("TableThroughputModeSummary", "TableThroughputMode"),

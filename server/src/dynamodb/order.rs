@@ -1,4 +1,4 @@
-//! Checks whose errors the service reports earlier or later than others of the same request.
+//! Checks whose errors DynamoDB reports earlier or later than others of the same request.
 
 use stator_model::api::refuse_useless_placeholders;
 use stator_model::shape::Document;
@@ -26,7 +26,7 @@ pub(super) fn check_written(operation: &str, fields: &Fields<'_>) -> Result<()> 
     }
 }
 
-/// Refuses placeholders with invalid values, and placeholders that no expression can use. The service checks this before keys and items.
+/// Refuses placeholders with invalid values, and placeholders that no expression can use. DynamoDB checks this before keys and items.
 pub(super) fn check_placeholders(fields: &Fields<'_>) -> Result<()> {
     if let Some(Document::Item(Err(invalid))) = fields.get(VALUES)
         && !is_unreadable(&invalid.error)
@@ -57,7 +57,7 @@ pub(super) fn take_invalid_start_key(fields: &mut Fields<'_>) -> Result<Option<E
     }
 }
 
-/// The error for an unknown `ConditionalOperator` or `Select`. The service reports it after the errors of the legacy parameters.
+/// The error for an unknown `ConditionalOperator` or `Select`. DynamoDB reports it after the errors of the legacy parameters.
 pub(super) fn unknown_choice(fields: &Fields<'_>) -> Option<Error> {
     const CHOICES: [(&str, &str, &[&str]); 2] = [
         ("ConditionalOperator", "Value '{}' at 'conditionalOperator'", &["AND", "OR"]),

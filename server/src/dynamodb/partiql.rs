@@ -25,7 +25,7 @@ use crate::catalog::table::Table;
 use crate::context::CallContext;
 use crate::node::Inner;
 
-/// The maximum number of partition keys that a page reads, as in the service.
+/// The maximum number of partition keys that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;
 
 /// A statement, and how to run it.
@@ -112,13 +112,13 @@ impl Execution {
         let mut options = self.options.clone();
         let mut items = Vec::new();
         let (mut size, mut parts_read) = (0, 0);
-        let mut room = node.admission.answer_space();
+        let mut space = node.admission.answer_space();
         let mut is_late = node.service.expiry(cx);
         loop {
             // The catalog may have to be asked for the table, which takes time.
-            let held = node.admission.admit_call(bytes)?;
+            let permit = node.admission.admit_call(bytes)?;
             let (_, plan) = self.plan(&options, node, cx).await?;
-            drop(held);
+            drop(permit);
             let part_cx = cx.for_a_part().with_answered(size);
             let answer = super::run(&plan.request, node, bytes, &part_cx).await;
             let answer = plan.answer(answer)?;
@@ -137,7 +137,7 @@ impl Execution {
             }
             options.limit = options.limit.map(|left| left.saturating_sub(answer.scanned_count));
             let is_full = options.limit == Some(0) || size >= PAGE_BYTES_MAX;
-            if is_full || parts_read == PARTS_PER_PAGE || is_late() || !room.reserve(part_size) {
+            if is_full || parts_read == PARTS_PER_PAGE || is_late() || !space.reserve(part_size) {
                 return Ok((items, Some(options)));
             }
         }

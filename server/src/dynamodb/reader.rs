@@ -20,7 +20,7 @@ use super::value;
 /// The key under which `serde_json` returns the text of a number that is not a 64-bit integer.
 const NUMBER: &str = "$serde_json::private::Number";
 
-/// The service's message for an unexpected array, and for text that is not JSON: none.
+/// DynamoDB's message for an unexpected array, and for text that is not JSON: none.
 const SILENT: &str = "";
 
 /// Reads a request with this shape. Returns its members, and the ARNs by which it names tables.
@@ -95,7 +95,7 @@ impl ReadState {
     }
 }
 
-/// The container of a value. The service's error texts depend on it.
+/// The container of a value. DynamoDB's error texts depend on it.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Parent {
     /// A structure.
@@ -117,7 +117,7 @@ enum Token {
 }
 
 impl Token {
-    /// The service's name for the token. Arrays and objects have none.
+    /// DynamoDB's name for the token. Arrays and objects have none.
     const fn name(self) -> &'static str {
         match self {
             Self::True => "TRUE_VALUE",

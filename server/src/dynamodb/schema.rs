@@ -1,4 +1,4 @@
-//! Keys and indexes in requests. Errors come in the order of the service.
+//! Keys and indexes in requests. Errors come in the order of DynamoDB.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Definitions {
         });
         let definitions: Vec<(KeyAttribute, bool)> = definitions.collect();
         let names = definitions.iter().map(|(attribute, _)| attribute.name.as_str());
-        match twice(names) {
+        match first_duplicate(names) {
             Some(name) => Err(Error::validation(format!("Attribute Name is duplicated: {name}"))),
             None => Ok(Self(definitions)),
         }
@@ -62,12 +62,13 @@ impl Definitions {
         match keys.as_slice() {
             [(partition, true)] => Ok((partition.clone(), None)),
             [(partition, true), (sort, false)] => Ok((partition.clone(), Some(sort.clone()))),
-            // The shape of the request has no more than two.
+            // The shape check has already refused more than two elements.
             _ => Err(invalid_schema("The second KeySchemaElement is not a RANGE key type")),
         }
     }
 
-    /// Takes a `KeySchema` that begins with an attribute of the partition key. Returns for each attribute whether it is one.
+    /// Takes a `KeySchema`, which must begin with a `HASH` element. Returns each attribute, and whether it is part of the
+    /// partition key.
     fn keys(&mut self, fields: &mut Fields<'_>) -> Result<Vec<(KeyAttribute, bool)>> {
         let elements = fields.structures("KeySchema").map(|mut element| {
             let is_partition = element.is("KeyType", "HASH");
@@ -92,7 +93,7 @@ impl Definitions {
             *is_used = true;
             keys.push((attribute.clone(), *is_partition));
         }
-        if twice(elements.iter().map(|(name, _)| name.as_str())).is_some() {
+        if first_duplicate(elements.iter().map(|(name, _)| name.as_str())).is_some() {
             return Err(Error::validation(match elements.len() {
                 2 => {
                     "Both the Hash Key and the Range Key element in the KeySchema have the same name"
@@ -185,7 +186,7 @@ fn projection(fields: &mut Fields<'_>) -> Result<IndexProjection> {
     let has_names = fields.has("NonKeyAttributes");
     let names = fields.texts("NonKeyAttributes");
     match kind.as_deref() {
-        Some("INCLUDE") => match twice(names.iter().map(String::as_str)) {
+        Some("INCLUDE") => match first_duplicate(names.iter().map(String::as_str)) {
             Some(name) => {
                 Err(invalid(format_args!("Duplicate element in NonKeyAttributes: {name}")))
             }
@@ -201,8 +202,8 @@ fn projection(fields: &mut Fields<'_>) -> Result<IndexProjection> {
     }
 }
 
-/// The first text that is there twice.
-pub(super) fn twice<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// The first duplicate.
+pub(super) fn first_duplicate<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let mut seen = BTreeSet::new();
     texts.into_iter().find(|text| !seen.insert(*text))
 }

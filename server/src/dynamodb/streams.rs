@@ -26,7 +26,7 @@ pub(super) fn list_streams(mut fields: Fields<'_>) -> ListStreams {
     }
 }
 
-/// Refuses a request without the ARN of a stream, before all else that may be wrong with it.
+/// Refuses a request without a valid stream ARN. This error precedes all others.
 pub(super) fn check_arn(operation: &str, fields: &[Field<'_>]) -> stator_model::Result<()> {
     if !matches!(operation, "DescribeStream" | "GetShardIterator") {
         return Ok(());
@@ -41,7 +41,7 @@ pub(super) fn check_arn(operation: &str, fields: &[Field<'_>]) -> stator_model::
     }
 }
 
-/// Whether a text is the ARN of a stream, be it of another region or account, where this node knows none.
+/// Whether a text is a stream ARN, of any region or account.
 fn is_stream_arn(text: &str) -> bool {
     let Some((service, path)) = text.split_once(":table/") else { return false };
     let is_dynamodb =
@@ -54,7 +54,7 @@ pub(super) fn describe_stream(mut fields: Fields<'_>) -> DescribeStream {
     // A filter asks for the children of a shard. Partitions do not split, so no shard has any: nothing follows the last possible one.
     let filter = fields.structure("ShardFilter").is_some_and(|filter| filter.has("ShardId"));
     let start = fields.text("ExclusiveStartShardId");
-    // As in the service, nothing follows an invalid shard id either.
+    // As in DynamoDB, nothing follows an invalid shard id either.
     let is_invalid = start.as_ref().is_some_and(|id| id.parse::<ShardId>().is_err());
     let start = if filter || is_invalid { Some(ShardId(u64::MAX).to_string()) } else { start };
     DescribeStream {
@@ -82,7 +82,7 @@ pub(super) fn get_shard_iterator(mut fields: Fields<'_>) -> stator_model::Result
     } else {
         let known = ShardIteratorType::ALL.into_iter().find(|known| known.name() == kind);
         let known = known.unwrap_or_default();
-        // Without the number it needs, `validate` refuses it.
+        // If a required sequence number is missing, `validate` reports that instead.
         let is_complete = !known.needs_sequence_number() || sequence_number.is_some();
         if timestamp.is_some() && is_complete {
             return Err(invalid(TIMESTAMP));

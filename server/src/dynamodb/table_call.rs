@@ -44,7 +44,7 @@ impl TableCall {
     /// Reads a request. Returns `None` for other operations.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(super) fn read(operation: &str, fields: &mut Fields<'_>) -> Result<Option<Self>> {
         let call = |request, change| Self { request, change, arn: None };
         Ok(Some(match operation {
@@ -100,7 +100,7 @@ impl TableCall {
     /// Executes the request and writes the answer.
     ///
     /// # Errors
-    /// The service's errors.
+    /// DynamoDB's errors.
     pub(super) async fn answer(
         &self,
         operation: &str,

@@ -14,7 +14,7 @@ use stator_model::{Error, ErrorKind, Result};
 
 use super::fields::Fields;
 use super::options::{Options, OptionsChange};
-use super::schema::{Definitions, invalid, twice};
+use super::schema::{Definitions, first_duplicate, invalid};
 use super::tags;
 
 /// Changes that UpdateTable accepts only alone.
@@ -23,7 +23,7 @@ const ALONE: [(&str, &str); 5] = [
     ("TableClass", "TableClass modification"),
     ("DeletionProtectionEnabled", "DeletionProtection modification"),
     ("ReplicaUpdates", "Replica modification"),
-    // Indexes may get some, too.
+    // This one may be combined with index updates.
     ("WarmThroughput", "WarmThroughput"),
 ];
 const INDEX_UPDATES: &str = "GlobalSecondaryIndexUpdates";
@@ -106,7 +106,7 @@ pub(super) fn create_table(fields: &mut Fields<'_>) -> Result<(CreateTable, Opti
         },
         global_indexes,
     };
-    // The service reports unused definitions after all that is wrong with the keys and indexes.
+    // DynamoDB reports unused definitions after all errors in keys and indexes.
     table.validate()?;
     definitions.refuse_unused()?;
     Ok((table, options.create(tags::take(fields)?)?))
@@ -134,7 +134,7 @@ fn stream(fields: &mut Fields<'_>, is_new_table: bool) -> Result<Option<StreamSw
     }
 }
 
-/// Refuses changes that the service does not combine.
+/// Refuses changes that DynamoDB does not combine.
 fn check_combination(fields: &Fields<'_>) -> Result<()> {
     let has = |name: &str| fields.has(name);
     let alone = ALONE.iter().filter(|(name, _)| has(name));
@@ -174,7 +174,8 @@ fn index_actions<'a>(fields: &mut Fields<'a>) -> Result<Vec<IndexAction<'a>>> {
         actions.collect::<Vec<IndexAction<'_>>>()
     });
     let updates: Vec<_> = updates.collect();
-    if let Some(name) = twice(updates.iter().flatten().map(|(_, name, _)| name.as_str())) {
+    if let Some(name) = first_duplicate(updates.iter().flatten().map(|(_, name, _)| name.as_str()))
+    {
         return Err(invalid(format_args!(
             "Only one global secondary index update per index is allowed simultaneously. Index: {name}"
         )));

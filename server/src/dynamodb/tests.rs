@@ -1,4 +1,4 @@
-//! Requests and errors as texts. The texts were recorded from the service, but for those that name Stator.
+//! Tests of request parsing and error texts. The texts were recorded from DynamoDB, except those that name Stator.
 
 mod arns;
 mod changing;
@@ -179,7 +179,7 @@ fn items_may_have_long_lists() {
 }
 
 #[test]
-fn every_value_comes_back_as_it_was_sent() {
+fn every_value_round_trips() {
     let item = r#"{"b":{"B":"AAH/"},"bs":{"BS":["AA==","AQ=="]},"l":{"L":[{"BOOL":false},{"NULL":true}]},"m":{"M":{"\n":{"S":"é\""}}},"n":{"N":"-0.5"},"ns":{"NS":["1","2"]},"ss":{"SS":["a","b"]}}"#;
     let Ok(Request::PutItem(request)) = read("PutItem", &put(item)) else { panic!("refused") };
     let read = request.item.decode().expect("an item");

@@ -78,7 +78,7 @@ pub(super) fn read<'de, A: MapAccess<'de>>(
         }
     }
     let problem = match value {
-        // The error of an invalid value comes before that of having several.
+        // An invalid value is reported before the error for several types.
         Some(value) if count == 1 || value.is_err() => return Ok(value),
         Some(_) => "has more than one datatypes set",
         None => "is empty",
@@ -116,7 +116,7 @@ fn read_typed<'de, A: MapAccess<'de>>(
         },
         Document::Boolean(value) if name == "BOOL" => Ok(AttributeValue::Bool(value)),
         Document::Boolean(true) => Ok(AttributeValue::Null),
-        Document::Boolean(false) => judged(Wire::Null(false)),
+        Document::Boolean(false) => validate_with_codec(Wire::Null(false)),
         Document::List(list) if name == "L" => {
             let values = list.into_iter().map(|value| match value {
                 Document::Value(value) => value,
@@ -152,7 +152,7 @@ fn set<E: Raised>(
         };
         values.push(text.into_owned());
     }
-    Ok(judged(match name {
+    Ok(validate_with_codec(match name {
         "SS" => Wire::Ss(v1::StringSet { values }),
         "NS" => Wire::Ns(v1::NumberSet { values }),
         _ => {
@@ -162,8 +162,8 @@ fn set<E: Raised>(
     }))
 }
 
-/// The codec checks the values with many rules, which are rare.
-fn judged(value: Wire) -> Result<AttributeValue> {
+/// Validates a value with the item codec. Only rare types with many rules, such as sets, take this slower path.
+fn validate_with_codec(value: Wire) -> Result<AttributeValue> {
     let value = v1::AttributeValue { value: Some(value) };
     value_from_bytes(&value.encode_to_vec().into())
 }
@@ -176,7 +176,7 @@ fn binary<E: Raised>(state: &ReadState, text: &str) -> Result<Bytes, E> {
         Err(_) if !length.is_multiple_of(4) => state.raise(format!(
             "Base64 encoded length is expected a multiple of 4 bytes but found: {length}"
         )),
-        // The spelling is the service's.
+        // The spelling is DynamoDB's.
         Err(_) if has_surplus_bits(text) => {
             state.raise("Invalid last non-pad Base64 character dectected")
         }

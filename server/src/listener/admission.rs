@@ -113,7 +113,7 @@ pub(super) struct ClientAdmission {
 impl Admission for ClientAdmission {
     fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
         let conn = connection_of(&call)?;
-        if !conn.is_client() {
+        if !conn.admit_as_client() {
             return Err(refusal(&Limit::Connection.refuse(&self.node.metrics)));
         }
         Ok(counted(call, conn.budget.clone()))
@@ -133,8 +133,8 @@ pub(super) struct StreamAdmission {
     time_max: Option<Duration>,
 }
 
-/// The most reflection streams on all connections. People use them through tools, and each can permit tens of kilobytes
-/// unread.
+/// The maximum number of reflection streams on all connections. Only interactive tools use them, and each can leave tens of
+/// kilobytes unread.
 const REFLECTIONS_MAX: usize = 16;
 /// How long a reflection stream may last: ten seconds for the request to arrive, as for any call, and five for the
 /// client to read.
@@ -151,7 +151,7 @@ impl StreamAdmission {
         }
     }
 
-    /// StreamAdmission that watch the node's health have no time limit, because a client can select its nodes by them. There
+    /// Streams that watch the node's health have no time limit, because a client can select its nodes by them. There
     /// can be one for each connection.
     pub(super) fn of_health(clients: ClientAdmission) -> Self {
         let permits = Arc::new(Semaphore::new(clients.node.config.max_connections));
@@ -187,9 +187,9 @@ impl Admission for StreamAdmission {
 #[derive(Clone)]
 pub(super) struct PeerAdmission {
     pub(super) node: Arc<Inner>,
-    /// Limits the bytes that are received from all nodes. ClientAdmission have a limit of their own, so they cannot block the
+    /// Limits the bytes that are received from all nodes. Clients have a limit of their own, so they cannot block the
     /// nodes.
-    pub(super) whole: Arc<RequestBudget>,
+    pub(super) global: Arc<RequestBudget>,
 }
 
 /// The call of a node that is not a member yet.
@@ -201,20 +201,20 @@ impl Admission for PeerAdmission {
     fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
         let conn = connection_of(&call)?;
         let path = call.uri().path();
-        let has_room = if path == JOIN {
-            conn.is_client()
+        let has_capacity = if path == JOIN {
+            conn.admit_as_client()
         } else {
-            let who = CallerIdentity::of_call(call.headers())?;
-            admit(&self.node, &who)?;
-            conn.is_peer()
+            let caller = CallerIdentity::of_call(call.headers())?;
+            admit(&self.node, &caller)?;
+            conn.admit_as_peer()
         };
-        if !has_room {
+        if !has_capacity {
             return Err(refusal(&Limit::Connection.refuse(&self.node.metrics)));
         }
         if STREAMS.contains(&path) {
             return Ok(call);
         }
-        let budget = Arc::new(ConnectionBudget::of_connection(&self.whole));
+        let budget = Arc::new(ConnectionBudget::of_connection(&self.global));
         Ok(counted(call, budget))
     }
 }
@@ -237,17 +237,17 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
 ///
 /// # Errors
 /// Why the call is rejected.
-pub(super) fn admit(node: &Inner, who: &CallerIdentity<'_>) -> Result<(), Rejection> {
-    let Some(peers) = &node.peers else { return Err(Rejection::NotAMember(who.node)) };
-    let Err(rejection) = peers.admit(who) else { return Ok(()) };
-    if rejection != Rejection::NotAMember(who.node) || who.node == node.id() {
+pub(super) fn admit(node: &Inner, caller: &CallerIdentity<'_>) -> Result<(), Rejection> {
+    let Some(peers) = &node.peers else { return Err(Rejection::NotAMember(caller.node)) };
+    let Err(rejection) = peers.admit(caller) else { return Ok(()) };
+    if rejection != Rejection::NotAMember(caller.node) || caller.node == node.id() {
         return Err(rejection);
     }
-    let Some(record) = node.service.node_record_here(who.node) else {
+    let Some(record) = node.service.node_record_here(caller.node) else {
         peers.unknown_callers.notify_one();
         return Err(rejection);
     };
     peers.set_address(record.id, &record.address);
     peers.set_incarnation(record.id, record.incarnation);
-    peers.admit(who).map(|_| ())
+    peers.admit(caller).map(|_| ())
 }

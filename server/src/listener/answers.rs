@@ -1,6 +1,6 @@
 //! Limits how many bytes of answers wait for clients to read them.
 //!
-//! An HTTP/2 client that does not read permits its answers in this node's memory. So each answer counts, from when it is
+//! An HTTP/2 client that does not read leaves its answers in this node's memory. So each answer counts, from when it is
 //! complete until the operating system has taken its last byte, against the share of its connection and against the
 //! limit for all connections.
 //!
@@ -14,7 +14,7 @@
 //! while. Space held while the server builds a page does not count as slow reading.
 //!
 //! Requests of streams can use half of the limit, pages that are still being read three quarters, and complete answers
-//! all of it, so that each step permits space for the next one. The same holds for the share of a connection.
+//! all of it, so that each step leaves space for the next one. The same holds for the share of a connection.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -34,11 +34,11 @@ use tonic::codegen::http::Response;
 use super::connections::ConnectionState;
 use crate::metrics::Metrics;
 
-/// ConnectionAnswers up to this size are not counted: an HTTP/2 stream alone uses as much.
+/// Answers up to this size are not counted: an HTTP/2 stream alone uses as much.
 const SMALL: usize = 1 << 10;
 /// The largest answer, which is a batch of items, with its frame.
 const LARGEST: usize = 17 << 20;
-/// ConnectionAnswers are sent in pieces of this size, which is the frame size of most HTTP/2 clients.
+/// Answers are sent in pieces of this size, which is the frame size of most HTTP/2 clients.
 const PIECE: usize = 16 << 10;
 /// How long a client may read nothing while space is short.
 const STALL_TIME: Duration = Duration::from_secs(5);
@@ -62,15 +62,15 @@ pub(super) struct ConnectionAnswers {
     /// The part that the client has to read.
     unread: AtomicUsize,
     /// When the client last read something or had nothing to read, in milliseconds.
-    moved_ms: AtomicU64,
-    whole: Arc<AnswerBudget>,
+    progress_ms: AtomicU64,
+    global: Arc<AnswerBudget>,
 }
 
 /// Space that is reserved for an answer until this is dropped.
 #[derive(Debug)]
 pub(super) struct Reservation {
     bytes: usize,
-    is_for: WaitsFor,
+    waits_for: WaitsFor,
     answers: Arc<ConnectionAnswers>,
 }
 
@@ -110,8 +110,8 @@ impl AnswerBudget {
 
     fn sweep_at(&self, now_ms: u64) {
         let reserved = self.reserved.load(Ordering::Relaxed);
-        let there = self.held.load(Ordering::Relaxed).saturating_sub(reserved);
-        let is_short = there > self.max / 2;
+        let completed = self.held.load(Ordering::Relaxed).saturating_sub(reserved);
+        let is_short = completed > self.max / 2;
         lock(&self.conns).retain(|conn| {
             let Some(conn) = conn.upgrade() else { return false };
             if is_short && conn.answers.is_stuck_at(now_ms) {
@@ -127,15 +127,15 @@ impl AnswerBudget {
 }
 
 impl ConnectionAnswers {
-    pub(super) fn of_connection(whole: &Arc<AnswerBudget>) -> Arc<Self> {
-        let moved_ms = AtomicU64::new(whole.now_ms());
+    pub(super) fn of_connection(global: &Arc<AnswerBudget>) -> Arc<Self> {
+        let progress_ms = AtomicU64::new(global.now_ms());
         let (held, unread) = Default::default();
-        Arc::new(Self { held, unread, moved_ms, whole: whole.clone() })
+        Arc::new(Self { held, unread, progress_ms, global: global.clone() })
     }
 
     /// The share of the connection. The largest answer always fits if there are no others.
     fn max(&self) -> usize {
-        (self.whole.max / 4).max(LARGEST)
+        (self.global.max / 4).max(LARGEST)
     }
 
     /// Reserves space for a complete answer. `None` if there is not enough.
@@ -146,32 +146,33 @@ impl ConnectionAnswers {
     /// Reserves space for an answer that is not complete yet. `None` if there is not enough. If the answer can be
     /// larger than a reservation, this reserves the most, and [`Reservation::complete`] tries to get the rest.
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
-        let (own_max, whole_max) = (self.max() / 4 * 3, self.whole.max / 4 * 3);
+        let (own_max, global_max) = (self.max() / 4 * 3, self.global.max / 4 * 3);
         let bytes = bytes.min(own_max);
-        self.grow(bytes, own_max, whole_max).then(|| self.held(bytes).taken_for(WaitsFor::Later))
+        self.grow(bytes, own_max, global_max).then(|| self.held(bytes).waiting_for(WaitsFor::Later))
     }
 
     /// Reserves space for the request of a stream of pages, which waits for the client until it asks for the first
     /// page.
     pub(super) fn take_request(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let bytes = counted_bytes(bytes);
-        let (own_max, whole_max) = (self.max() / 2, self.whole.max / 2);
-        self.grow(bytes, own_max, whole_max).then(|| self.held(bytes).taken_for(WaitsFor::Client))
+        let (own_max, global_max) = (self.max() / 2, self.global.max / 2);
+        self.grow(bytes, own_max, global_max)
+            .then(|| self.held(bytes).waiting_for(WaitsFor::Client))
     }
 
     /// Counts an answer that must be sent, even if its connection exceeds its share.
     pub(super) fn take_over_limit(self: &Arc<Self>, bytes: usize) -> Reservation {
         let bytes = counted_bytes(bytes);
         self.grow(bytes, usize::MAX, usize::MAX);
-        self.held(bytes).taken_for(WaitsFor::Client)
+        self.held(bytes).waiting_for(WaitsFor::Client)
     }
 
     fn held(self: &Arc<Self>, bytes: usize) -> Reservation {
-        Reservation { bytes, is_for: WaitsFor::Node, answers: self.clone() }
+        Reservation { bytes, waits_for: WaitsFor::Node, answers: self.clone() }
     }
 
     /// Adds to the used space, unless this would exceed a limit.
-    fn grow(&self, bytes: usize, own_max: usize, whole_max: usize) -> bool {
+    fn grow(&self, bytes: usize, own_max: usize, global_max: usize) -> bool {
         if bytes == 0 {
             return true;
         }
@@ -181,11 +182,11 @@ impl ConnectionAnswers {
         if self.held.fetch_update(order, order, within(own_max)).is_err() {
             return false;
         }
-        if self.whole.held.fetch_update(order, order, within(whole_max)).is_err() {
+        if self.global.held.fetch_update(order, order, within(global_max)).is_err() {
             self.held.fetch_sub(bytes, order);
             return false;
         }
-        self.whole.metrics.answer_waits(bytes);
+        self.global.metrics.answer_waits(bytes);
         true
     }
 
@@ -194,28 +195,28 @@ impl ConnectionAnswers {
             return;
         }
         self.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.whole.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.whole.metrics.answer_went(bytes);
+        self.global.held.fetch_sub(bytes, Ordering::Relaxed);
+        self.global.metrics.answer_went(bytes);
     }
 
     /// Whether the connection uses more than twice its share.
-    pub(super) fn is_too_much(&self) -> bool {
+    pub(super) fn is_far_over_share(&self) -> bool {
         self.held.load(Ordering::Relaxed) > self.max().saturating_mul(2)
     }
 
     /// Whether answers wait for the client, and it has read nothing for a while.
     pub(super) fn is_stuck(&self) -> bool {
-        self.is_stuck_at(self.whole.now_ms())
+        self.is_stuck_at(self.global.now_ms())
     }
 
     fn is_stuck_at(&self, now_ms: u64) -> bool {
-        let moved = Duration::from_millis(self.moved_ms.load(Ordering::Relaxed));
+        let record_progress = Duration::from_millis(self.progress_ms.load(Ordering::Relaxed));
         self.unread.load(Ordering::Relaxed) > 0
-            && Duration::from_millis(now_ms).saturating_sub(moved) >= STALL_TIME
+            && Duration::from_millis(now_ms).saturating_sub(record_progress) >= STALL_TIME
     }
 
-    fn moved(&self) {
-        self.moved_ms.store(self.whole.now_ms(), Ordering::Relaxed);
+    fn record_progress(&self) {
+        self.progress_ms.store(self.global.now_ms(), Ordering::Relaxed);
     }
 }
 
@@ -227,41 +228,43 @@ const fn counted_bytes(bytes: usize) -> usize {
 impl Reservation {
     /// The answer is complete, has this size, and waits for the client. `None` if there is no space for it.
     pub(super) fn complete(mut self, bytes: usize) -> Option<Self> {
-        self.set_for(WaitsFor::Node);
+        self.set_waits_for(WaitsFor::Node);
         let (bytes, answers) = (counted_bytes(bytes), &self.answers);
         let (more, less) = (bytes.saturating_sub(self.bytes), self.bytes.saturating_sub(bytes));
-        if !answers.grow(more, answers.max(), answers.whole.max) {
+        if !answers.grow(more, answers.max(), answers.global.max) {
             return None;
         }
         answers.shrink(less);
         self.bytes = bytes;
-        Some(self.taken_for(WaitsFor::Client))
+        Some(self.waiting_for(WaitsFor::Client))
     }
 
-    fn taken_for(mut self, is_for: WaitsFor) -> Self {
-        self.set_for(is_for);
+    fn waiting_for(mut self, waits_for: WaitsFor) -> Self {
+        self.set_waits_for(waits_for);
         self
     }
 
-    fn set_for(&mut self, is_for: WaitsFor) {
-        let was_for = std::mem::replace(&mut self.is_for, is_for);
-        if was_for == is_for || self.bytes == 0 {
+    fn set_waits_for(&mut self, waits_for: WaitsFor) {
+        let previous = std::mem::replace(&mut self.waits_for, waits_for);
+        if previous == waits_for || self.bytes == 0 {
             return;
         }
         let (order, answers) = (Ordering::Relaxed, &self.answers);
-        let (unread, reserved) = (&answers.unread, &answers.whole.reserved);
-        match was_for {
+        let (unread, reserved) = (&answers.unread, &answers.global.reserved);
+        match previous {
             WaitsFor::Later => _ = reserved.fetch_sub(self.bytes, order),
             WaitsFor::Node => {}
             WaitsFor::Client => {
                 unread.fetch_sub(self.bytes, order);
-                answers.moved();
+                answers.record_progress();
             }
         }
-        match is_for {
+        match waits_for {
             WaitsFor::Later => _ = reserved.fetch_add(self.bytes, order),
             WaitsFor::Node => {}
-            WaitsFor::Client if unread.fetch_add(self.bytes, order) == 0 => answers.moved(),
+            WaitsFor::Client if unread.fetch_add(self.bytes, order) == 0 => {
+                answers.record_progress()
+            }
             WaitsFor::Client => {}
         }
     }
@@ -275,13 +278,13 @@ impl Reservation {
     fn split(&mut self, bytes: usize) -> Self {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
-        Self { bytes, is_for: self.is_for, answers: self.answers.clone() }
+        Self { bytes, waits_for: self.waits_for, answers: self.answers.clone() }
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.set_for(WaitsFor::Node);
+        self.set_waits_for(WaitsFor::Node);
         self.answers.shrink(self.bytes);
     }
 }
@@ -330,7 +333,7 @@ impl Outgoing {
     /// Sets whether the next page waits for the client or for the node. The request of the stream waits for the same.
     pub(super) fn set_unread(&self, is_unread: bool) {
         if let Some(request) = &mut *lock(&self.request) {
-            request.set_for(if is_unread { WaitsFor::Client } else { WaitsFor::Node });
+            request.set_waits_for(if is_unread { WaitsFor::Client } else { WaitsFor::Node });
         }
     }
 

@@ -4,7 +4,7 @@
 //! at once. They are counted here, for each connection and for all together. Requests over the limit are refused at
 //! once, and their bytes are dropped.
 //!
-//! Large requests permit a quarter of the space to small ones, and the small requests of one connection use at most an
+//! Large requests leave a quarter of the space to small ones, and the small requests of one connection use at most an
 //! eighth of it. So a connection that never completes its requests does not block the others. Many such connections
 //! could: when all space is used, the requests that have been arriving for the longest time are refused, but each has
 //! at least half a second.
@@ -33,7 +33,7 @@ use crate::metrics::Metrics;
 /// How long the bytes of a request may take to arrive.
 const TIME_MAX: Duration = Duration::from_secs(10);
 /// For this long, a request is not refused to make space for others.
-const TIME_SAFE: Duration = Duration::from_millis(500);
+const GRACE_TIME: Duration = Duration::from_millis(500);
 /// Requests up to this size are small.
 const SMALL: usize = 64 << 10;
 /// The largest message, with its frame.
@@ -61,7 +61,7 @@ impl RequestBudget {
     }
 
     /// Adds a request that did not arrive at once.
-    fn is_slow(&self, call: &Arc<Call>) {
+    fn register_slow(&self, call: &Arc<Call>) {
         let mut slow = self.lock();
         // Remove ended requests before the queue has to grow.
         if slow.len() == slow.capacity() {
@@ -76,7 +76,7 @@ impl RequestBudget {
         let mut slow = self.lock();
         while let Some(call) = slow.front() {
             match call.upgrade() {
-                Some(call) if call.came.elapsed() < TIME_SAFE => return false,
+                Some(call) if call.started.elapsed() < GRACE_TIME => return false,
                 Some(call) => {
                     slow.pop_front();
                     drop(slow);
@@ -94,7 +94,7 @@ impl RequestBudget {
 #[derive(Debug)]
 struct Call {
     budget: Arc<ConnectionBudget>,
-    came: Instant,
+    started: Instant,
     /// How many bytes of it are counted.
     bytes: AtomicUsize,
     /// Whether it was refused to make space for others.
@@ -106,7 +106,7 @@ impl Call {
     fn begin(budget: Arc<ConnectionBudget>) -> Arc<Self> {
         Arc::new(Self {
             budget,
-            came: Instant::now(),
+            started: Instant::now(),
             bytes: AtomicUsize::new(0),
             is_ended: AtomicBool::new(false),
             reader: AtomicWaker::new(),
@@ -144,34 +144,34 @@ impl Drop for Call {
 #[derive(Debug)]
 pub(super) struct ConnectionBudget {
     held: AtomicUsize,
-    whole: Arc<RequestBudget>,
+    global: Arc<RequestBudget>,
 }
 
 impl ConnectionBudget {
     /// Enough for one large request at a time, or many small ones.
-    pub(super) fn of_connection(whole: &Arc<RequestBudget>) -> Self {
-        Self { held: AtomicUsize::new(0), whole: whole.clone() }
+    pub(super) fn of_connection(global: &Arc<RequestBudget>) -> Self {
+        Self { held: AtomicUsize::new(0), global: global.clone() }
     }
 
     /// Counts more bytes of a request that already has `before`, unless this would exceed a limit.
     fn take(&self, bytes: usize, before: usize) -> bool {
-        let (whole, order) = (&self.whole, Ordering::Relaxed);
-        let (own_max, whole_max) = if before.saturating_add(bytes) > SMALL {
-            (LARGEST, whole.max - whole.max / 4)
+        let (global, order) = (&self.global, Ordering::Relaxed);
+        let (own_max, global_max) = if before.saturating_add(bytes) > SMALL {
+            (LARGEST, global.max - global.max / 4)
         } else {
-            (whole.max / 8, whole.max)
+            (global.max / 8, global.max)
         };
         let within =
             |max: usize| move |held: usize| held.checked_add(bytes).filter(|held| *held <= max);
         if self.held.fetch_update(order, order, within(own_max)).is_err() {
             return false;
         }
-        let mut taken = whole.held.fetch_update(order, order, within(whole_max)).is_ok();
-        while !taken && whole.end_slowest() {
-            taken = whole.held.fetch_update(order, order, within(whole_max)).is_ok();
+        let mut taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
+        while !taken && global.end_slowest() {
+            taken = global.held.fetch_update(order, order, within(global_max)).is_ok();
         }
         if taken {
-            whole.metrics.reading(bytes);
+            global.metrics.reading(bytes);
         } else {
             self.held.fetch_sub(bytes, order);
         }
@@ -180,8 +180,8 @@ impl ConnectionBudget {
 
     fn release(&self, bytes: usize) {
         self.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.whole.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.whole.metrics.read(bytes);
+        self.global.held.fetch_sub(bytes, Ordering::Relaxed);
+        self.global.metrics.read(bytes);
     }
 }
 
@@ -194,10 +194,10 @@ impl ArrivingCall {
     pub(super) fn begin(budget: &Arc<ConnectionBudget>, bytes: usize) -> Option<Self> {
         let call = Call::begin(budget.clone());
         if !call.take(bytes) {
-            Limit::Receiving.count(&budget.whole.metrics);
+            Limit::Receiving.count(&budget.global.metrics);
             return None;
         }
-        budget.whole.is_slow(&call);
+        budget.global.register_slow(&call);
         Some(Self(call))
     }
 
@@ -234,16 +234,16 @@ impl http_body::Body for CountedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.call.is_ended.load(Ordering::Acquire) {
-            return Poll::Ready(Some(Err(self.no_room())));
+            return Poll::Ready(Some(Err(self.over_budget())));
         }
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
             if self.end.is_none() {
                 self.end = Some(Box::pin(tokio::time::sleep(TIME_MAX)));
-                self.call.budget.whole.is_slow(&self.call);
+                self.call.budget.global.register_slow(&self.call);
             }
             self.call.reader.register(cx.waker());
             if self.call.is_ended.load(Ordering::Acquire) {
-                return Poll::Ready(Some(Err(self.no_room())));
+                return Poll::Ready(Some(Err(self.over_budget())));
             }
             let Some(end) = &mut self.end else { return Poll::Pending };
             return match end.as_mut().poll(cx) {
@@ -258,7 +258,7 @@ impl http_body::Body for CountedBody {
             && let Some(data) = frame.data_ref()
             && !self.call.take(data.len())
         {
-            return Poll::Ready(Some(Err(self.no_room())));
+            return Poll::Ready(Some(Err(self.over_budget())));
         }
         Poll::Ready(frame)
     }
@@ -269,8 +269,8 @@ impl http_body::Body for CountedBody {
 }
 
 impl CountedBody {
-    fn no_room(&self) -> Status {
-        refusal(&Limit::Receiving.refuse(&self.call.budget.whole.metrics))
+    fn over_budget(&self) -> Status {
+        refusal(&Limit::Receiving.refuse(&self.call.budget.global.metrics))
     }
 }
 
@@ -278,69 +278,69 @@ impl CountedBody {
 mod tests {
     use super::*;
 
-    fn whole() -> Arc<RequestBudget> {
+    fn global() -> Arc<RequestBudget> {
         RequestBudget::new(0, Arc::new(Metrics::new(1, 0)))
     }
 
     #[test]
     fn one_connection_leaves_space_for_others() {
-        let whole = whole();
-        let [greedy, other] = [(); 2].map(|()| ConnectionBudget::of_connection(&whole));
+        let global = global();
+        let [greedy, other] = [(); 2].map(|()| ConnectionBudget::of_connection(&global));
         assert!(greedy.take(LARGEST, 0), "the largest call always fits");
         assert!(!greedy.take(1, LARGEST), "but nothing else on its connection");
         assert!(!greedy.take(usize::MAX, 0));
         assert!(!other.take(SMALL + 1, 0), "large calls have their share");
-        assert!(other.take(SMALL, 0), "and permit the rest to small ones");
+        assert!(other.take(SMALL, 0), "and leave the rest to small ones");
         assert!(!other.take(1, SMALL), "which may not grow");
         greedy.release(LARGEST);
         assert!(other.take(1, SMALL));
         other.release(SMALL + 1);
-        assert_eq!(whole.held.load(Ordering::Relaxed), 0);
-        assert!(whole.metrics.encode().contains("stator_reading_bytes 0"));
+        assert_eq!(global.held.load(Ordering::Relaxed), 0);
+        assert!(global.metrics.encode().contains("stator_reading_bytes 0"));
     }
 
     #[test]
     fn the_slowest_requests_are_refused_first() {
-        let whole = whole();
+        let global = global();
         let begin = |ago: Duration| {
-            let mut call = Call::begin(Arc::new(ConnectionBudget::of_connection(&whole)));
-            Arc::get_mut(&mut call).expect("it is new").came -= ago;
-            whole.is_slow(&call);
+            let mut call = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
+            Arc::get_mut(&mut call).expect("it is new").started -= ago;
+            global.register_slow(&call);
             assert!(call.take(SMALL));
             call
         };
         let is_ended = |call: &Call| call.is_ended.load(Ordering::Relaxed);
         let held = |calls: &[Arc<Call>]| calls.iter().filter(|call| !is_ended(call)).count();
-        let count = whole.max / SMALL;
-        let mut slow: Vec<_> = (0..2).map(|_| begin(2 * TIME_SAFE)).collect();
+        let count = global.max / SMALL;
+        let mut slow: Vec<_> = (0..2).map(|_| begin(2 * GRACE_TIME)).collect();
         slow.extend((2..count).map(|_| begin(Duration::ZERO)));
-        let late = Call::begin(Arc::new(ConnectionBudget::of_connection(&whole)));
+        let late = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(late.take(SMALL), "the first one is refused");
         assert_eq!((is_ended(&slow[0]), held(&slow)), (true, count - 1));
-        let later = Call::begin(Arc::new(ConnectionBudget::of_connection(&whole)));
+        let later = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(later.take(SMALL) && is_ended(&slow[1]), "and then the second one");
-        let other = Call::begin(Arc::new(ConnectionBudget::of_connection(&whole)));
+        let other = Call::begin(Arc::new(ConnectionBudget::of_connection(&global)));
         assert!(!other.take(2 * SMALL), "the others are too recent");
         drop(slow);
-        assert_eq!(whole.held.load(Ordering::Relaxed), 2 * SMALL);
+        assert_eq!(global.held.load(Ordering::Relaxed), 2 * SMALL);
         assert!(other.take(SMALL), "ended requests are skipped");
         drop((late, later, other));
-        assert_eq!(whole.held.load(Ordering::Relaxed), 0);
-        assert!(whole.metrics.encode().contains("stator_reading_bytes 0"));
+        assert_eq!(global.held.load(Ordering::Relaxed), 0);
+        assert!(global.metrics.encode().contains("stator_reading_bytes 0"));
     }
 
     #[test]
     fn small_requests_are_limited_too() {
-        let whole = whole();
+        let global = global();
         let connections: Vec<_> =
-            (0..16).map(|_| ConnectionBudget::of_connection(&whole)).collect();
+            (0..16).map(|_| ConnectionBudget::of_connection(&global)).collect();
         let mut taken = Vec::new();
         for budget in &connections {
             let calls = (0..10_000).take_while(|_| budget.take(SMALL, 0)).count();
             taken.push(calls * SMALL);
         }
-        assert!(taken[0] > whole.max / 8 - 2 * SMALL && taken[0] <= whole.max / 8);
-        assert!(taken.iter().sum::<usize>() <= whole.max);
+        assert!(taken[0] > global.max / 8 - 2 * SMALL && taken[0] <= global.max / 8);
+        assert!(taken.iter().sum::<usize>() <= global.max);
         assert!(taken[6] == taken[0] && taken[8] < SMALL * 9, "{taken:?}");
     }
 }

@@ -34,9 +34,9 @@ mod pages;
 
 /// The part of a request's timeout that is kept for sending the error.
 const ERROR_TIME: Duration = Duration::from_millis(10);
-/// The most streams of pages on all connections. Each can keep its request and two pages in memory for a slow client.
+/// The maximum number of streams of pages on all connections. Each can keep its request and two pages in memory for a slow client.
 const PAGE_STREAMS_MAX: usize = 256;
-/// The most concurrent descriptions of the cluster. Each asks all nodes for all their replicas, and can list ten
+/// The maximum number of concurrent descriptions of the cluster. Each asks all nodes for all their replicas, and can list ten
 /// thousand partitions.
 const DESCRIPTIONS_MAX: usize = 8;
 
@@ -104,7 +104,7 @@ impl ClientService {
         self.answer_other_within(request, cx, answer).await
     }
 
-    /// The same with a context of its own, for requests that may take longer.
+    /// Like `answer_other`, with a given context, for requests that may take longer.
     async fn answer_other_within<Q: prost::Message, A: prost::Message>(
         &self,
         request: tonic::Request<Q>,
@@ -112,14 +112,14 @@ impl ClientService {
         answer: impl AsyncFnOnce(Q, &CallContext) -> Result<A>,
     ) -> Result<Response<A>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let told = async {
+        let result = async {
             let _permit = self.node.admission.admit_call(message.encoded_len())?;
             let answer = answer(message, &cx).await?;
             let held =
                 reserve_answer(&self.node, extensions.get(), Effect::Read, answer.encoded_len())?;
             Ok((answer, held))
         };
-        let (answer, held) = told.await.map_err(|error| refusal(&error, &cx, &metadata))?;
+        let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
         Ok(response(answer, held))
     }
 
@@ -194,7 +194,7 @@ pub(super) fn reserve_answer(
         return Err(refusal);
     }
     let held = conn.answers.take_over_limit(bytes);
-    if conn.answers.is_too_much() {
+    if conn.answers.is_far_over_share() {
         conn.cut_off();
     }
     Ok(Some(held))

@@ -1,4 +1,4 @@
-//! Limits the number of connections. ClientAdmission and nodes have separate limits, so that many clients cannot disconnect the
+//! Limits the number of connections. Clients and nodes have separate limits, so that many clients cannot disconnect the
 //! cluster's nodes.
 //!
 //! All of them use one port, and only the first call shows whether a client or a node has connected. Until then a
@@ -20,18 +20,18 @@ use super::answers::{self, ConnectionAnswers};
 use super::budget::ConnectionBudget;
 use crate::metrics::Metrics;
 
-/// The most connections of other nodes. Each node has one for its stream of messages, one for its lane, one for calls,
+/// The maximum number of connections of other nodes. Each node has one for its stream of messages, one for its lane, one for calls,
 /// and one for each snapshot.
 const PEERS_MAX: usize = 256;
-/// The most connections without a call.
+/// The maximum number of connections without a call.
 const WAITING_MAX: usize = 256;
 /// How long a connection may wait for its first call.
 const WAITING_TIME: Duration = Duration::from_secs(10);
 
-/// The most concurrent streams of pages on one connection. A client that opens streams and reads none must permit most
+/// The maximum number of concurrent streams of pages on one connection. A client that opens streams and reads none must leave most
 /// of them to others.
 const PAGE_STREAMS_MAX: usize = 64;
-/// The most concurrent streams of the standard gRPC services on one connection. A client watches one or two services,
+/// The maximum number of concurrent streams of the standard gRPC services on one connection. A client watches one or two services,
 /// and can start again before its old stream has ended.
 const STANDARD_STREAMS_MAX: usize = 4;
 
@@ -48,8 +48,8 @@ pub(super) struct ConnectionLimits {
 /// The limits and the state of one connection.
 pub(super) struct ConnectionState {
     limits: Arc<ConnectionLimits>,
-    came: Instant,
-    place: Mutex<Option<ConnectionKind>>,
+    started: Instant,
+    kind: Mutex<Option<ConnectionKind>>,
     cut: AtomicBool,
     /// Wakes the task that reads from and writes to the connection when it is closed.
     driver: AtomicWaker,
@@ -63,7 +63,7 @@ pub(super) struct ConnectionState {
     pub(super) standard_streams: Arc<Semaphore>,
 }
 
-/// Who has connected, with the permit for the connection.
+/// Whether a client or a node has connected, with the connection's permit.
 enum ConnectionKind {
     Client { _permit: OwnedSemaphorePermit },
     Peer { _permit: OwnedSemaphorePermit },
@@ -88,8 +88,8 @@ impl ConnectionLimits {
     pub(super) fn enter(self: &Arc<Self>, budget: ConnectionBudget) -> Arc<ConnectionState> {
         let conn = Arc::new(ConnectionState {
             limits: self.clone(),
-            came: Instant::now(),
-            place: Mutex::new(None),
+            started: Instant::now(),
+            kind: Mutex::new(None),
             cut: AtomicBool::new(false),
             driver: AtomicWaker::new(),
             budget: Arc::new(budget),
@@ -116,7 +116,7 @@ impl ConnectionLimits {
         let mut waiting = self.lock();
         while let Some(next) = waiting.front() {
             match next.upgrade().filter(|conn| conn.waits()) {
-                Some(conn) if conn.came.elapsed() < WAITING_TIME => return,
+                Some(conn) if conn.started.elapsed() < WAITING_TIME => return,
                 Some(conn) => conn.cut_off(),
                 None => {}
             }
@@ -131,35 +131,35 @@ impl ConnectionLimits {
 
 impl ConnectionState {
     /// Counts this as a client's connection. Returns false if there are too many.
-    pub(super) fn is_client(&self) -> bool {
-        self.takes(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
+    pub(super) fn admit_as_client(&self) -> bool {
+        self.acquire(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
     }
 
     /// Counts this as a node's connection. Returns false if there are too many. A connection that counted as a client's
     /// waits again in this case.
-    pub(super) fn is_peer(self: &Arc<Self>) -> bool {
-        let mut place = self.lock();
-        let was_client = matches!(*place, Some(ConnectionKind::Client { .. }));
+    pub(super) fn admit_as_peer(self: &Arc<Self>) -> bool {
+        let mut kind = self.lock();
+        let was_client = matches!(*kind, Some(ConnectionKind::Client { .. }));
         if was_client {
-            *place = None;
+            *kind = None;
         }
-        drop(place);
-        let has_room =
-            self.takes(&self.limits.peers, |permit| ConnectionKind::Peer { _permit: permit });
-        if was_client && !has_room {
+        drop(kind);
+        let has_capacity =
+            self.acquire(&self.limits.peers, |permit| ConnectionKind::Peer { _permit: permit });
+        if was_client && !has_capacity {
             self.limits.lock().push_back(Arc::downgrade(self));
         }
-        has_room
+        has_capacity
     }
 
-    fn takes(
+    fn acquire(
         &self,
-        room: &Arc<Semaphore>,
-        place: impl FnOnce(OwnedSemaphorePermit) -> ConnectionKind,
+        permits: &Arc<Semaphore>,
+        kind: impl FnOnce(OwnedSemaphorePermit) -> ConnectionKind,
     ) -> bool {
         let mut own = self.lock();
         if own.is_none() {
-            *own = room.clone().try_acquire_owned().ok().map(place);
+            *own = permits.clone().try_acquire_owned().ok().map(kind);
         }
         own.is_some()
     }
@@ -188,13 +188,13 @@ impl ConnectionState {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<ConnectionKind>> {
-        self.place.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kind.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl std::fmt::Debug for ConnectionState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ConnectionState").field("came", &self.came).finish_non_exhaustive()
+        f.debug_struct("ConnectionState").field("started", &self.started).finish_non_exhaustive()
     }
 }
 
@@ -224,26 +224,26 @@ mod tests {
     fn clients_do_not_use_the_connections_of_nodes() {
         let limits = limits(2);
         let clients: Vec<_> = (0..3).map(|_| enter(&limits)).collect();
-        assert_eq!([0, 1, 2].map(|n| clients[n].is_client()), [true, true, false]);
+        assert_eq!([0, 1, 2].map(|n| clients[n].admit_as_client()), [true, true, false]);
         let node = enter(&limits);
-        assert!(node.is_peer());
+        assert!(node.admit_as_peer());
         drop(clients);
         let late = enter(&limits);
-        assert!(late.is_client(), "places are given back");
-        assert!(late.is_peer(), "a health check came first");
-        assert!(enter(&limits).is_client() && enter(&limits).is_client());
+        assert!(late.admit_as_client(), "permits are released");
+        assert!(late.admit_as_peer(), "a health check came first");
+        assert!(enter(&limits).admit_as_client() && enter(&limits).admit_as_client());
     }
 
     #[test]
     fn a_client_that_is_refused_as_a_node_waits_again() {
         let limits = limits(1);
         let peers: Vec<_> = (0..PEERS_MAX).map(|_| enter(&limits)).collect();
-        assert!(peers.iter().all(ConnectionState::is_peer));
+        assert!(peers.iter().all(ConnectionState::admit_as_peer));
         let conn = enter(&limits);
-        assert!(conn.is_client());
-        // The next connection removes those from the list that have made a call.
+        assert!(conn.admit_as_client());
+        // Adding a connection removes the admitted ones from the waiting list.
         let _next = enter(&limits);
-        assert!(!conn.is_peer());
+        assert!(!conn.admit_as_peer());
         let silent: Vec<_> = (0..WAITING_MAX).map(|_| enter(&limits)).collect();
         assert!(conn.cut.load(Ordering::Acquire), "it is closed when others arrive");
         drop(silent);
@@ -253,7 +253,7 @@ mod tests {
     fn silent_connections_are_closed_when_others_arrive() {
         let limits = limits(1);
         let client = enter(&limits);
-        assert!(client.is_client());
+        assert!(client.admit_as_client());
         let silent: Vec<_> = (0..WAITING_MAX).map(|_| enter(&limits)).collect();
         assert!(silent.iter().all(|conn| conn.waits()));
         let next = enter(&limits);

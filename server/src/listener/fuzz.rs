@@ -38,7 +38,7 @@ impl FuzzService {
         let lanes = listener.local_addr().map_err(|error| error.to_string())?;
         // This listener serves lanes only.
         drop(incoming::connections(node.clone(), listener, shared.clone()));
-        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.whole));
+        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
         Ok(Self { routes, conn, lanes })
     }
 

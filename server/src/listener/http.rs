@@ -47,7 +47,7 @@ const TARGET: &str = "x-amz-target";
 const REQUEST_ID: &str = "x-amzn-requestid";
 const CRC32: &str = "x-amz-crc32";
 const JSON: &str = "application/x-amz-json-1.0";
-/// The type of requests by some clients. Their answers have the same.
+/// The content type that some clients use. Their answers get the same type.
 const PLAIN_JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 const XML: &str = "application/xml";
@@ -78,7 +78,7 @@ impl Answer {
         Self { status: StatusCode::OK, content_type, body: body.into(), held: None }
     }
 
-    /// The service's answer to a request that does not belong to its API.
+    /// DynamoDB's answer to a request that does not belong to its API.
     fn not_found() -> Self {
         let body = "<UnknownOperationException/>\n";
         Self { status: StatusCode::NOT_FOUND, ..Self::ok(XML, body) }
@@ -144,9 +144,9 @@ async fn answer(
     match parts.method {
         _ if parts.uri.path() != "/" => return Ok(Answer::not_found()),
         Method::POST => {}
-        // With a space at the end, as in the service.
+        // With a space at the end, as in DynamoDB.
         Method::GET => return Ok(Answer::ok(TEXT, format!("healthy: {} ", host(&parts)))),
-        // Browsers ask before they send the request of a page.
+        // A browser's CORS preflight request.
         Method::OPTIONS if is_from_page => return Ok(Answer::ok(TEXT, "")),
         _ => return Ok(Answer::not_found()),
     }
@@ -173,7 +173,7 @@ async fn answer(
     Ok(Answer { held, ..Answer::ok(json.unwrap_or(PLAIN_JSON), answer) })
 }
 
-/// The type of a request's body, which is that of the answer. `None` if it is not one that the service accepts.
+/// The type of a request's body, which is that of the answer. `None` if it is not one that DynamoDB accepts.
 fn json_type(headers: &HeaderMap) -> Option<&'static str> {
     let given = text(headers, header::CONTENT_TYPE.as_str())?;
     let given = given.split(';').next().unwrap_or_default().trim();

@@ -48,7 +48,7 @@ pub(super) struct Connection {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) limits: Arc<ConnectionLimits>,
-    pub(super) whole: Arc<RequestBudget>,
+    pub(super) global: Arc<RequestBudget>,
 }
 
 /// Returns the HTTP/2 connections until the node stops. The receiver gets a message once all other connections, which
@@ -105,7 +105,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                         tracing::debug!(%error, "a client closed its connection at once");
                         continue;
                     }
-                    let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.whole));
+                    let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
                     conns.spawn(serve(node.clone(), stream, conn));
                 }
                 Err(error) => {

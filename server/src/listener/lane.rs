@@ -50,7 +50,7 @@ const HANG_UP_TIME: Duration = Duration::from_millis(500);
 /// Serves a client's connection until the client closes it or the node stops.
 pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<ConnectionState>) {
     // A client over the limit gets no greeting, and uses gRPC instead.
-    if !conn.is_client() {
+    if !conn.admit_as_client() {
         return Limit::Connection.count(&node.metrics);
     }
     let mut lane_conn = LaneConnection::new(stream, conn);
@@ -66,7 +66,7 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
     }
     // Allow the node to be dropped.
     drop(node);
-    if lane_conn.said_goodbye {
+    if lane_conn.sent_goodbye {
         // Closing a socket with unread input makes the client lose answers that it has not read.
         let _ = timeout(HANG_UP_TIME, lane_conn.drain()).await;
     }
@@ -89,7 +89,7 @@ async fn answer_all(node: &Arc<Inner>, lane_conn: &mut LaneConnection) -> io::Re
                 }
             }
             is_stopping |= stopping.poll_unpin(cx).is_ready();
-            let mut has_moved = false;
+            let mut made_progress = false;
             while !is_stopping && lane_conn.unsent.bytes.len() < UNSENT_MAX {
                 match lane_conn.poll_call(cx)? {
                     Poll::Ready(Some(call)) if call.operation == Some(Operation::Unspecified) => {
@@ -103,31 +103,31 @@ async fn answer_all(node: &Arc<Inner>, lane_conn: &mut LaneConnection) -> io::Re
                     Poll::Ready(None) => return Poll::Ready(Ok(())),
                     Poll::Pending => break,
                 }
-                has_moved = true;
+                made_progress = true;
             }
             let begun = Instant::now();
             let mut is_long = false;
             while !is_long && let Poll::Ready(Some(answered)) = calls.poll_next_unpin(cx) {
                 lane_conn.put(node, answered);
-                has_moved = true;
+                made_progress = true;
                 is_long = begun.elapsed() > TURN;
             }
-            if is_stopping && calls.is_empty() && !lane_conn.said_goodbye {
+            if is_stopping && calls.is_empty() && !lane_conn.sent_goodbye {
                 lane::put_word(&mut lane_conn.unsent.bytes, 0, Kind::Goodbye);
-                lane_conn.said_goodbye = true;
+                lane_conn.sent_goodbye = true;
             }
             let was_full = lane_conn.unsent.bytes.len() >= UNSENT_MAX;
             let is_written = lane_conn.poll_write(cx)?.is_ready();
-            if lane_conn.said_goodbye && is_written {
+            if lane_conn.sent_goodbye && is_written {
                 return Poll::Ready(Ok(()));
             }
             // There is space for answers again, so calls that were not read can be read now.
-            has_moved |= was_full && lane_conn.unsent.bytes.len() < UNSENT_MAX;
+            made_progress |= was_full && lane_conn.unsent.bytes.len() < UNSENT_MAX;
             if is_long {
                 // Reads can block on the disk, so let other tasks run, and send the client the answers that are ready.
                 cx.waker().wake_by_ref();
             }
-            if is_long || !has_moved {
+            if is_long || !made_progress {
                 return Poll::Pending;
             }
         }
@@ -177,7 +177,7 @@ struct LaneConnection {
     /// Received bytes that are not a complete call yet.
     input: BytesMut,
     /// The call that is being received, if it does not arrive at once.
-    coming: Option<ArrivingCall>,
+    arriving: Option<ArrivingCall>,
     /// How many bytes of a refused call must still be skipped.
     skipping: usize,
     /// Answers that wait until `writing` is written.
@@ -186,7 +186,7 @@ struct LaneConnection {
     /// The size of `writing` at the start.
     writing_bytes: usize,
     /// Whether the goodbye was sent.
-    said_goodbye: bool,
+    sent_goodbye: bool,
 }
 
 impl LaneConnection {
@@ -198,12 +198,12 @@ impl LaneConnection {
             conn,
             has_received: true,
             input: BytesMut::new(),
-            coming: None,
+            arriving: None,
             skipping: 0,
             unsent,
             writing: Outgoing::default(),
             writing_bytes: 0,
-            said_goodbye: false,
+            sent_goodbye: false,
         }
     }
 
@@ -218,37 +218,37 @@ impl LaneConnection {
             let passed = self.skipping.min(self.input.len());
             self.input.advance(passed);
             self.skipping -= passed;
-            let whole = match lane::next(&mut self.input) {
+            let frame_bytes = match lane::next(&mut self.input) {
                 Next::Frame(frame) => {
-                    self.coming = None;
+                    self.arriving = None;
                     let call = Call::read(frame).ok_or(io::ErrorKind::InvalidData)?;
                     return Poll::Ready(Ok(Some(call)));
                 }
-                Next::Part(whole) => whole,
+                Next::Part(frame_bytes) => frame_bytes,
                 Next::Broken => return Poll::Ready(Err(io::ErrorKind::InvalidData.into())),
             };
-            if whole > READ_BYTES
+            if frame_bytes > READ_BYTES
                 && let Some(number) = lane::number(&self.input)
-                && !self.has_room(cx, whole)
+                && !self.has_capacity(cx, frame_bytes)
             {
-                self.coming = None;
-                self.skipping = whole;
+                self.arriving = None;
+                self.skipping = frame_bytes;
                 self.refuse(number);
                 continue;
             }
-            if ready!(self.poll_read(cx, whole - self.input.len()))? == 0 {
+            if ready!(self.poll_read(cx, frame_bytes - self.input.len()))? == 0 {
                 return Poll::Ready(Ok(None));
             }
         }
     }
 
     /// Whether there is space for a call of this size.
-    fn has_room(&mut self, cx: &Context<'_>, whole: usize) -> bool {
-        match &self.coming {
-            Some(coming) => !coming.is_ended(cx),
+    fn has_capacity(&mut self, cx: &Context<'_>, frame_bytes: usize) -> bool {
+        match &self.arriving {
+            Some(arriving) => !arriving.is_ended(cx),
             None => {
-                self.coming = ArrivingCall::begin(&self.conn.budget, whole);
-                self.coming.is_some()
+                self.arriving = ArrivingCall::begin(&self.conn.budget, frame_bytes);
+                self.arriving.is_some()
             }
         }
     }

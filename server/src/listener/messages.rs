@@ -84,7 +84,7 @@ pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<Con
         () = node.state.stopping() => return,
     };
     let Ok(ticket) = ticket else { return };
-    let Some(taken) = peers.tickets.take(ticket).filter(|_| conn.is_peer()) else { return };
+    let Some(taken) = peers.tickets.take(ticket).filter(|_| conn.admit_as_peer()) else { return };
     // This answer tells the sender that it has reached a node, and not a proxy.
     if stream.write_all(&PEER_HELLO).await.is_err() {
         return taken.over.notify_one();
@@ -112,9 +112,9 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
                     return Ok(());
                 }
             }
-            Next::Part(whole) => {
+            Next::Part(frame_bytes) => {
                 // Allocate for the bytes that arrive, not for the length that the sender claims.
-                input.reserve(READ_BYTES.min(whole - input.len()).max(READ_BYTES / 8));
+                input.reserve(READ_BYTES.min(frame_bytes - input.len()).max(READ_BYTES / 8));
                 if timeout(SILENCE_MAX, stream.read_buf(&mut input)).await?? == 0 {
                     return Ok(());
                 }
@@ -141,7 +141,7 @@ fn take(node: &Inner, from: NodeId, message: wire::GroupMessage) {
     }
 }
 
-/// Reads what the sender of a batch reports as full.
+/// Whether the sender of a batch reports a full log or disk.
 const fn full(batch: &wire::MessageBatch) -> Option<Full> {
     match (batch.log_full, batch.refuses_entries) {
         (true, _) => Some(Full::Log),

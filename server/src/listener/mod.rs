@@ -43,16 +43,16 @@ use crate::feeds::links::REGION_MESSAGE_BYTES_MAX;
 use crate::node::Inner;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 
-/// The most concurrent requests on a connection.
+/// The maximum number of concurrent requests on a connection.
 const STREAMS_PER_CONNECTION: u32 = 512;
 /// How many bytes a client may send before they are read, on a stream and on a connection. This is enough for a fast
 /// network. Every connection can use this much memory, whatever admission control allows.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 2 << 20;
-/// The most cancelled calls that may wait on a connection. One more closes the connection, with the calls of everyone
+/// The maximum number of cancelled calls that may wait on a connection. One more closes the connection, with the calls of everyone
 /// who shares it. They only wait when the node does not read: after a pause, it finds all calls that clients have sent
 /// and cancelled meanwhile.
-const GIVEN_UP_MAX: usize = 32 << 10;
+const PENDING_RESETS_MAX: usize = 32 << 10;
 /// The largest headers of a call, in bytes.
 const HEADERS_MAX: u32 = 16 << 10;
 
@@ -77,7 +77,7 @@ pub(crate) async fn serve(node: Arc<Inner>, listener: TcpListener, http: Option<
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_max_header_list_size(HEADERS_MAX)
-        .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_MAX))
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
         .http2_keepalive_interval(Some(Duration::from_secs(20)))
         .add_routes(routes)
         .serve_with_incoming_shutdown(connections, async move { stopping.state.stopping().await });
@@ -106,10 +106,10 @@ pub(crate) async fn serve(node: Arc<Inner>, listener: TcpListener, http: Option<
 /// The limits that all connections share.
 fn shared(node: &Inner) -> incoming::Shared {
     let being_read = node.config.memory_plan().in_flight_requests / 2;
-    let whole_max = usize::try_from(being_read).unwrap_or(usize::MAX);
-    let waiting = answers::AnswerBudget::new(whole_max, node.metrics.clone());
+    let global_max = usize::try_from(being_read).unwrap_or(usize::MAX);
+    let waiting = answers::AnswerBudget::new(global_max, node.metrics.clone());
     let limits = ConnectionLimits::new(node.config.max_connections, node.metrics.clone(), waiting);
-    incoming::Shared { limits, whole: RequestBudget::new(whole_max, node.metrics.clone()) }
+    incoming::Shared { limits, global: RequestBudget::new(global_max, node.metrics.clone()) }
 }
 
 /// Creates the services with their admission control, and the reporter of the node's health.
@@ -138,7 +138,7 @@ async fn routes(node: &Arc<Inner>) -> Result<(Routes, HealthReporter), String> {
         .add_service(WithAdmission::new(region, clients.clone()))
         .add_service(WithAdmission::new(
             peer,
-            PeerAdmission { node: node.clone(), whole: of_peers },
+            PeerAdmission { node: node.clone(), global: of_peers },
         ))
         .add_service(WithAdmission::new(
             health_service,

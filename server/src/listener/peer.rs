@@ -149,7 +149,7 @@ impl Peer for PeerService {
             return Err(Status::unavailable("this node has failed"));
         }
         let wanted = request.into_inner().specs;
-        few_enough(wanted.len())?;
+        check_replica_count(wanted.len())?;
         let mut specs = Vec::with_capacity(wanted.len());
         for wanted in wanted {
             let (table, partition) = from_replica_spec(wanted).map_err(Status::invalid_argument)?;
@@ -171,7 +171,7 @@ impl Peer for PeerService {
         request: tonic::Request<wire::ConfigureRequest>,
     ) -> Result<Response<wire::ConfigureResponse>, Status> {
         let request = request.into_inner();
-        few_enough(request.groups.len())?;
+        check_replica_count(request.groups.len())?;
         let settings = request.settings.as_ref().and_then(from_table_settings);
         let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
         if request.groups.contains(&CATALOG_GROUP.0) {
@@ -187,7 +187,7 @@ impl Peer for PeerService {
         request: tonic::Request<wire::RemoveReplicasRequest>,
     ) -> Result<Response<wire::RemoveReplicasResponse>, Status> {
         let named = request.into_inner().replicas;
-        few_enough(named.len())?;
+        check_replica_count(named.len())?;
         for name in &named {
             let group = GroupId(name.group);
             if group == CATALOG_GROUP {
@@ -332,7 +332,7 @@ impl PeerService {
         cx.target = Some(Target { group });
         let answer = async {
             let request = decode_request(message.operation(), message.request.clone())?;
-            if !is_of_items(&request) {
+            if !is_forwardable(&request) {
                 let what = format!("{} cannot be forwarded", request.operation());
                 return Err(Error::new(ErrorKind::UnknownOperation, what));
             }
@@ -361,7 +361,7 @@ impl PeerService {
 }
 
 /// Checks the number of replicas in a request.
-fn few_enough(count: usize) -> Result<(), Status> {
+fn check_replica_count(count: usize) -> Result<(), Status> {
     if count <= REPLICAS_AT_ONCE {
         return Ok(());
     }
@@ -372,7 +372,7 @@ fn few_enough(count: usize) -> Result<(), Status> {
 
 /// Whether a request concerns the items of a partition. Every node serves the others itself, and forwards only the
 /// reads and writes of the catalog that they need.
-const fn is_of_items(request: &Request) -> bool {
+const fn is_forwardable(request: &Request) -> bool {
     matches!(
         request,
         Request::PutItem(_)

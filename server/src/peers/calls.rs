@@ -95,22 +95,24 @@ impl Peers {
         };
         let mut connection = peer.connection.lock().unwrap_or_else(PoisonError::into_inner);
         let known = connection.as_ref().filter(|(leads_to, _)| *leads_to == address);
-        if let Some((_, way)) = known.filter(|(_, way)| !matches!(way.peek(), Some(Err(_)))) {
-            return Ok(way.clone());
+        if let Some((_, pending)) =
+            known.filter(|(_, pending)| !matches!(pending.peek(), Some(Err(_))))
+        {
+            return Ok(pending.clone());
         }
         let at = address.clone();
-        let way = async move { connect(&at).await }.boxed().shared();
+        let pending = async move { connect(&at).await }.boxed().shared();
         // Run the attempt as a task, so that a caller with a short timeout does not cancel it for the others.
-        self.runtime.spawn(way.clone());
-        *connection = Some((address, way.clone()));
-        Ok(way)
+        self.runtime.spawn(pending.clone());
+        *connection = Some((address, pending.clone()));
+        Ok(pending)
     }
 
     /// Drops a failed connection to a node, unless it has been replaced. The next call opens a new one.
     pub(super) fn disconnect(&self, node: NodeId, failed: &PendingChannel) {
         let Some(peer) = self.peer(node) else { return };
         let mut connection = peer.connection.lock().unwrap_or_else(PoisonError::into_inner);
-        if connection.as_ref().is_some_and(|(_, way)| way.ptr_eq(failed)) {
+        if connection.as_ref().is_some_and(|(_, pending)| pending.ptr_eq(failed)) {
             *connection = None;
         }
     }
@@ -118,36 +120,36 @@ impl Peers {
     /// Calls a node and waits for its answer.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     async fn call<T, F>(
         &self,
         node: NodeId,
         timeout: Duration,
-        ask: impl FnOnce(Client) -> F + Send,
+        send: impl FnOnce(Client) -> F + Send,
     ) -> Result<T, CallFailure>
     where
         F: Future<Output = Result<T, Failed>> + Send,
     {
         let deadline = Instant::now() + timeout;
-        let way = self.channel_to(node)?;
-        let channel = match tokio::time::timeout_at(deadline, way.clone()).await {
+        let pending = self.channel_to(node)?;
+        let channel = match tokio::time::timeout_at(deadline, pending.clone()).await {
             Ok(Ok(channel)) => channel,
             Ok(Err(why)) => return Err(CallFailure::NotSent(format!("node {node}: {why}"))),
             Err(_) => return Err(CallFailure::NotSent("no connection in time".into())),
         };
         let client = self.client_on(node, channel);
-        match tokio::time::timeout_at(deadline, ask(client)).await {
+        match tokio::time::timeout_at(deadline, send(client)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(failed)) if failed.refusal.is_some() => {
                 // The node did not process the request. The address may now belong to another node than the one that is
                 // connected.
-                self.disconnect(node, &way);
+                self.disconnect(node, &pending);
                 Err(CallFailure::NotSent(self.record_failure(node, &failed)))
             }
             Ok(Err(failed)) => {
                 // The connection works if the node itself sent the error.
                 if !failed.from_stator {
-                    self.disconnect(node, &way);
+                    self.disconnect(node, &pending);
                 }
                 if failed.never_served {
                     return Err(CallFailure::NotSent(failed.message));
@@ -157,7 +159,7 @@ impl Peers {
             Err(_) => {
                 // A short timeout does not mean that the connection has failed.
                 if timeout >= CONNECT_TIMEOUT {
-                    self.disconnect(node, &way);
+                    self.disconnect(node, &pending);
                 }
                 Err(CallFailure::Lost(Failed::silence()))
             }
@@ -167,7 +169,7 @@ impl Peers {
     /// Forwards a request.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn forward(
         &self,
         node: NodeId,
@@ -180,7 +182,7 @@ impl Peers {
     /// Makes a node create replicas.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn ensure_replicas(
         &self,
         node: NodeId,
@@ -193,7 +195,7 @@ impl Peers {
     /// Makes the partitions that a node leads apply their table's settings.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn configure(
         &self,
         node: NodeId,
@@ -206,7 +208,7 @@ impl Peers {
     /// Makes a node remove replicas.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn remove_replicas(
         &self,
         node: NodeId,
@@ -219,7 +221,7 @@ impl Peers {
     /// Reads the states of a node's replicas.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn replica_status(
         &self,
         node: NodeId,
@@ -240,7 +242,7 @@ impl Peers {
     /// Makes a node compare the replicas of a partition that it leads.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn compare_partition(
         &self,
         node: NodeId,
@@ -253,7 +255,7 @@ impl Peers {
     /// Gets the checksum of a node's replica at an entry.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn sum_replica(
         &self,
         node: NodeId,
@@ -266,7 +268,7 @@ impl Peers {
     /// Sends the result of a comparison to a node.
     ///
     /// # Errors
-    /// Whether the request was sent.
+    /// The call failed. The error says whether the request was sent.
     pub(crate) async fn tell_comparison(
         &self,
         node: NodeId,

@@ -107,7 +107,7 @@ mod tests {
         full_nodes.update(NodeId(2), Some(Log));
         assert_eq!(blocks(), [true, true]);
         full_nodes.update(NodeId(2), Some(Disk));
-        assert_eq!(blocks(), [true, false], "the last word counts");
+        assert_eq!(blocks(), [true, false], "the latest report counts");
         full_nodes.update(NodeId(2), None);
         assert_eq!(blocks(), [false, false]);
     }

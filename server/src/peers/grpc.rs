@@ -36,7 +36,7 @@ pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(5))
-        // Otherwise a call that begins while the connection is idle may never be watched.
+        // Otherwise keep-alives may never cover a call that begins while the connection is idle.
         .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
@@ -205,12 +205,12 @@ fn into_result<T>(answer: Result<Response<T>, Status>) -> Result<T, Failed> {
 
 impl From<Status> for Failed {
     fn from(status: Status) -> Self {
-        let word = status.metadata().get(PEER_REFUSED);
+        let reason = status.metadata().get(PEER_REFUSED);
         let received = from_status(&status, Effect::Write);
         Self {
             shown: format!("{:?}: {}", status.code(), status.message()),
             message: status.message().to_owned(),
-            refusal: word.map(|word| word.to_str().unwrap_or_default().to_owned()),
+            refusal: reason.map(|reason| reason.to_str().unwrap_or_default().to_owned()),
             from_stator: received.from_stator,
             never_served: never_served(&status),
             is_invalid: status.code() == Code::InvalidArgument,

@@ -23,8 +23,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long the node may take to accept the stream. A proxy can accept the connection of a node that is down.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often an idle connection sends a ping and checks whether it is still needed.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The most frames between this task and the connection.
+const PING_EVERY: Duration = Duration::from_secs(1);
+/// The maximum number of frames between this task and the connection.
 const FRAMES_MAX: usize = 4;
 
 /// The task that keeps a stream to a node open. It ends when `peers` is dropped.
@@ -56,7 +56,7 @@ impl Link {
     }
 
     /// Returns a client on a connection, and the frame that identifies this node.
-    fn introduced(&self, channel: Channel) -> Option<(Client, wire::PeerFrame)> {
+    fn client_and_hello(&self, channel: Channel) -> Option<(Client, wire::PeerFrame)> {
         let peers = self.peers.upgrade()?;
         Some((peers.client_on(self.node, channel), hello(&peers)))
     }
@@ -69,13 +69,13 @@ impl Link {
             }
             return false;
         };
-        let Some((client, hello)) = self.introduced(channel) else { return false };
+        let Some((client, hello)) = self.client_and_hello(channel) else { return false };
         let (frames, outgoing) = mpsc::channel(FRAMES_MAX);
         if frames.send(hello).await.is_err() {
             return false;
         }
-        let asking = client.messages(ReceiverStream::new(outgoing));
-        let Ok(answer) = tokio::time::timeout(ACCEPT_TIMEOUT, asking).await else {
+        let opening = client.messages(ReceiverStream::new(outgoing));
+        let Ok(answer) = tokio::time::timeout(ACCEPT_TIMEOUT, opening).await else {
             tracing::warn!(
                 node = self.node.0,
                 address,
@@ -100,7 +100,7 @@ impl Link {
             None => None,
         };
         self.peer.set_lane(lane.clone());
-        let way = match lane {
+        let sink = match lane {
             Some(lane) => BatchSink::Lane { lane, _stream: frames },
             None => BatchSink::Stream(frames),
         };
@@ -117,7 +117,7 @@ impl Link {
                     // When the stream ends, the lane ends too, even if batches are still to be written.
                     let sent = tokio::select! {
                         biased;
-                        sent = way.send(next) => sent,
+                        sent = sink.send(next) => sent,
                         () = incoming.end() => false,
                     };
                     if !sent {
@@ -127,7 +127,7 @@ impl Link {
                 // The other node sends nothing on this stream, so this is its end.
                 () = incoming.end() => return true,
                 // Check regularly whether this link is still needed, and show that this node is alive.
-                () = tokio::time::sleep(LOOK_EVERY) => queue.ping(),
+                () = tokio::time::sleep(PING_EVERY) => queue.ping(),
             }
             if self.peers.strong_count() == 0 {
                 return true;

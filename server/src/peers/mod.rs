@@ -60,8 +60,7 @@ pub(crate) struct Peers {
     queues: Arc<Pool>,
     /// The incarnations of the nodes' data directories, from the catalog or from this node's own file.
     expected: RwLock<BTreeMap<NodeId, u64>>,
-    /// The incarnations of founders that are in neither yet. The last one counts until this node is settled, and then
-    /// it stays.
+    /// The incarnations of founders that are not in `expected` yet. The latest one wins until `founders_fixed` is set.
     founders_seen: Mutex<BTreeMap<NodeId, u64>>,
     /// Whether this node may have counted a vote. From then on, a founder with another data directory is another node
     /// (R8).
@@ -100,7 +99,7 @@ pub(crate) struct PeerContext {
     pub(crate) clock: Arc<ClusterClock>,
     /// Addresses from the configuration that replace those that the nodes advertise.
     pub(crate) address_overrides: BTreeMap<NodeId, String>,
-    /// The most bytes of entries that may wait for all nodes together.
+    /// The maximum number of bytes of entries that may wait for all nodes together.
     pub(crate) queue_bytes_max: usize,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -170,7 +169,7 @@ impl Peers {
     /// nobody answered. Returns the error to report.
     fn record_failure(&self, node: NodeId, failed: &Failed) -> String {
         let why = &failed.message;
-        let identity_errors = failed.refusal.as_deref().map(|word| match word {
+        let identity_errors = failed.refusal.as_deref().map(|reason| match reason {
             OTHER_NODE => format!("the address of node {node} belongs to another node: {why}"),
             _ => format!("node {node} refuses this node: {why}"),
         });
@@ -201,7 +200,7 @@ impl Peers {
     /// be stored for this id. Another node has usually rejected the stream already, but not if it is a founder whose
     /// data directory is not known yet.
     fn check_acceptor(&self, node: NodeId, address: &str, from: Option<(NodeId, u64)>) -> bool {
-        let whom = match from {
+        let acceptor = match from {
             Some((other, _)) if other != node => format!("node {other}"),
             Some((_, incarnation)) if !self.has_directory(node, incarnation) => {
                 "a node with another data directory".to_owned()
@@ -213,7 +212,7 @@ impl Peers {
             }
             None => "a server that does not identify itself as a node".to_owned(),
         };
-        let why = format!("the address {address} of node {node} leads to {whom}");
+        let why = format!("the address {address} of node {node} leads to {acceptor}");
         self.set_identity_error(node, Some(why));
         false
     }
@@ -239,7 +238,7 @@ impl Peers {
     /// Fixes the founders' data directories as they were last seen.
     pub(crate) fn fix_founders(&self) {
         // Hold the lock, so that no directory is replaced that another thread has already used.
-        let _believed = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         self.founders_fixed.store(true, Ordering::Release);
     }
 
@@ -291,22 +290,22 @@ impl Peers {
     ///
     /// # Errors
     /// Why the call is rejected.
-    pub(crate) fn admit(&self, who: &CallerIdentity<'_>) -> Result<NodeId, Rejection> {
-        let node = who.node;
-        let theirs = who.cluster_id;
+    pub(crate) fn admit(&self, caller: &CallerIdentity<'_>) -> Result<NodeId, Rejection> {
+        let node = caller.node;
+        let theirs = caller.cluster_id;
         match self.cluster_id().filter(|_| !theirs.is_empty()) {
             Some(ours) if ours == theirs => {}
             Some(ours) => return Err(Rejection::OtherCluster { theirs: theirs.to_owned(), ours }),
             // One of the two is a founder that does not know the cluster's id yet.
-            None if same_founders(self.own.founders_text(), who.founders) => {}
+            None if same_founders(self.own.founders_text(), caller.founders) => {}
             None => {
                 return Err(Rejection::OtherFounders {
-                    theirs: who.founders.to_owned(),
+                    theirs: caller.founders.to_owned(),
                     ours: self.own.founders_text().to_owned(),
                 });
             }
         }
-        if let Some((meant, directory)) = who.to
+        if let Some((meant, directory)) = caller.to
             && (meant != self.own.node || directory.is_some_and(|it| it != self.own.incarnation))
         {
             return Err(Rejection::OtherNode { meant, own: self.own.node });
@@ -317,16 +316,15 @@ impl Peers {
         let is_founder =
             usize::try_from(node.0).is_ok_and(|number| number <= self.own.founders().count());
         match self.expected(node) {
-            Some(known) if known == who.incarnation => Ok(node),
+            Some(known) if known == caller.incarnation => Ok(node),
             Some(_) => Err(Rejection::OtherDirectory(node)),
             None if !is_founder => Err(Rejection::NotAMember(node)),
-            None if self.accept_founder(node, who.incarnation) => Ok(node),
+            None if self.accept_founder(node, caller.incarnation) => Ok(node),
             None => Err(Rejection::Twin(node)),
         }
     }
 
-    /// Accepts any data directory of a founder, until votes may have been counted. Then it must stay the same until the
-    /// catalog knows better.
+    /// Accepts any data directory of a founder until votes may have been counted. After that, only the catalog can change it.
     fn accept_founder(&self, node: NodeId, incarnation: u64) -> bool {
         let mut founders_seen = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         let known = founders_seen.entry(node).or_insert(incarnation);
@@ -352,8 +350,8 @@ impl Peers {
 
     /// The address at which this node connects to another one.
     pub(crate) fn connect_address(&self, node: NodeId) -> Option<String> {
-        let says = self.address(node)?;
-        Some(self.address_overrides.get(&node).cloned().unwrap_or(says))
+        let advertised = self.address(node)?;
+        Some(self.address_overrides.get(&node).cloned().unwrap_or(advertised))
     }
 
     /// Lists all other nodes that are known.

@@ -37,7 +37,7 @@ impl Peer {
 
     /// Sends the waiting messages: at once if there is a lane that accepts them, otherwise by the link's task.
     pub(super) fn set_off(&self, full: Option<Full>, clock: &ClusterClock) {
-        if !self.queue.is_to_go() {
+        if !self.queue.take_needs_send() {
             return;
         }
         let lane = self.lane.read().unwrap_or_else(PoisonError::into_inner);
@@ -45,7 +45,7 @@ impl Peer {
         let is_sent = lane.as_ref().is_some_and(|lane| lane.write_now(next));
         // The task sends further batches, so that the host can continue.
         if !is_sent || !self.queue.is_empty() {
-            self.queue.ring();
+            self.queue.wake();
         }
     }
 }

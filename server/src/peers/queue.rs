@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 /// A frame gets no more entries once it has this many bytes.
 const FRAME_BYTES: usize = 1 << 20;
-/// The most heartbeats, votes and similar messages that may wait.
+/// The maximum number of heartbeats, votes and similar messages that may wait.
 const CONTROL_MAX: usize = 16 * 1024;
 
 /// The bytes of entries that wait for all nodes together.
@@ -39,7 +39,7 @@ pub(crate) enum Pushed {
 #[derive(Debug)]
 pub(crate) struct Queue {
     waiting: Mutex<Waiting>,
-    bell: Notify,
+    wakeup: Notify,
     pool: Arc<Pool>,
 }
 
@@ -48,7 +48,7 @@ struct Waiting {
     open: bool,
     ping: bool,
     /// Whether messages wait that no thread has started to send.
-    unannounced: bool,
+    needs_send: bool,
     control: Vec<PeerMessage>,
     entries: VecDeque<PeerMessage>,
     entry_bytes: usize,
@@ -58,15 +58,15 @@ impl Queue {
     /// Creates a queue. It always accepts the entries of one frame. It accepts more while the pool is not full, up to
     /// half of the pool.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
-        Self { waiting: Mutex::default(), bell: Notify::new(), pool: pool.clone() }
+        Self { waiting: Mutex::default(), wakeup: Notify::new(), pool: pool.clone() }
     }
 
-    fn has_room(&self, entry_bytes: usize) -> bool {
+    fn has_space(&self, entry_bytes: usize) -> bool {
         let (held, max) = (self.pool.held.load(Ordering::Relaxed), self.pool.max);
         entry_bytes < FRAME_BYTES || (held < max && entry_bytes < max / 2)
     }
 
-    /// Adds a message, if there is a connection and space. It is sent after the next [`Queue::is_to_go`], or earlier.
+    /// Adds a message, if there is a connection and space. It is sent after the next [`Queue::take_needs_send`], or earlier.
     pub(crate) fn push(&self, message: PeerMessage) -> Pushed {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if !waiting.open {
@@ -76,21 +76,21 @@ impl Queue {
             Class::Control | Class::Rest if waiting.control.len() < CONTROL_MAX => {
                 waiting.control.push(message);
             }
-            Class::Entries if self.has_room(waiting.entry_bytes) => {
+            Class::Entries if self.has_space(waiting.entry_bytes) => {
                 self.pool.held.fetch_add(message.payload.len(), Ordering::Relaxed);
                 waiting.entry_bytes += message.payload.len();
                 waiting.entries.push_back(message);
             }
             _ => return Pushed::Full,
         }
-        waiting.unannounced = true;
+        waiting.needs_send = true;
         Pushed::Queued
     }
 
     /// Called after all messages of a turn were added. Returns whether the caller must start sending them.
-    pub(crate) fn is_to_go(&self) -> bool {
+    pub(crate) fn take_needs_send(&self) -> bool {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        std::mem::take(&mut waiting.unannounced)
+        std::mem::take(&mut waiting.needs_send)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -99,19 +99,19 @@ impl Queue {
     }
 
     /// Wakes the task that waits for messages.
-    pub(crate) fn ring(&self) {
-        self.bell.notify_one();
+    pub(crate) fn wake(&self) {
+        self.wakeup.notify_one();
     }
 
-    /// Waits for [`Queue::ring`].
+    /// Waits for [`Queue::wake`].
     pub(crate) async fn wait(&self) {
-        self.bell.notified().await;
+        self.wakeup.notified().await;
     }
 
     /// Requests a ping.
     pub(crate) fn ping(&self) {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).ping = true;
-        self.ring();
+        self.wake();
     }
 
     /// The connection is open: accept messages.
@@ -141,8 +141,8 @@ impl Queue {
         }
         waiting.entry_bytes -= bytes;
         self.pool.held.fetch_sub(bytes, Ordering::Relaxed);
-        let is_something = std::mem::take(&mut waiting.ping) || !messages.is_empty();
-        is_something.then_some(messages)
+        let has_batch = std::mem::take(&mut waiting.ping) || !messages.is_empty();
+        has_batch.then_some(messages)
     }
 }
 

@@ -99,7 +99,7 @@ impl<'a> Authorization<'a> {
             }
             value
         };
-        // In the order of the service.
+        // In the order of DynamoDB.
         let algorithm = take(IN_QUERY);
         let credential = take("X-Amz-Credential");
         let signature = take("X-Amz-Signature");

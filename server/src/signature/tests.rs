@@ -9,7 +9,7 @@ use super::fuzz::{KEYS, NOW_MS, fuzz_signature, request};
 use super::{Authorization, Chain, Credential, canonical, chunks, hex, mac, open, unhex};
 use crate::config::AccessKeys;
 
-/// The secret of the examples, which is another one for S3.
+/// The secret keys of AWS's examples. The S3 examples use a different one.
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 const SECRET_OF_S3: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 
@@ -185,7 +185,7 @@ fn chunks_are_accepted_with_signatures_and_without() {
 }
 
 #[test]
-fn whatever_is_signed_cannot_be_changed() {
+fn changing_any_signed_part_is_detected() {
     for (from, to) in [
         ("PutItem", "DeleteItem"),
         ("music", "other"),
@@ -281,7 +281,7 @@ fn errors_have_the_texts_of_the_service() {
 }
 
 #[test]
-fn presigned_urls_are_accepted_for_their_time() {
+fn presigned_urls_are_accepted_until_they_expire() {
     const CREDENTIAL: &str = "AKIDEXAMPLE%2F20261222%2Flocal%2Fdynamodb%2Faws4_request";
     let presigned = |token: &str, signature: &str| {
         format!(
@@ -376,12 +376,12 @@ proptest! {
             body.extend(b"\r\n");
         }
         body.extend(b"0\r\n\r\n");
-        prop_assert_eq!(chunks::join(&body, None).expect("sound"), parts.concat());
+        prop_assert_eq!(chunks::join(&body, None).expect("valid"), parts.concat());
     }
 
     /// No header and no body makes the verifier panic, or passes it by chance.
     #[test]
-    fn rubbish_is_refused(header in "AWS4-HMAC-SHA256 [ -~]{0,80}", body in any::<Vec<u8>>()) {
+    fn random_input_is_refused(header in "AWS4-HMAC-SHA256 [ -~]{0,80}", body in any::<Vec<u8>>()) {
         let mut data = format!("POST /\nAuthorization: {header}\nX-Amz-Date: 20261222T180000Z\n\n").into_bytes();
         data.extend(body);
         prop_assert_eq!(fuzz_signature(&data), None);

@@ -29,7 +29,7 @@ fn request_ids_are_short_and_unique_over_restarts() {
 }
 
 #[test]
-fn a_callers_id_is_kept_if_it_is_one() {
+fn a_callers_id_is_kept_if_it_is_valid() {
     let ids = RequestIds::new(1, 1);
     for given in ["a", "7f9c-b2", "Root=1:2.3_4", &"x".repeat(64)] {
         if is_request_id(given) {
@@ -46,7 +46,7 @@ fn a_callers_id_is_kept_if_it_is_one() {
 }
 
 #[test]
-fn slow_requests_are_those_at_the_threshold() {
+fn requests_are_slow_from_the_threshold_on() {
     let log = SlowLog::new(1, Duration::from_millis(100));
     let ended = |log: &SlowLog, ms| {
         log.ended("id", &Scan::default().into(), Outcome::Ok, Duration::from_millis(ms))
@@ -57,7 +57,7 @@ fn slow_requests_are_those_at_the_threshold() {
 }
 
 #[test]
-fn a_line_names_the_table_whatever_a_request_calls_it() {
+fn long_table_names_are_truncated_in_the_log() {
     let name = |name: &str| {
         let scan = Scan { table_name: name.to_owned(), ..Scan::default() };
         table_of(&scan.into()).to_owned()
@@ -70,7 +70,7 @@ fn a_line_names_the_table_whatever_a_request_calls_it() {
 }
 
 #[test]
-fn a_storm_of_slow_requests_is_a_few_lines_and_a_count() {
+fn the_slow_log_is_rate_limited_and_counts_dropped_lines() {
     let rate = Rate::default();
     for _ in 0..SLOW_LINES_PER_SECOND {
         assert_eq!(rate.take(7), Some(0));

@@ -1,8 +1,8 @@
-//! What a node verifies in the background: the partitions that it leads, one after another, and its log.
+//! Background verification of the partitions that a node leads, one after another, and of its log.
 //!
-//! A partition is compared in pieces, each of about a second of reading. For each piece, all replicas open a snapshot of
-//! their engines after the same entry of the log. One long snapshot would keep old data on the disk. There is a pause
-//! between two partitions, so that only a few sleeping groups are woken at a time.
+//! A partition is compared in pieces, each of about a second of reading. For each piece, all replicas open a snapshot of their
+//! engines after the same entry of the log. One long snapshot would keep old data on the disk. There is a pause between two
+//! partitions, so that only a few sleeping groups are woken at a time.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
 
 /// Removes views that nobody has used, and makes suspects hand over their leaderships.
 async fn check_views_and_suspects(node: &Inner) {
-    for look in 1u32.. {
+    for round in 1u32.. {
         tokio::time::sleep(POLL_INTERVAL).await;
         node.verify.views.sweep(node.clock.monotonic_ns());
         for replica in node.replicas.all() {
@@ -68,7 +68,7 @@ async fn check_views_and_suspects(node: &Inner) {
             }
             // Any replica may send this: a restarted one has forgotten the result, and can be the suspect or the
             // leader.
-            if look.is_multiple_of(RESEND_EVERY) {
+            if round.is_multiple_of(RESEND_EVERY) {
                 send_comparison(node, &replica).await;
             }
         }
@@ -136,8 +136,8 @@ async fn compare_in_pieces(node: &Inner, replica: &Replica, rate: u64) -> bool {
         is_equal = false;
         found.log_missing(replica);
         // Report a difference at once. A comparison of one piece cannot clear a suspect.
-        let sound = if count == 1 { found.verdict.sound } else { 0 };
-        record_result(node, replica, found.index, Verdict { sound, ..found.verdict }).await;
+        let intact = if count == 1 { found.verdict.intact } else { 0 };
+        record_result(node, replica, found.index, Verdict { intact, ..found.verdict }).await;
     }
     // All pieces were equal, so the result of the last one holds for the whole partition.
     if let Some(found) = last.filter(|_| is_equal) {

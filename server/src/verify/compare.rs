@@ -26,7 +26,7 @@ const FORMAT_WITH_SUMS: u32 = 2;
 /// How long to look for the leader of a partition, and the pause between two attempts.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
-const TELL_TIMEOUT: Duration = Duration::from_secs(1);
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const ALL_HASHES: RangeInclusive<u64> = 0..=u64::MAX;
 
 /// The result of a comparison.
@@ -47,7 +47,7 @@ pub(super) async fn compare_replicas(
     cx: &CallContext,
 ) -> Attempt<ComparedReplicas> {
     let members = &replica.spec.members;
-    let mut asked = wire::SumReplicaRequest {
+    let mut request = wire::SumReplicaRequest {
         group: replica.spec.group.0,
         index: 0,
         first_hash: *hashes.start(),
@@ -56,9 +56,9 @@ pub(super) async fn compare_replicas(
     };
     let sums = if members.len() == 1 {
         // A single replica needs no entry at which others can compare.
-        vec![checksum_now(node, replica, &asked).await.unwrap_or_else(ChecksumResult::Unknown)]
+        vec![checksum_now(node, replica, &request).await.unwrap_or_else(ChecksumResult::Unknown)]
     } else {
-        asked.index = match write_checksum_request(node, replica, cx).await {
+        request.index = match write_checksum_request(node, replica, cx).await {
             Attempt::Done(Ok(index)) => index,
             Attempt::Done(Err(error)) => return Attempt::Done(Err(error)),
             Attempt::NotHere(leader) => return Attempt::NotHere(leader),
@@ -67,13 +67,13 @@ pub(super) async fn compare_replicas(
         };
         let left = cx.left(node.clock.monotonic_ns());
         let nodes = members.iter().map(|member| NodeId(member.node));
-        join_all(nodes.map(|at| checksum_on(node, at, &asked, left))).await
+        join_all(nodes.map(|at| checksum_on(node, at, &request, left))).await
     };
     let (first, last) = (replica.spec.hash_start, replica.spec.hash_end);
     let is_whole = hashes.contains(&first) && hashes.contains(&last);
     let verdict = judge(&sums, is_whole);
     let index = sums.iter().filter_map(ChecksumResult::sum).map(|sum| sum.index).max();
-    let index = index.unwrap_or_else(|| asked.index.max(replica.view.applied()));
+    let index = index.unwrap_or_else(|| request.index.max(replica.view.applied()));
     Attempt::Done(Ok(ComparedReplicas { index, sums, verdict }))
 }
 
@@ -94,19 +94,19 @@ async fn write_checksum_request(node: &Inner, replica: &Replica, cx: &CallContex
 async fn checksum_on(
     node: &Inner,
     at: NodeId,
-    asked: &wire::SumReplicaRequest,
+    request: &wire::SumReplicaRequest,
     timeout: Duration,
 ) -> ChecksumResult {
     if at == node.id() {
-        let summed = tokio::time::timeout(timeout, checksum_here(node, asked)).await;
+        let summed = tokio::time::timeout(timeout, checksum_here(node, request)).await;
         return summed
             .unwrap_or_else(|_| ChecksumResult::Unknown("its data was not read in time".into()));
     }
     let Some(peers) = &node.peers else {
         return ChecksumResult::Unknown("this node has no connection to it".into());
     };
-    match peers.sum_replica(at, *asked, timeout).await {
-        Ok(told) => from_wire(told, asked.index),
+    match peers.sum_replica(at, *request, timeout).await {
+        Ok(reported) => from_wire(reported, request.index),
         Err(failure) => ChecksumResult::Unknown(failure.to_string()),
     }
 }
@@ -118,12 +118,12 @@ async fn checksum_on(
 async fn checksum_now(
     node: &Inner,
     replica: &Replica,
-    asked: &wire::SumReplicaRequest,
+    request: &wire::SumReplicaRequest,
 ) -> Result<ChecksumResult, String> {
     let group = replica.spec.group;
     let view = node.loops.applier.with(group, PartitionApplier::view).await?;
     let view = view.ok_or("it does not have all its data yet")?;
-    compute_checksum(node, replica, view, asked).await
+    compute_checksum(node, replica, view, request).await
 }
 
 /// Compares all items of a partition's replicas. `None` if this node does not lead the partition.
@@ -156,7 +156,7 @@ pub(crate) async fn verify_here(
         answer.verdict = v1::Verdict::Equal.into();
     }
     let last = replica.compared.last();
-    let told = (0..).zip(members).zip(found.sums).map(|((rank, member), summed)| {
+    let reported = (0..).zip(members).zip(found.sums).map(|((rank, member), summed)| {
         let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
         v1::ReplicaSum {
             node_id: member.node,
@@ -167,7 +167,7 @@ pub(crate) async fn verify_here(
             why_not: summed.reason().unwrap_or_default(),
         }
     });
-    answer.replicas = told.collect();
+    answer.replicas = reported.collect();
     Some(answer)
 }
 
@@ -184,7 +184,7 @@ pub(crate) async fn verify_partition(
     let Ok(_permit) = node.verify.requests.try_acquire() else {
         return Err(Limit::Comparisons.refuse(&node.metrics));
     };
-    let looking = cx.for_at_most(LEADER_TIMEOUT, now());
+    let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
     loop {
         if let Some(compared) = verify_here(node, group, cx).await {
             return Ok(compared);
@@ -199,7 +199,7 @@ pub(crate) async fn verify_partition(
                 return Ok(compared);
             }
         }
-        if looking.left(now()) <= LEADER_PAUSE {
+        if leader_search.left(now()) <= LEADER_PAUSE {
             return Err(unavailable("The partition had no leader in time"));
         }
         tokio::time::sleep(LEADER_PAUSE).await;
@@ -213,14 +213,14 @@ pub(crate) async fn verify_partition(
 async fn leader_of(node: &Inner, group: GroupId) -> Result<Option<NodeId>> {
     let others = node.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
     let count = others.len();
-    let told = statuses_on(node, others.into_iter(), &[group.0]).await;
+    let reported = statuses_on(node, others.into_iter(), &[group.0]).await;
     let is_known = node.replicas.get(group).is_some() || node.replicas.has_failed(group);
-    if !is_known && told.len() == count && told.values().all(Vec::is_empty) {
+    if !is_known && reported.len() == count && reported.values().all(Vec::is_empty) {
         let what = format!("Partition {} does not exist", group.0);
         return Err(Error::new(ErrorKind::ResourceNotFound, what));
     }
     let leads = |status: &wire::GroupStatus| status.role() == wire::ReplicaRole::Leader;
-    let leaders = told.iter().flat_map(|(node, statuses)| {
+    let leaders = reported.iter().flat_map(|(node, statuses)| {
         statuses.iter().filter(|status| leads(status)).map(|status| (status.term, *node))
     });
     Ok(leaders.max().map(|(_, node)| node))
@@ -245,7 +245,7 @@ pub(super) async fn record_result(node: &Inner, replica: &Replica, index: u64, v
 pub(super) async fn send_comparison(node: &Inner, replica: &Replica) {
     let Some(peers) = &node.peers else { return };
     let Comparison { index, differs, suspects } = replica.compared.last();
-    let told = wire::TellComparisonRequest {
+    let reported = wire::TellComparisonRequest {
         group: replica.spec.group.0,
         compared_at: index,
         differs,
@@ -254,7 +254,7 @@ pub(super) async fn send_comparison(node: &Inner, replica: &Replica) {
     let others = replica.spec.members.iter().map(|member| NodeId(member.node));
     let others = others.filter(|other| *other != node.id());
     // It is sent again later, so an error does not matter.
-    join_all(others.map(|other| peers.tell_comparison(other, told, TELL_TIMEOUT))).await;
+    join_all(others.map(|other| peers.tell_comparison(other, reported, SEND_TIMEOUT))).await;
 }
 
 /// Records the result of a comparison by any node, and logs it if it is new.

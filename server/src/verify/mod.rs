@@ -54,7 +54,7 @@ pub(crate) use stator_replicas::comparison::Comparison;
 
 /// How many replicas are read at once for callers that wait. Further callers queue.
 const SUMS_MAX: usize = 2;
-/// How many partitions clients may have compared by this node at once.
+/// The maximum number of concurrent comparisons that clients request from this node.
 const REQUESTS_MAX: usize = 16;
 
 /// The longest timeout of a client's comparison, which reads the whole partition.

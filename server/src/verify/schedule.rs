@@ -1,7 +1,7 @@
 //! Decides which partition is compared next. Pure.
 //!
 //! A partition that was never compared is first. A partition is compared again after an hour if it has changed, after a
-//! day if not, because its disk may have, and after five minutes if the last comparison found a problem.
+//! day if not, to find disk damage, and after five minutes if the last comparison found a problem.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,17 +61,17 @@ mod tests {
 
     #[test]
     fn unchanged_partitions_are_compared_least_often() {
-        let [still, changes, amiss, new] = [1, 2, 3, 4].map(GroupId);
+        let [still, changes, differing, new] = [1, 2, 3, 4].map(GroupId);
         let mut schedule = Schedule::default();
-        for (group, is_equal) in [(still, true), (changes, true), (amiss, false)] {
+        for (group, is_equal) in [(still, true), (changes, true), (differing, false)] {
             schedule.record(group, LastComparison { at_ns: HOUR_NS, applied: 10, is_equal });
         }
-        let mut led = vec![(still, 10), (changes, 11), (amiss, 10), (new, 10)];
+        let mut led = vec![(still, 10), (changes, 11), (differing, 10), (new, 10)];
         let mut next =
             |led: &[LedPartition], hours: u64| schedule.next(led, hours * HOUR_NS + HOUR_NS / 2);
         assert_eq!(next(&led, 1), Some(new), "it was never compared");
         led.pop();
-        assert_eq!(next(&led, 1), Some(amiss));
+        assert_eq!(next(&led, 1), Some(differing));
         led.pop();
         assert_eq!(next(&led, 1), None);
         assert_eq!(next(&led, 2), Some(changes));

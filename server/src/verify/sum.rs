@@ -23,15 +23,18 @@ const STEP: usize = 4 << 20;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Computes the checksum of the replica here at an entry.
-pub(crate) async fn checksum_here(node: &Inner, asked: &wire::SumReplicaRequest) -> ChecksumResult {
-    let Some(replica) = node.replicas.get(GroupId(asked.group)) else {
+pub(crate) async fn checksum_here(
+    node: &Inner,
+    request: &wire::SumReplicaRequest,
+) -> ChecksumResult {
+    let Some(replica) = node.replicas.get(GroupId(request.group)) else {
         return ChecksumResult::Unknown(
             "the node has no replica of the partition, or the replica stopped".into(),
         );
     };
     let summed = async {
-        let view = view_at(node, &replica, asked.index).await?;
-        compute_checksum(node, &replica, view, asked).await
+        let view = view_at(node, &replica, request.index).await?;
+        compute_checksum(node, &replica, view, request).await
     };
     summed.await.unwrap_or_else(ChecksumResult::Unknown)
 }
@@ -66,19 +69,19 @@ pub(super) async fn compute_checksum(
     node: &Inner,
     replica: &Replica,
     view: PartitionView,
-    asked: &wire::SumReplicaRequest,
+    request: &wire::SumReplicaRequest,
 ) -> Result<ChecksumResult, String> {
-    let noted = replica.data.note().ok_or("it does not have all its data yet")?;
-    let pace = node.verify.pace.as_ref().filter(|_| asked.slowly);
-    if asked.slowly && pace.is_none() {
+    let data_version = replica.data.note().ok_or("it does not have all its data yet")?;
+    let pace = node.verify.pace.as_ref().filter(|_| request.slowly);
+    if request.slowly && pace.is_none() {
         return Err("background comparisons are off on its node (scrub_rate = 0)".to_owned());
     }
-    let _turn = match pace {
+    let _permit = match pace {
         Some(_) => None,
         None => node.verify.sums.acquire().await.ok(),
     };
-    let step_bytes = if asked.slowly { SLOW_STEP } else { STEP };
-    let mut summing = view.sum(&(asked.first_hash..=asked.last_hash));
+    let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
+    let mut summing = view.sum(&(request.first_hash..=request.last_hash));
     loop {
         let (back, read) = blocking(summing, move |summing| summing.step(step_bytes)).await?;
         match read {
@@ -94,7 +97,7 @@ pub(super) async fn compute_checksum(
                 let finish = move |applier: &PartitionApplier| back.finish(applier);
                 let finished = node.loops.applier.with(group, finish).await?;
                 // A reopened engine may have lost some of the data that was read.
-                if !replica.data.holds(noted) {
+                if !replica.data.holds(data_version) {
                     return Err("its data was replaced during the comparison".to_owned());
                 }
                 return finished.map(ChecksumResult::Sum).ok_or_else(|| {
@@ -103,7 +106,7 @@ pub(super) async fn compute_checksum(
                 });
             }
             // This includes read errors of the disk, and data that the engine does not recognize.
-            Err(error) if replica.data.holds(noted) => {
+            Err(error) if replica.data.holds(data_version) => {
                 let group = replica.spec.group.0;
                 tracing::error!(group, %error, "a replica contains unreadable or unexpected data");
                 return Ok(ChecksumResult::Damaged(error.to_string()));
@@ -127,10 +130,10 @@ async fn blocking<T: Send + 'static>(
 
 /// Converts a checksum, or the reason that there is none, for another node.
 pub(crate) fn to_wire(summed: ChecksumResult) -> wire::SumReplicaResponse {
-    use wire::sum_replica_response::Result as Told;
-    let told = match summed {
+    use wire::sum_replica_response::Result as WireResult;
+    let reported = match summed {
         ChecksumResult::Sum(PartitionChecksum { sum, counted, recorded, .. }) => {
-            Told::Sum(wire::ItemSum {
+            WireResult::Sum(wire::ItemSum {
                 sum,
                 item_count: counted.item_count,
                 size_bytes: counted.size_bytes,
@@ -138,27 +141,27 @@ pub(crate) fn to_wire(summed: ChecksumResult) -> wire::SumReplicaResponse {
                 recorded_size_bytes: recorded.size_bytes,
             })
         }
-        ChecksumResult::Damaged(what) => Told::Damaged(what),
-        ChecksumResult::Unknown(why_not) => Told::WhyNot(why_not),
+        ChecksumResult::Damaged(what) => WireResult::Damaged(what),
+        ChecksumResult::Unknown(why_not) => WireResult::WhyNot(why_not),
     };
-    wire::SumReplicaResponse { result: Some(told) }
+    wire::SumReplicaResponse { result: Some(reported) }
 }
 
 /// Converts the checksum that another node sent for its replica at an entry.
-pub(super) fn from_wire(told: wire::SumReplicaResponse, index: u64) -> ChecksumResult {
-    use wire::sum_replica_response::Result as Told;
-    match told.result {
-        Some(Told::Sum(told)) => ChecksumResult::Sum(PartitionChecksum {
+pub(super) fn from_wire(reported: wire::SumReplicaResponse, index: u64) -> ChecksumResult {
+    use wire::sum_replica_response::Result as WireResult;
+    match reported.result {
+        Some(WireResult::Sum(reported)) => ChecksumResult::Sum(PartitionChecksum {
             index,
-            sum: told.sum,
-            counted: Counters { item_count: told.item_count, size_bytes: told.size_bytes },
+            sum: reported.sum,
+            counted: Counters { item_count: reported.item_count, size_bytes: reported.size_bytes },
             recorded: Counters {
-                item_count: told.recorded_item_count,
-                size_bytes: told.recorded_size_bytes,
+                item_count: reported.recorded_item_count,
+                size_bytes: reported.recorded_size_bytes,
             },
         }),
-        Some(Told::Damaged(what)) => ChecksumResult::Damaged(what),
-        Some(Told::WhyNot(why_not)) => ChecksumResult::Unknown(why_not),
+        Some(WireResult::Damaged(what)) => ChecksumResult::Damaged(what),
+        Some(WireResult::WhyNot(why_not)) => ChecksumResult::Unknown(why_not),
         None => {
             ChecksumResult::Unknown("its node returned neither a checksum nor a reason".to_owned())
         }

@@ -37,13 +37,13 @@ pub(super) struct Verdict {
     /// The replicas that are known to be wrong.
     pub(super) suspects: u64,
     /// The replicas that equal the majority.
-    pub(super) sound: u64,
+    pub(super) intact: u64,
 }
 
 impl Verdict {
     /// Whether all replicas are equal.
     pub(super) const fn is_equal(self, replicas: usize) -> bool {
-        !self.differs && replicas > 0 && self.sound.count_ones() as usize == replicas
+        !self.differs && replicas > 0 && self.intact.count_ones() as usize == replicas
     }
 
     /// Returns the suspects, given those from before. An earlier suspect stays one until it equals the majority,
@@ -51,7 +51,7 @@ impl Verdict {
     /// suspects, because the others must continue without them.
     pub(super) fn suspects_after(self, replicas: usize, before: u64) -> u64 {
         let are_few = |suspects: &u64| 2 * (suspects.count_ones() as usize) < replicas;
-        let still = before & !self.sound;
+        let still = before & !self.intact;
         [self.suspects | still, self.suspects, still].into_iter().find(are_few).unwrap_or(0)
     }
 }
@@ -59,7 +59,7 @@ impl Verdict {
 /// Compares checksums, in the order of the members. `is_whole` means that they cover all items, so the count of items
 /// must match the replica's record.
 pub(super) fn judge(sums: &[ChecksumResult], is_whole: bool) -> Verdict {
-    let told = || sums.iter().filter_map(ChecksumResult::sum);
+    let checksums = || sums.iter().filter_map(ChecksumResult::sum);
     let are_same = |one: &PartitionChecksum, other: &PartitionChecksum| {
         (one.sum, one.counted) == (other.sum, other.counted)
     };
@@ -69,25 +69,25 @@ pub(super) fn judge(sums: &[ChecksumResult], is_whole: bool) -> Verdict {
         ChecksumResult::Unknown(_) => false,
     };
     let is_in_majority = |summed: &ChecksumResult| {
-        let same = |sum| told().filter(|other| are_same(sum, other)).count();
+        let same = |sum| checksums().filter(|other| are_same(sum, other)).count();
         summed.sum().is_some_and(|sum| 2 * same(sum) > sums.len())
     };
     let has_majority = sums.iter().any(is_in_majority);
-    // If no replica were without a fault, the group could not answer at all.
-    let has_sound_replica = sums.iter().any(|summed| summed.sum().is_some() && !is_wrong(summed));
+    // Faulty replicas become suspects only if an intact one remains. Otherwise no replica could serve.
+    let has_intact_replica = sums.iter().any(|summed| summed.sum().is_some() && !is_wrong(summed));
     let is_suspect = |summed: &ChecksumResult| {
-        is_wrong(summed) && has_sound_replica
+        is_wrong(summed) && has_intact_replica
             || summed.sum().is_some() && has_majority && !is_in_majority(summed)
     };
-    let who = |is: &dyn Fn(&ChecksumResult) -> bool| {
-        let ranked = (0..64u64).zip(sums).filter(|(_, summed)| is(summed));
-        ranked.fold(0u64, |who, (rank, _)| who | 1 << rank)
+    let mask = |predicate: &dyn Fn(&ChecksumResult) -> bool| {
+        let ranked = (0..64u64).zip(sums).filter(|(_, summed)| predicate(summed));
+        ranked.fold(0u64, |mask, (rank, _)| mask | 1 << rank)
     };
-    let is_one = told().zip(told().skip(1)).all(|(one, other)| are_same(one, other));
+    let all_equal = checksums().zip(checksums().skip(1)).all(|(one, other)| are_same(one, other));
     Verdict {
-        differs: !is_one || sums.iter().any(is_wrong),
-        suspects: who(&is_suspect),
-        sound: who(&|summed| is_in_majority(summed) && !is_wrong(summed)),
+        differs: !all_equal || sums.iter().any(is_wrong),
+        suspects: mask(&is_suspect),
+        intact: mask(&|summed| is_in_majority(summed) && !is_wrong(summed)),
     }
 }
 

@@ -33,7 +33,7 @@ fn flags_are_read_by_the_same_parsers() {
 }
 
 #[test]
-fn a_wrong_flag_is_told_in_one_line() {
+fn the_error_for_an_invalid_flag_has_one_line() {
     let line = one_line(&parse("--memory lots").expect_err("wrong"));
     assert!(
         line.contains("'lots' for '--memory <SIZE>': expected a whole number with a unit"),
@@ -53,9 +53,9 @@ fn the_file_may_be_named_by_a_variable() {
     assert_eq!(config.region, "filed");
 }
 
-/// The manual's defaults are words; these are the values they have to agree with.
+/// The defaults in the help are written by hand, so check them against the real ones.
 #[test]
-fn the_manual_tells_the_defaults() {
+fn the_help_shows_the_real_defaults() {
     let help = Cli::command().render_long_help().to_string();
     let mut matches = 0;
     for option in Cli::command().get_arguments() {

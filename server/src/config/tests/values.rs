@@ -9,7 +9,7 @@ use super::super::{ByteSize, MemoryPlan, NodeConfig, PartialConfig};
 use super::refusal;
 
 #[test]
-fn half_a_gigabyte_is_shared_out() {
+fn the_default_memory_is_split_as_expected() {
     let plan = NodeConfig::default().memory_plan();
     let mib = |bytes: u64| bytes >> 20;
     assert_eq!((mib(plan.engine_cache), mib(plan.engine_buffers)), (152, 96));
@@ -24,14 +24,14 @@ fn half_a_gigabyte_is_shared_out() {
 }
 
 #[test]
-fn groups_and_queues_keep_to_their_part() {
+fn groups_and_queues_stay_within_their_budget() {
     let most = stator_consensus::Config::default();
     for (memory, in_flight, cache, to_peers) in
         [(128, 6, 12, 4), (512, 24, 48, 16), (8192, 24, 256, 256)]
     {
         let config = NodeConfig { memory: ByteSize::mib(memory), ..NodeConfig::default() };
         let (plan, groups) = (config.memory_plan(), config.consensus());
-        groups.validate().expect("sound");
+        groups.validate().expect("valid");
         assert_eq!(groups.host_in_flight_bytes_max >> 20, in_flight);
         assert_eq!(groups.host_cache_bytes_max >> 20, cache);
         assert_eq!(plan.peer_queues() >> 20, to_peers);
@@ -46,7 +46,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn memory_is_never_given_out_twice(
+    fn the_memory_plan_never_exceeds_the_total(
         total in MemoryPlan::TOTAL_MIN..1 << 45,
         segment in (16_u64 << 10)..=1 << 30,
     ) {
@@ -57,7 +57,7 @@ proptest! {
     }
 
     #[test]
-    fn sizes_and_times_are_read_as_they_are_shown(number in any::<u64>(), shift in 0_u32..64) {
+    fn sizes_and_durations_round_trip(number in any::<u64>(), shift in 0_u32..64) {
         let size = ByteSize::new(number >> shift);
         prop_assert_eq!(ByteSize::parse(&size.to_string()), Ok(size));
         let time = Duration::from_millis(number >> shift);
@@ -111,7 +111,7 @@ fn sizes_have_whole_numbers_and_units() {
 }
 
 #[test]
-fn too_many_nodes_are_not_repeated_to_the_reader() {
+fn the_error_for_too_many_nodes_shows_only_their_count() {
     let nodes: Vec<String> = (1..=65).map(|n| format!("'a:{n}'")).collect();
     let line = refusal(&format!("join = [{}]", nodes.join(",")));
     assert_eq!(line, "invalid join = 65 nodes: at most 64 nodes are allowed");

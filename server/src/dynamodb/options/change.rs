@@ -48,7 +48,7 @@ impl OptionsChange {
     /// Takes the capacity of an index that the request creates or updates.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(in crate::dynamodb) fn add_index(
         &mut self,
         name: &str,
@@ -93,7 +93,7 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity in the same update.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(in crate::dynamodb) fn check_update(&self) -> Result<()> {
         let problem = match (self.on_demand, self.table.provisioned) {
             (Some(true), Some(_)) => "cannot be specified when BillingMode is PAY_PER_REQUEST",
@@ -106,7 +106,7 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity of a new table.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(in crate::dynamodb) fn check_billing(&self) -> Result<()> {
         match (self.on_demand == Some(true), self.table.provisioned) {
             (true, Some(_)) => {
@@ -122,7 +122,7 @@ impl OptionsChange {
     /// The options of a new table.
     ///
     /// # Errors
-    /// `ValidationException` in the service's words.
+    /// `ValidationException` with DynamoDB's message.
     pub(in crate::dynamodb) fn create(&self, tags: Tags) -> Result<Options> {
         self.check_billing()?;
         let on_demand = self.on_demand == Some(true);

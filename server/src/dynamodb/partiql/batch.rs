@@ -54,15 +54,15 @@ impl Batch {
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
         // The catalog may have to be asked for the tables, which takes time.
-        let held = node.admission.admit_call(bytes)?;
+        let permit = node.admission.admit_call(bytes)?;
         let planned = self.plan(node, cx).await?;
-        drop(held);
+        drop(permit);
         let mut outcomes = join_all(planned.iter().map(|planned| run(planned, node, cx))).await;
         if self.is_read() {
             limit_items(&mut outcomes, cx.answer_bytes_max());
         }
         let responses = outcomes.iter().map(Response::new).collect();
-        // As in the service, a table is left out if all its statements have failed.
+        // As in DynamoDB, a table is left out if all its statements have failed.
         let succeeded = outcomes.iter().filter(|outcome| outcome.item.is_ok());
         let tables: BTreeSet<_> = succeeded.map(|outcome| outcome.table_name).collect();
         let counted = outcomes.iter().filter(|outcome| tables.contains(&outcome.table_name));
@@ -123,11 +123,11 @@ struct Outcome<'a> {
     /// The consumed capacity. A write with a failed condition consumes some, too.
     consumed: Vec<ConsumedCapacity>,
     /// Reserved for the item until the answer is written.
-    _room: AnswerSpace,
+    _space: AnswerSpace,
 }
 
 async fn run<'a>(planned: &'a Result<Planned<'a>>, node: &Inner, cx: &CallContext) -> Outcome<'a> {
-    let mut room = node.admission.answer_space();
+    let mut space = node.admission.answer_space();
     let cx = cx.for_a_part();
     let (table_name, item) = match planned {
         Ok(Planned { table_name, plan }) => {
@@ -135,14 +135,14 @@ async fn run<'a>(planned: &'a Result<Planned<'a>>, node: &Inner, cx: &CallContex
             let mut item = plan.answer(answer).map(|mut answer| answer.items.pop());
             let bytes = item.iter().flatten().map(|item| item.as_bytes().len()).sum();
             // A write is reported even if the answer is full, because it is done.
-            if !room.reserve(bytes) && matches!(plan.request, Request::GetItem(_)) {
+            if !space.reserve(bytes) && matches!(plan.request, Request::GetItem(_)) {
                 item = Err(overloaded());
             }
             (Some(*table_name), item)
         }
         Err(error) => (None, Err(error.clone())),
     };
-    Outcome { table_name, item, consumed: cx.consumed_capacity(), _room: room }
+    Outcome { table_name, item, consumed: cx.consumed_capacity(), _space: space }
 }
 
 /// Replaces items that exceed the answer's limit with errors. The first item is always returned, so that clients make progress.
@@ -172,7 +172,7 @@ struct Executed<'a> {
 #[serde(rename_all = "PascalCase")]
 struct Response<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Refused<'a>>,
+    error: Option<StatementError<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     item: Option<Encoded<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,7 +181,7 @@ struct Response<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Refused<'a> {
+struct StatementError<'a> {
     code: &'static str,
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -190,7 +190,7 @@ struct Refused<'a> {
 
 impl<'a> Response<'a> {
     fn new(outcome: &'a Outcome<'a>) -> Self {
-        let error = outcome.item.as_ref().err().map(|error| Refused {
+        let error = outcome.item.as_ref().err().map(|error| StatementError {
             code: code(error.kind()),
             message: error.message(),
             item: error.item().map(Encoded),

@@ -1,7 +1,7 @@
 //! `NextToken`: where the next page of a statement starts.
 //!
 //! A token is Base64 of a CRC-32, the hash of the statement with its parameters, the [part](stator_model::partiql::Plan::parts) of the statement,
-//! and the last evaluated key. Every node accepts it, and only for the same statement and parameters. The service's model bounds its length.
+//! and the last evaluated key. Every node accepts it, and only for the same statement and parameters. DynamoDB's model bounds its length.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -21,7 +21,7 @@ pub(super) fn hash(text: &str, parameters: &[AttributeValue]) -> u64 {
     hash64(&bytes)
 }
 
-/// A token for the page that starts there.
+/// Encodes a token for the page that begins at `start`.
 pub(super) fn write(hash: u64, start: &ReadOptions) -> String {
     let key = start.exclusive_start_key.as_ref().map(EncodedItem::encode);
     let key = key.as_ref().map_or(&[][..], |key| key.as_bytes());

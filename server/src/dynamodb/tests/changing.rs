@@ -15,7 +15,7 @@ fn answer(operation: &str, body: &Value, options: &Options, before: Option<&Opti
     answer_about(TableStatus::Active, operation, body, options, before)
 }
 
-/// The same while the table has this status.
+/// Like `answer`, for a table with the given status.
 fn answer_about(
     status: TableStatus,
     operation: &str,
@@ -37,7 +37,7 @@ pub(super) fn update(before: &Options, body: &Value) -> Value {
 }
 
 #[test]
-fn an_update_shows_what_was_before() {
+fn the_answer_to_an_update_shows_the_old_settings() {
     let provisioned = created(&json!({"ProvisionedThroughput": units(5, 5)}));
     let shown = update(&provisioned, &json!({"ProvisionedThroughput": units(9, 1)}));
     let expected = json!({

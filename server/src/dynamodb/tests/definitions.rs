@@ -1,4 +1,4 @@
-//! Keys, indexes and capacity that CreateTable and UpdateTable refuse, with the texts of the service.
+//! Keys, indexes and capacity that CreateTable and UpdateTable refuse, with the texts of DynamoDB.
 
 use serde_json::{Value, json};
 
@@ -225,7 +225,7 @@ fn invalid_updates() {
         let error = updated(options, &body, 2_000_000).expect_err(&text);
         assert_eq!(error.message(), text, "{body}");
     }
-    // These go together.
+    // These combinations are allowed.
     for body in [
         json!({"WarmThroughput": warm, "GlobalSecondaryIndexUpdates": [{"Update": {"IndexName": "by-year", "WarmThroughput": warm}}]}),
         json!({"BillingMode": "PAY_PER_REQUEST", "OnDemandThroughput": {"MaxReadRequestUnits": 9}}),

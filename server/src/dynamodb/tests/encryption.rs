@@ -1,4 +1,4 @@
-//! Encryption keys: what requests may say, and what descriptions answer.
+//! Encryption keys in requests and in table descriptions.
 
 use serde_json::{Value, json};
 

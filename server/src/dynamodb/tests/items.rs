@@ -1,4 +1,4 @@
-//! Faults of requests about items, and which of several comes first. The answers are the service's.
+//! Errors of item requests, and which one wins if there are several. The expected texts are DynamoDB's.
 
 use super::order::{NOT_FOUND, check};
 
@@ -38,7 +38,7 @@ fn a_batch_of_reads_is_checked_as_a_whole() {
 }
 
 #[test]
-fn counts_of_a_batch_are_named_by_their_table() {
+fn batch_size_errors_name_the_table() {
     let at = |place: &str, bound: &str| {
         format!("Value at '{place}' failed to satisfy constraint: Member must have length {bound}")
     };
@@ -74,7 +74,7 @@ fn counts_of_a_batch_are_named_by_their_table() {
 }
 
 #[test]
-fn an_empty_number_is_worded_by_the_operation() {
+fn the_error_for_an_empty_number_depends_on_the_operation() {
     let text = "The parameter cannot be converted to a numeric value";
     check(&[
         (
@@ -91,7 +91,7 @@ fn an_empty_number_is_worded_by_the_operation() {
 }
 
 #[test]
-fn an_empty_table_name_is_named_as_in_requests() {
+fn the_error_for_an_empty_table_name_capitalizes_the_member() {
     let text = "1 validation error detected: Value at 'TableName' failed to satisfy constraint: Member must have length greater \
                 than or equal to 1";
     check(&[

@@ -1,4 +1,4 @@
-//! Legacy parameters: what requests become, and what is refused.
+//! Conversion of legacy parameters to expressions, and their errors.
 
 use stator_model::api::{Names, Values};
 
@@ -73,7 +73,7 @@ fn each_parameter_becomes_an_expression() {
 }
 
 #[test]
-fn legacy_parameters_are_refused_in_the_services_words() {
+fn invalid_legacy_parameters_get_dynamodbs_errors() {
     let mixed = |legacy: &str, expressions: &str| {
         format!(
             "Can not use both expression and non-expression parameters in the same request: \

@@ -1,10 +1,10 @@
-//! Which fault of a request is reported first, before its table is looked up. The answers were recorded from the service.
+//! Which fault of a request is reported first, before its table is looked up. The answers were recorded from DynamoDB.
 
 use stator_model::{Error, ErrorKind};
 
 use super::super::{Call, Work, error};
 
-/// The members that all requests below have.
+/// Abbreviations that are expanded in the requests below.
 const PARTS: [(&str, &str); 8] = [
     ("$TABLE", r#""TableName":"abc""#),
     (

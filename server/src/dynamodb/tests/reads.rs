@@ -1,4 +1,4 @@
-//! Reads of a table and its indexes, and what the service refuses once it knows the table.
+//! Reads of a table and its indexes, and errors that depend on the table's schema.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::node::Node;
 const LONG: Duration = Duration::from_secs(60);
 
 /// The answer, or the message of the error.
-pub(super) async fn ask(node: &Node, operation: &str, body: &Value) -> Result<Value, String> {
+pub(super) async fn send(node: &Node, operation: &str, body: &Value) -> Result<Value, String> {
     let is_of_streams = STREAMS_OPERATIONS.contains(&operation);
     let service = if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" };
     let target = format!("{service}_20120810.{operation}");
@@ -55,14 +55,15 @@ async fn node() -> Node {
             {"IndexName": "global", "KeySchema": [key("genre", "HASH"), key("plays", "RANGE")], "Projection": projection},
         ],
     });
-    ask(&node, "CreateTable", &table).await.expect("a table");
+    send(&node, "CreateTable", &table).await.expect("a table");
     wait_active(&node, "songs").await;
     node
 }
 
 pub(super) async fn wait_active(node: &Node, table: &str) {
     let name = json!({"TableName": table});
-    while ask(node, "DescribeTable", &name).await.expect("it")["Table"]["TableStatus"] != "ACTIVE" {
+    while send(node, "DescribeTable", &name).await.expect("it")["Table"]["TableStatus"] != "ACTIVE"
+    {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -99,7 +100,7 @@ async fn filters_with_attributes_that_a_global_index_lacks() {
             "FilterExpression": filter,
             "ExpressionAttributeValues": values,
         });
-        assert_eq!(ask(&node, "Query", &query).await, expected, "{filter}");
+        assert_eq!(send(&node, "Query", &query).await, expected, "{filter}");
     }
     let legacy = json!({
         "TableName": "songs",
@@ -107,10 +108,10 @@ async fn filters_with_attributes_that_a_global_index_lacks() {
         "KeyConditions": {"genre": equal},
         "QueryFilter": {"label": equal},
     });
-    assert_eq!(ask(&node, "Query", &legacy).await, lacks("label"));
+    assert_eq!(send(&node, "Query", &legacy).await, lacks("label"));
     let statement = r#"SELECT track FROM "songs"."global" WHERE genre = 'x' AND label = 'y'"#;
     let statement = json!({"Statement": statement});
-    assert_eq!(ask(&node, "ExecuteStatement", &statement).await, lacks("label"));
+    assert_eq!(send(&node, "ExecuteStatement", &statement).await, lacks("label"));
     node.shutdown().await;
 }
 
@@ -123,7 +124,7 @@ async fn filters_with_attributes_that_a_local_index_lacks() {
             "album": {"S": "a"}, "track": {"N": track}, "plays": {"N": "5"}, "mood": {"S": "m"}, "label": {"S": label},
         });
         let put = json!({"TableName": "songs", "Item": item});
-        ask(&node, "PutItem", &put).await.expect("written");
+        send(&node, "PutItem", &put).await.expect("written");
     }
     let read = async |operation: &str, more: Value| {
         let mut body = json!({
@@ -131,7 +132,7 @@ async fn filters_with_attributes_that_a_local_index_lacks() {
             "ExpressionAttributeValues": {":x": {"S": "x"}},
         });
         body.as_object_mut().expect("members").extend(more.as_object().expect("members").clone());
-        let page = ask(&node, operation, &body).await.expect("a page");
+        let page = send(&node, operation, &body).await.expect("a page");
         let items = page["Items"].as_array().map(|items| {
             let track = |item: &Value| item["track"]["N"].as_str().unwrap_or("none").to_owned();
             items.iter().map(track).collect::<Vec<_>>()
@@ -166,12 +167,12 @@ async fn filters_with_attributes_that_a_local_index_lacks() {
 
     let statement = r#"SELECT track FROM "songs"."local" WHERE label = 'x'"#;
     let statement = json!({"Statement": statement});
-    assert_eq!(ask(&node, "ExecuteStatement", &statement).await, Ok(json!({"Items": []})));
+    assert_eq!(send(&node, "ExecuteStatement", &statement).await, Ok(json!({"Items": []})));
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn faults_of_a_query_in_their_order() {
+async fn query_errors_come_in_dynamodbs_order() {
     let node = node().await;
     let lacks = "One or more parameter values were invalid: Global secondary index global does not project [label]";
     let no_key = "Query condition missed key schema element: genre";
@@ -204,7 +205,7 @@ async fn faults_of_a_query_in_their_order() {
         let used = values.into_iter().filter(|(name, _)| text.contains(name));
         query["ExpressionAttributeValues"] =
             used.map(|(name, value)| (name.to_owned(), value)).collect();
-        assert_eq!(ask(&node, "Query", &query).await, Err(expected.to_owned()), "{more}");
+        assert_eq!(send(&node, "Query", &query).await, Err(expected.to_owned()), "{more}");
     }
     node.shutdown().await;
 }

@@ -1,11 +1,11 @@
-//! Requests of DynamoDB Streams. The texts are the service's.
+//! Requests of DynamoDB Streams. The texts are DynamoDB's.
 
 use serde_json::{Value, json};
 use stator_model::api::Request;
 use stator_model::stream::ShardId;
 
 use super::super::{Call, Refusal, Work};
-use super::reads::{ask, empty_node, wait_active};
+use super::reads::{empty_node, send, wait_active};
 
 const ARN: &str = "arn:aws:dynamodb:local:000000000000:table/music/stream/2026-01-31T08:00:00.000";
 
@@ -122,10 +122,10 @@ async fn a_small_provisioned_table_has_one_shard() {
             .as_object_mut()
             .expect("members")
             .extend(billing.as_object().expect("members").clone());
-        let created = ask(&node, "CreateTable", &table).await.expect("a table");
+        let created = send(&node, "CreateTable", &table).await.expect("a table");
         wait_active(&node, name).await;
         let stream = json!({"StreamArn": created["TableDescription"]["LatestStreamArn"]});
-        let described = ask(&node, "DescribeStream", &stream).await.expect("a stream");
+        let described = send(&node, "DescribeStream", &stream).await.expect("a stream");
         let found = described["StreamDescription"]["Shards"].as_array().map(Vec::len);
         assert_eq!(found, Some(shards), "{name}");
     }

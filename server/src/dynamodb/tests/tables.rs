@@ -1,4 +1,4 @@
-//! Options and tags of tables: what requests may say, and what descriptions answer. The texts are the service's.
+//! Table options and tags in requests and descriptions. The expected texts are DynamoDB's.
 
 use serde_json::{Value, json};
 use stator_consensus::GroupId;
@@ -45,7 +45,7 @@ pub(in crate::dynamodb) fn described() -> TableDescription {
     record(None).describe()
 }
 
-/// Reads a request with a function of this folder.
+/// Parses a request body and passes its members to `read`.
 pub(super) fn parse<T>(
     operation: &str,
     body: &Value,
@@ -143,7 +143,10 @@ fn capacity_is_kept_and_changed() {
         "LastIncreaseDateTime": 2000.0, "LastDecreaseDateTime": 2000.0,
     });
     assert_eq!(described["ProvisionedThroughput"], expected);
-    assert_eq!(described["WarmThroughput"]["WriteUnitsPerSecond"], 6, "what was warm stays so");
+    assert_eq!(
+        described["WarmThroughput"]["WriteUnitsPerSecond"], 6,
+        "warm throughput never decreases"
+    );
 
     let body =
         json!({"BillingMode": "PAY_PER_REQUEST", "OnDemandThroughput": {"MaxReadRequestUnits": 9}});

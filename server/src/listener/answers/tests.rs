@@ -4,16 +4,16 @@ use super::*;
 use crate::listener::budget;
 use crate::listener::connections::ConnectionLimits;
 
-fn whole() -> Arc<AnswerBudget> {
+fn global() -> Arc<AnswerBudget> {
     AnswerBudget::new(8 * LARGEST, Arc::new(Metrics::new(1, 0)))
 }
 
 #[test]
 fn a_connection_has_a_share_and_all_have_a_bound() {
-    let whole = whole();
-    let connections: Vec<_> = (0..9).map(|_| ConnectionAnswers::of_connection(&whole)).collect();
+    let global = global();
+    let connections: Vec<_> = (0..9).map(|_| ConnectionAnswers::of_connection(&global)).collect();
     let greedy = &connections[0];
-    let first = greedy.take(LARGEST).expect("room");
+    let first = greedy.take(LARGEST).expect("enough space");
     let second = greedy.take(LARGEST).expect("a quarter is two of the largest");
     assert!(greedy.take(SMALL + 1).is_none() && greedy.take(usize::MAX).is_none());
     assert!(greedy.take(SMALL).is_some(), "small ones are not counted");
@@ -22,83 +22,83 @@ fn a_connection_has_a_share_and_all_have_a_bound() {
     drop(first);
     assert!(connections[8].take(LARGEST).is_some());
     drop((second, others));
-    assert_eq!(whole.held.load(Ordering::Relaxed), 0);
+    assert_eq!(global.held.load(Ordering::Relaxed), 0);
     assert!(connections.iter().all(|own| own.held.load(Ordering::Relaxed) == 0));
-    assert!(whole.metrics.encode().contains("stator_waiting_answers_bytes 0"));
+    assert!(global.metrics.encode().contains("stator_waiting_answers_bytes 0"));
 }
 
 #[test]
 fn writes_are_answered_up_to_twice_the_share() {
-    let whole = whole();
-    let own = ConnectionAnswers::of_connection(&whole);
+    let global = global();
+    let own = ConnectionAnswers::of_connection(&global);
     let mut held: Vec<_> = (0..4).map(|_| own.take_over_limit(LARGEST)).collect();
-    assert!(!own.is_too_much() && own.take(SMALL + 1).is_none());
+    assert!(!own.is_far_over_share() && own.take(SMALL + 1).is_none());
     held.push(own.take_over_limit(SMALL + 1));
-    assert!(own.is_too_much());
+    assert!(own.is_far_over_share());
     held.pop();
-    assert!(!own.is_too_much());
+    assert!(!own.is_far_over_share());
 }
 
 /// Connections that can be closed.
-fn conns<const N: usize>(whole: &Arc<AnswerBudget>) -> [Arc<ConnectionState>; N] {
-    let limits = ConnectionLimits::new(N, whole.metrics.clone(), whole.clone());
-    let read = budget::RequestBudget::new(0, whole.metrics.clone());
+fn conns<const N: usize>(global: &Arc<AnswerBudget>) -> [Arc<ConnectionState>; N] {
+    let limits = ConnectionLimits::new(N, global.metrics.clone(), global.clone());
+    let read = budget::RequestBudget::new(0, global.metrics.clone());
     [(); N].map(|()| limits.enter(budget::ConnectionBudget::of_connection(&read)))
 }
 
 #[test]
 fn clients_that_read_nothing_are_closed_when_space_is_short() {
-    let whole = whole();
-    let conns = conns::<3>(&whole);
+    let global = global();
+    let conns = conns::<3>(&global);
     let cut = || conns.iter().map(|conn| conn.is_cut()).collect::<Vec<_>>();
     let mut held: Vec<_> = conns[..2]
         .iter()
-        .flat_map(|conn| [(); 2].map(|()| conn.answers.take(LARGEST).expect("room")))
+        .flat_map(|conn| [(); 2].map(|()| conn.answers.take(LARGEST).expect("enough space")))
         .collect();
-    let late = whole.now_ms() + 2 * u64::try_from(STALL_TIME.as_millis()).expect("short");
-    whole.sweep_at(late);
+    let late = global.now_ms() + 2 * u64::try_from(STALL_TIME.as_millis()).expect("short");
+    global.sweep_at(late);
     assert_eq!(cut(), [false; 3], "there is enough space");
-    held.push(conns[2].answers.take(LARGEST).expect("room"));
-    whole.sweep_at(whole.now_ms());
+    held.push(conns[2].answers.take(LARGEST).expect("enough space"));
+    global.sweep_at(global.now_ms());
     assert_eq!(cut(), [false; 3], "the clients had no time to read");
     for conn in &conns[1..] {
-        conn.answers.moved_ms.store(late, Ordering::Relaxed);
+        conn.answers.progress_ms.store(late, Ordering::Relaxed);
     }
-    whole.sweep_at(late);
+    global.sweep_at(late);
     assert_eq!(cut(), [true, false, false]);
 }
 
 #[test]
 fn unfinished_pages_do_not_count_as_short_space() {
-    let whole = whole();
-    let conns = conns::<5>(&whole);
-    let _unread = conns[0].answers.take(2 * SMALL).expect("room");
+    let global = global();
+    let conns = conns::<5>(&global);
+    let _unread = conns[0].answers.take(2 * SMALL).expect("enough space");
     let pages: Vec<_> = conns[1..]
         .iter()
-        .map(|conn| conn.answers.reserve(LARGEST / 4 * 5).expect("room"))
+        .map(|conn| conn.answers.reserve(LARGEST / 4 * 5).expect("enough space"))
         .collect();
-    let late = || whole.now_ms() + 2 * u64::try_from(STALL_TIME.as_millis()).expect("short");
-    whole.sweep_at(late());
-    assert!(!conns[0].is_cut(), "five eighths are taken for nothing yet");
+    let late = || global.now_ms() + 2 * u64::try_from(STALL_TIME.as_millis()).expect("short");
+    global.sweep_at(late());
+    assert!(!conns[0].is_cut(), "space reserved for unfinished pages does not count");
     let _pages: Vec<_> = pages
         .into_iter()
         .map(|page| page.complete(LARGEST / 4 * 5).expect("the reserved space is enough"))
         .collect();
-    assert_eq!(whole.reserved.load(Ordering::Relaxed), 0);
-    whole.sweep_at(late());
+    assert_eq!(global.reserved.load(Ordering::Relaxed), 0);
+    global.sweep_at(late());
     assert!(conns.iter().all(|conn| conn.is_cut()), "complete pages count");
 }
 
-/// A limit that was created long ago.
-fn whole_of_old() -> Arc<AnswerBudget> {
-    let mut whole = whole();
-    Arc::get_mut(&mut whole).expect("it is new").begun -= 4 * STALL_TIME;
-    whole
+/// A budget that was created several `STALL_TIME`s ago.
+fn old_budget() -> Arc<AnswerBudget> {
+    let mut global = global();
+    Arc::get_mut(&mut global).expect("it is new").begun -= 4 * STALL_TIME;
+    global
 }
 
 /// Whether a client that has read nothing for a long time counts as stuck.
-fn is_stuck_since_long(own: &ConnectionAnswers) -> bool {
-    own.moved_ms.store(0, Ordering::Relaxed);
+fn is_stuck_after_long_idle(own: &ConnectionAnswers) -> bool {
+    own.progress_ms.store(0, Ordering::Relaxed);
     own.is_stuck()
 }
 
@@ -123,11 +123,11 @@ impl http_body::Body for AtOnce {
 
 #[test]
 fn an_answer_frees_its_space_piece_by_piece() {
-    let own = ConnectionAnswers::of_connection(&whole_of_old());
+    let own = ConnectionAnswers::of_connection(&old_budget());
     let (one, other) = (2 * PIECE + 5, PIECE);
     let outgoing = Arc::new(Outgoing::default());
     for bytes in [one, other, SMALL] {
-        outgoing.add(own.take(bytes).expect("room"));
+        outgoing.add(own.take(bytes).expect("enough space"));
     }
     // Encoding adds some bytes.
     let bytes: Bytes = (0..one + other + SMALL + 15).map(|n| n.to_le_bytes()[0]).collect();
@@ -143,61 +143,61 @@ fn an_answer_frees_its_space_piece_by_piece() {
     assert_eq!(pieces.concat(), bytes, "all of them, in order");
     assert_eq!(own.held.load(Ordering::Relaxed), one + other);
     for left in [2 * PIECE + 5, PIECE + 5, 5, 0] {
-        assert!(is_stuck_since_long(&own), "nothing was read since");
+        assert!(is_stuck_after_long_idle(&own), "nothing was read since");
         drop(pieces.remove(0));
-        assert!(!own.is_stuck(), "a piece was");
+        assert!(!own.is_stuck(), "a piece was just read");
         assert_eq!(own.held.load(Ordering::Relaxed), left);
     }
-    assert!(!is_stuck_since_long(&own), "nothing is left to read");
+    assert!(!is_stuck_after_long_idle(&own), "nothing is left to read");
 }
 
 #[test]
 fn space_that_the_node_uses_is_not_slow_reading() {
-    let own = ConnectionAnswers::of_connection(&whole_of_old());
-    let request = own.take_request(2 * SMALL).expect("room");
+    let own = ConnectionAnswers::of_connection(&old_budget());
+    let request = own.take_request(2 * SMALL).expect("enough space");
     let outgoing = Outgoing::stream(Vec::new(), Some(request));
-    assert!(is_stuck_since_long(&own), "the client has not asked for a page");
+    assert!(is_stuck_after_long_idle(&own), "the client has not asked for a page");
     outgoing.set_unread(false);
-    let page = own.reserve(LARGEST / 2).expect("room");
-    assert!(!is_stuck_since_long(&own), "the page is not complete");
+    let page = own.reserve(LARGEST / 2).expect("enough space");
+    assert!(!is_stuck_after_long_idle(&own), "the page is not complete");
     let page = page.complete(3 * SMALL).expect("less than that");
     assert!(!own.is_stuck(), "the page is new");
-    assert!(is_stuck_since_long(&own));
+    assert!(is_stuck_after_long_idle(&own));
     outgoing.set_unread(true);
     drop(page);
-    assert!(!own.is_stuck() && is_stuck_since_long(&own), "the next one is not asked for");
+    assert!(!own.is_stuck() && is_stuck_after_long_idle(&own), "the next one is not asked for");
     drop(outgoing);
-    assert!(!is_stuck_since_long(&own));
+    assert!(!is_stuck_after_long_idle(&own));
     assert_eq!(own.held.load(Ordering::Relaxed), 0);
 }
 
 #[test]
 fn a_reservation_gets_the_size_of_the_answer() {
-    let whole = whole();
-    let own = ConnectionAnswers::of_connection(&whole);
+    let global = global();
+    let own = ConnectionAnswers::of_connection(&global);
     let holds = || [&own.held, &own.unread].map(|count| count.load(Ordering::Relaxed));
-    let reserved = || own.reserve(LARGEST).expect("room");
+    let reserved = || own.reserve(LARGEST).expect("enough space");
     for (bytes, counts) in [(5 * SMALL, 5 * SMALL), (LARGEST + 1, LARGEST + 1), (SMALL, 0)] {
-        let page = reserved().complete(bytes).expect("room");
+        let page = reserved().complete(bytes).expect("enough space");
         assert_eq!(holds(), [counts; 2]);
         drop(page);
         assert_eq!(holds(), [0; 2]);
     }
-    let other = own.take(LARGEST / 2).expect("room");
+    let other = own.take(LARGEST / 2).expect("enough space");
     assert!(reserved().complete(LARGEST / 2 * 3 + 1).is_none(), "the answer exceeds the share");
     drop(other);
-    assert_eq!(whole.held.load(Ordering::Relaxed), 0);
+    assert_eq!(global.held.load(Ordering::Relaxed), 0);
 }
 
 #[test]
 fn requests_leave_space_for_pages_and_pages_for_answers() {
-    let whole = whole();
-    let connections: Vec<_> = (0..9).map(|_| ConnectionAnswers::of_connection(&whole)).collect();
+    let global = global();
+    let connections: Vec<_> = (0..9).map(|_| ConnectionAnswers::of_connection(&global)).collect();
     let all = |some: &dyn Fn(&Arc<ConnectionAnswers>) -> Option<Reservation>| -> Vec<_> {
         connections.iter().flat_map(|own| std::iter::from_fn(|| some(own))).collect()
     };
     let requests = all(&|own| own.take_request(LARGEST / 2));
-    assert_eq!(requests.len(), 8, "four eighths of all room, and of each share");
+    assert_eq!(requests.len(), 8, "half of the budget, and of each share");
     assert!(connections[8].take_request(SMALL + 1).is_none());
     assert!(connections[8].take_request(SMALL).is_some(), "small ones are not counted");
     let pages = all(&|own| own.reserve(LARGEST / 2));
@@ -212,8 +212,8 @@ fn requests_leave_space_for_pages_and_pages_for_answers() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_is_not_read_in_time_closes_its_connection() {
-    let whole = whole();
-    let conns = conns::<2>(&whole);
+    let global = global();
+    let conns = conns::<2>(&global);
     let mut streams: Vec<_> = conns
         .iter()
         .map(|conn| {
@@ -228,7 +228,7 @@ async fn a_stream_that_is_not_read_in_time_closes_its_connection() {
     let mut pieces = Vec::new();
     for stream in &mut streams {
         let piece = std::future::poll_fn(|cx| Pin::new(&mut *stream).poll_frame(cx)).await;
-        pieces.push(piece.expect("a piece").expect("sound"));
+        pieces.push(piece.expect("a piece").expect("valid"));
     }
     drop(streams);
     tokio::time::sleep(STALL_TIME / 2).await;

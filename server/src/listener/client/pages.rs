@@ -87,14 +87,14 @@ impl ClientService {
             let (node, page_reads) = (node.clone(), page_reads.clone());
             let (next, request_id) = (next.clone(), request_id.clone());
             let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
-            let asked = pages.clone();
+            let progress = pages.clone();
             async move {
                 let mut request = left?;
                 // HTTP/2 asks for one page ahead, and then does not poll the stream until the client has taken the page
                 // before it. A task continues to read meanwhile, because others wait for its permit.
                 let mut task = JoinSet::new();
                 task.spawn(async move {
-                    asked.set_unread(false);
+                    progress.set_unread(false);
                     let conn = conn.as_deref();
                     let mut pause = WATCH_PAUSE;
                     let page = loop {
@@ -109,7 +109,7 @@ impl ClientService {
                         tokio::time::sleep(pause).await;
                         pause = (2 * pause).min(WATCH_PAUSE_MAX);
                     };
-                    asked.set_unread(true);
+                    progress.set_unread(true);
                     page.map(|(page, held, next)| {
                         (page, held, (next == Next::Page).then_some(request))
                     })
@@ -152,30 +152,30 @@ async fn page<O: WireOperation + Clone>(
 ) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
     let now = || node.clock.monotonic_ns();
     let left = || cx.left(now());
-    let (mut room, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
+    let (mut space, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
     loop {
         let mut pause = PAGE_PAUSE;
         let (limit, refused) = 'attempt: {
             let Ok(_permit) = tokio::time::timeout(left(), page_reads.acquire()).await else {
                 break 'attempt (Limit::PageStreams, overloaded());
             };
-            let held = conn.map(|conn| conn.answers.reserve(room));
+            let held = conn.map(|conn| conn.answers.reserve(space));
             if let Some(None) = held {
                 break 'attempt (Limit::UnreadAnswers, overloaded());
             }
             let began = now();
             match call(node, request.clone(), bytes, &cx.for_an_attempt(time, began)).await {
                 Ok(answer) => {
-                    let mut asked = request.clone();
-                    let more = next(&mut asked, &answer);
+                    let mut next_request = request.clone();
+                    let more = next(&mut next_request, &answer);
                     let mut page: O::ResponseMessage = answer.into();
                     page.set_consumed_capacity(cx.consumed_capacity());
                     // A page with many values of one or two bytes is larger than expected. Read it again once there is
                     // space for its real size.
-                    room = O::answer_bytes(&page);
-                    let held = held.flatten().map(|held| held.complete(room));
+                    space = O::answer_bytes(&page);
+                    let held = held.flatten().map(|held| held.complete(space));
                     if !matches!(held, Some(None)) {
-                        *request = asked;
+                        *request = next_request;
                         return Ok((page, held.flatten(), more));
                     }
                     (Limit::UnreadAnswers, overloaded())
@@ -186,8 +186,8 @@ async fn page<O: WireOperation + Clone>(
                     if Duration::from_nanos(now() - began) >= time / 2 {
                         time *= 2;
                     }
-                    let said = if let Retry::After(said) = error.retry() { said } else { pause };
-                    pause = pause_if_busy.max(said);
+                    let delay = if let Retry::After(delay) = error.retry() { delay } else { pause };
+                    pause = pause_if_busy.max(delay);
                     pause_if_busy = (2 * pause_if_busy).min(PAGE_PAUSE_MAX);
                     (Limit::InFlight, error)
                 }

@@ -19,7 +19,7 @@ use crate::testing::replace_host;
 /// Longer than any test.
 const LONG: Duration = Duration::from_secs(600);
 
-fn of(text: &str) -> Option<Duration> {
+fn parse(text: &str) -> Option<Duration> {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", text.parse().expect("text"));
     timeout(&metadata)
@@ -28,16 +28,16 @@ fn of(text: &str) -> Option<Duration> {
 #[test]
 fn grpc_timeouts_are_parsed() {
     assert_eq!(timeout(&MetadataMap::new()), None);
-    assert_eq!(of("2H"), Some(Duration::from_secs(7200)));
-    assert_eq!(of("3M"), Some(Duration::from_secs(180)));
-    assert_eq!(of("4S"), Some(Duration::from_secs(4)));
-    assert_eq!(of("5m"), Some(Duration::from_millis(5)));
-    assert_eq!(of("6u"), Some(Duration::from_micros(6)));
-    assert_eq!(of("7n"), Some(Duration::from_nanos(7)));
-    assert_eq!(of("0S"), Some(Duration::ZERO));
-    assert_eq!(of("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)), "the longest");
+    assert_eq!(parse("2H"), Some(Duration::from_secs(7200)));
+    assert_eq!(parse("3M"), Some(Duration::from_secs(180)));
+    assert_eq!(parse("4S"), Some(Duration::from_secs(4)));
+    assert_eq!(parse("5m"), Some(Duration::from_millis(5)));
+    assert_eq!(parse("6u"), Some(Duration::from_micros(6)));
+    assert_eq!(parse("7n"), Some(Duration::from_nanos(7)));
+    assert_eq!(parse("0S"), Some(Duration::ZERO));
+    assert_eq!(parse("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)), "the longest");
     for no in ["", "S", "5", "5s", "5h", "100000000S", "-5S", "+5S", "5.5S", " 5S", "5 S", "5SS"] {
-        assert_eq!(of(no), None, "{no:?}");
+        assert_eq!(parse(no), None, "{no:?}");
     }
 }
 
@@ -52,7 +52,7 @@ async fn a_call_ends_shortly_before_its_timeout() {
         }
         let now = node.inner.clock.monotonic_ns();
         let cx = service.context(&metadata);
-        // The time that passes here is allowed for.
+        // Also return the elapsed time, as a tolerance.
         (cx.deadline_ns - now, node.inner.clock.monotonic_ns() - now)
     };
     let default = node.inner.config.request_timeout;
@@ -90,8 +90,8 @@ async fn concurrent_cluster_descriptions_are_limited() {
     let service = ClientService::new(node.inner.clone());
     let describe = || service.describe_cluster(tonic::Request::new(v1::DescribeClusterRequest {}));
     // All of them wait for the catalog.
-    let told = futures::future::join_all((0..20).map(|_| describe())).await;
-    let refused: Vec<_> = told.into_iter().filter_map(Result::err).collect();
+    let received = futures::future::join_all((0..20).map(|_| describe())).await;
+    let refused: Vec<_> = received.into_iter().filter_map(Result::err).collect();
     assert_eq!(refused.len(), 20 - DESCRIPTIONS_MAX);
     let kinds = refused.iter().map(|status| from_status(status, Effect::Read).error.kind());
     assert!(kinds.into_iter().all(|kind| kind == ErrorKind::Throttling), "{refused:?}");
@@ -114,12 +114,13 @@ fn reading_replica_states_blocks_no_other_task() {
         drop(end);
         assert_eq!(statuses.await.len(), 1);
         busy.await.expect("it ran").expect_err("the sender was dropped");
-        // Few callers read the replicas at a time. The others wait for as long as they want.
+        // Concurrent status reads are limited. Further callers wait until their timeout.
         let permits = node.inner.admission.block_status_reads().await;
-        let asked = async |time| replica_statuses(&node.inner, node.inner.own, &[], time).await;
-        assert!(asked(Duration::from_millis(20)).await.is_err(), "the permits are in use");
+        let read_statuses =
+            async |time| replica_statuses(&node.inner, node.inner.own, &[], time).await;
+        assert!(read_statuses(Duration::from_millis(20)).await.is_err(), "the permits are in use");
         drop(permits);
-        assert_eq!(asked(LONG).await.expect("told").len(), 1);
+        assert_eq!(read_statuses(LONG).await.expect("an answer").len(), 1);
     });
 }
 
@@ -133,16 +134,16 @@ async fn a_call_to_a_silent_leader_gets_a_deadline_error() {
     request.metadata_mut().insert("grpc-timeout", "100m".parse().expect("text"));
     request.metadata_mut().insert(REQUEST_ID, "mine".parse().expect("text"));
     let answer = tokio::time::timeout(LONG / 10, service.list_tables(request)).await;
-    let status = answer.expect("the node's own time is not waited for").expect_err("no answer");
+    let status = answer.expect("the client's shorter timeout applies").expect_err("no answer");
     assert_eq!(status.code(), tonic::Code::DeadlineExceeded, "{status}");
     assert_eq!(status.metadata().get(REQUEST_ID).and_then(|id| id.to_str().ok()), Some("mine"));
-    let told = from_status(&status, Effect::Read);
-    assert!(told.from_stator, "in the node's own words");
-    assert_eq!(told.error.applied(), stator_model::error::Applied::No);
+    let received = from_status(&status, Effect::Read);
+    assert!(received.from_stator, "the error comes from the node");
+    assert_eq!(received.error.applied(), stator_model::error::Applied::No);
 }
 
 /// The size of an item's large attribute, in bytes.
-const FILLING: usize = 300_000;
+const VALUE_BYTES: usize = 300_000;
 
 /// Starts a node with an item in the table `songs`.
 async fn songs() -> Node {
@@ -166,7 +167,7 @@ async fn fill(node: &Node, table: &str) {
     };
     call(create.into()).await.expect("created");
     let mut item = artist_a();
-    item.insert("song".to_owned(), AttributeValue::from("x".repeat(FILLING).as_str()));
+    item.insert("song".to_owned(), AttributeValue::from("x".repeat(VALUE_BYTES).as_str()));
     let item = EncodedItem::encode(&item);
     let put = PutItem { table_name: table.into(), item, ..PutItem::default() };
     while call(put.clone().into()).await.is_err() {
@@ -202,7 +203,7 @@ fn query_of(table: &str, conn: Option<&Arc<ConnectionState>>) -> tonic::Request<
 fn count(node: &Node, name: &str) -> u64 {
     let text = node.inner.metrics.encode();
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));
-    let count = lines.find_map(|(of, count)| (of == name).then(|| count.parse().ok())?);
+    let count = lines.find_map(|(metric, count)| (metric == name).then(|| count.parse().ok())?);
     count.expect("it is counted")
 }
 
@@ -302,7 +303,7 @@ async fn pages_that_wait_for_a_leader_do_not_block_others() {
     let mut stream = service.query_pages(request).await.expect("begun").into_inner();
     let page = tokio::select! {
         biased;
-        _ = silent => panic!("a minute is not over"),
+        _ = silent => panic!("the blocked streams should still wait"),
         page = tokio::time::timeout(LONG / 10, stream.next()) => page.expect("it gets a permit"),
     };
     assert_eq!(page.expect("a page").expect("no error").items.len(), 1);

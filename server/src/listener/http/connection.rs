@@ -26,7 +26,7 @@ use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::node::Inner;
 
-/// How long after its last request a connection counts as idle: once or twice this time.
+/// A connection counts as idle after one to two times this duration without a request.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 const IDLE_MAX: Duration = Duration::from_secs(600);
 /// How long the headers of a request may take to arrive.
@@ -129,7 +129,7 @@ async fn serve_requests(node: &Arc<Inner>, connection: Connection) -> Served {
             }
             () = sleep(IDLE_AFTER), if !is_idle && !is_stopping => {
                 let begun = requests.begun.load(Ordering::Relaxed);
-                // Without a request, only the headers of one have begun to arrive, and their time is limited.
+                // If no request has begun, its headers are still arriving, and `HEADERS_TIME` applies.
                 is_idle = begun > 0 && begun == seen && begun == requests.ended.load(Ordering::Relaxed);
                 seen = begun;
                 if is_idle {

@@ -30,7 +30,7 @@ async fn append(node: &Node, index: u64) {
     }
     let done = move |result| drop(synced.send(result));
     node.inner.log.append(&records, done).expect("taken");
-    wait.await.expect("told").expect("synced");
+    wait.await.expect("an answer").expect("synced");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

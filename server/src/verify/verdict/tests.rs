@@ -27,9 +27,9 @@ fn suspects_of(replicas: &str, is_whole: bool, before: u64) -> Option<u64> {
     assert!(
         !verdict.is_equal(replicas.len()) || verdict.suspects_after(replicas.len(), before) == 0
     );
-    let is_told = verdict.differs || verdict.is_equal(replicas.len());
-    assert_eq!(is_told && !verdict.differs, verdict.is_equal(replicas.len()));
-    is_told.then(|| verdict.suspects_after(replicas.len(), before))
+    let has_result = verdict.differs || verdict.is_equal(replicas.len());
+    assert_eq!(has_result && !verdict.differs, verdict.is_equal(replicas.len()));
+    has_result.then(|| verdict.suspects_after(replicas.len(), before))
 }
 
 #[test]

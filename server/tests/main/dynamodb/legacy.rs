@@ -1,9 +1,9 @@
-//! Requests as SDKs sent them before there were expressions.
+//! Requests with the legacy parameters that predate expressions.
 
 use serde_json::json;
 
 use super::{Client, song};
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_without_expressions() {

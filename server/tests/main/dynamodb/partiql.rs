@@ -1,9 +1,9 @@
-//! Statements, one by one and in batches.
+//! PartiQL statements, single and in batches.
 
 use serde_json::{Value, json};
 
 use super::Client;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 
 const TYPE: &str = "com.amazonaws.dynamodb.v20120810#";
 
@@ -27,7 +27,7 @@ impl Client {
         self.wait_active("tracks").await;
     }
 
-    /// What a successful statement is answered.
+    /// Runs a statement that must succeed, and returns the answer.
     async fn execute(&mut self, text: &str, parameters: Value) -> Value {
         let mut body = json!({"Statement": text, "ConsistentRead": true});
         if parameters != json!([]) {
@@ -126,7 +126,7 @@ async fn a_select_continues_after_its_token() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn statements_of_a_batch_fail_by_themselves() {
+async fn statements_of_a_batch_fail_independently() {
     let cluster = Cluster::start(1, |_| {}).await;
     let mut client = Client::to(&cluster.node(0)).await;
     client.create_tracks().await;

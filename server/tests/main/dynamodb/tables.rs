@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::Client;
-use crate::cluster::{Cluster, PATIENCE};
+use crate::support::cluster::{Cluster, TEST_TIMEOUT};
 
 fn table(name: &str, more: &Value) -> Value {
     let mut body = json!({
@@ -21,10 +21,10 @@ fn table(name: &str, more: &Value) -> Value {
     body
 }
 
-/// Reads on from an iterator until there are so many records.
+/// Reads from an iterator until it has `count` records.
 async fn read(client: &mut Client, iterator: &Value, count: usize) -> Vec<Value> {
     let (mut records, mut iterator) = (Vec::new(), iterator.clone());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while records.len() < count {
         assert!(Instant::now() < deadline, "{records:?}");
         let page = client.ok("GetRecords", json!({"ShardIterator": iterator, "Limit": 2})).await;
@@ -60,12 +60,12 @@ async fn streams_over_http() {
     let children = client.ok("DescribeStream", children).await;
     assert_eq!(children["StreamDescription"]["Shards"], json!([]));
 
-    let place = |kind: &str, more: Value| {
+    let iterator_request = |kind: &str, more: Value| {
         let mut body = json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": kind});
         body.as_object_mut().expect("members").extend(more.as_object().expect("members").clone());
         body
     };
-    let latest = client.ok("GetShardIterator", place("LATEST", json!({}))).await;
+    let latest = client.ok("GetShardIterator", iterator_request("LATEST", json!({}))).await;
     let put =
         |value: &str| json!({"TableName": "songs", "Item": {"id": {"S": "a"}, "v": {"S": value}}});
     client.ok("PutItem", put("1")).await;
@@ -105,7 +105,7 @@ async fn streams_over_http() {
         ("AT_TIMESTAMP", json!({"Timestamp": 1}), 3),
         ("AT_TIMESTAMP", json!({"Timestamp": since as f64 / 1000.0}), 2),
     ] {
-        let iterator = client.ok("GetShardIterator", place(kind, more)).await;
+        let iterator = client.ok("GetShardIterator", iterator_request(kind, more)).await;
         let read = read(&mut client, &iterator["ShardIterator"], left).await;
         assert_eq!(read, records[3 - left..], "{kind}");
     }
@@ -114,16 +114,19 @@ async fn streams_over_http() {
         "arn:aws:dynamodb:us-east-1:000000000000:table/songs/stream/2026-01-31T08:00:00.000";
     for (body, text) in [
         (
-            place("AT_TIMESTAMP", json!({"Timestamp": 1e11})),
+            iterator_request("AT_TIMESTAMP", json!({"Timestamp": 1e11})),
             invalid("Timestamp parameter cannot be greater than the current timestamp"),
         ),
-        (place("AT_SEQUENCE_NUMBER", json!({})), invalid("SequenceNumber cannot be null")),
         (
-            place("LATEST", json!({"ShardId": "shardId-00000000000000000001"})),
+            iterator_request("AT_SEQUENCE_NUMBER", json!({})),
+            invalid("SequenceNumber cannot be null"),
+        ),
+        (
+            iterator_request("LATEST", json!({"ShardId": "shardId-00000000000000000001"})),
             "Requested resource not found: Shard does not exist".to_owned(),
         ),
         (
-            place("LATEST", json!({"StreamArn": elsewhere})),
+            iterator_request("LATEST", json!({"StreamArn": elsewhere})),
             format!("Requested resource not found: Stream: {elsewhere} not found"),
         ),
     ] {
@@ -165,7 +168,7 @@ async fn tags_and_settings_over_http() {
     let table = client.wait_active("songs").await;
     assert_eq!(table["BillingModeSummary"]["BillingMode"], "PROVISIONED");
     assert_eq!(table["ProvisionedThroughput"]["WriteCapacityUnits"], 4);
-    assert_eq!(client.ok("ListTagsOfResource", resource.clone()).await, left, "they stay");
+    assert_eq!(client.ok("ListTagsOfResource", resource.clone()).await, left, "the tags are kept");
 
     let limits = client.ok("DescribeLimits", json!({})).await;
     assert_eq!(limits["TableMaxReadCapacityUnits"], 40_000);
@@ -195,7 +198,7 @@ async fn a_name_is_in_use_until_its_table_is_gone() {
     client.ok("DeleteTable", delete.clone()).await;
     let text = "Attempt to change a resource which is still in use: Table is being deleted: songs";
     let gone = "Requested resource not found: Table: songs not found";
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let deleted = client.refused("DeleteTable", delete.clone()).await;
         assert!([text, gone].contains(&deleted.as_str()), "{deleted}");
@@ -204,7 +207,7 @@ async fn a_name_is_in_use_until_its_table_is_gone() {
             break;
         }
         assert_eq!(created.json()["message"], text);
-        assert!(Instant::now() < deadline, "the table stays");
+        assert!(Instant::now() < deadline, "the table was not deleted");
         sleep(Duration::from_millis(20)).await;
     }
 }

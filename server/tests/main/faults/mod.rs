@@ -1,0 +1,9 @@
+//! Network and disk faults, and recovery from them.
+
+mod catch_up;
+pub(crate) mod disk;
+mod partial_partition;
+mod rebuild;
+mod stopped_partition;
+pub(crate) mod unresponsive_node;
+mod verification;

@@ -1,0 +1,7 @@
+//! Creating, joining and stopping nodes, and how they identify each other.
+
+mod founding;
+pub(crate) mod joining;
+pub(crate) mod peers;
+mod reused_address;
+mod shutdown;

@@ -1,0 +1,7 @@
+//! Tables and their streams, expiry, indexes and regions.
+
+pub(crate) mod changes;
+mod expiry;
+mod indexes;
+pub(crate) mod lifecycle;
+mod regions;
