@@ -38,7 +38,7 @@ pub(crate) fn item(number: usize) -> Item {
 pub(crate) fn spec(group: u64, node: u64) -> PartitionSpec {
     PartitionSpec {
         group: GroupId(group),
-        table_id: u32::try_from(group).expect("few groups"),
+        table_id: u32::try_from(group).expect("the group id fits"),
         table_name: format!("table{group}"),
         generation: 1,
         hash_start: 0,
@@ -57,7 +57,7 @@ pub(crate) fn begin(
     (index, term): (u64, u64),
 ) -> PartitionApplier {
     let first = AppliedMark { index, term, voters: spec.replicas() };
-    initialise(engine.as_ref(), spec, Some(&first)).expect("begun");
+    initialise(engine.as_ref(), spec, Some(&first)).expect("initialised");
     PartitionApplier::open(engine.clone(), Arc::new(spec.clone())).expect("an applier")
 }
 
@@ -79,7 +79,7 @@ fn entries(spec: &PartitionSpec, puts: usize) -> Vec<Bytes> {
         }
         let header =
             EntryHeader { term: TERM, generation: spec.generation, ..EntryHeader::default() };
-        seal(payload, &header, u32::try_from(puts).expect("few"))
+        seal(payload, &header, u32::try_from(puts).expect("the count fits"))
     };
     (0..ITEMS / puts).map(|number| entry(number * puts)).collect()
 }

@@ -21,7 +21,7 @@ fn main() {
     let transport = GrpcTransport::builder().endpoints(texts(&cluster.ready["endpoints"]));
     let transport = runtime.block_on(async { transport.build() }).expect("endpoints");
     embedded::measure(&mut criterion, &runtime, "cluster", &Client::new(transport));
-    let (code, said) = cluster.terminate();
-    assert_eq!(code, Some(0), "{said}");
+    let (code, stderr) = cluster.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
     criterion.final_summary();
 }

@@ -34,7 +34,7 @@ async fn get(client: &Client) {
 
 async fn prepare(client: &Client) {
     let create = client.create_table().table_name(TABLE).partition_key("pk", KeyType::S);
-    create.send().await.expect("the table is made");
+    create.send().await.expect("the table is created");
     client.wait_until_active(TABLE).await.expect("the table becomes active");
     for _ in 0..ITEMS / CALLERS + 1 {
         join_all((0..CALLERS).map(|_| put(client))).await;

@@ -61,7 +61,7 @@ fn main() {
     // Only valid expressions are measured.
     key_condition().expect("the key condition is valid");
     let parsed_condition = condition().expect("the condition is valid");
-    assert!(parsed_condition.holds(&item), "it ends early");
+    assert!(parsed_condition.holds(&item), "the condition must not short-circuit");
     let parsed_update = update().expect("the update is valid");
     parsed_update.apply(&item).expect("it can be applied");
     let parsed_projection = projection().expect("the projection is valid");

@@ -29,9 +29,9 @@ use stator_storage::partition::{
 mod apply;
 
 /// A log that keeps nothing, because the followers never lag.
-struct Unread;
+struct EmptyLog;
 
-impl LogReader for Unread {
+impl LogReader for EmptyLog {
     fn entries(
         &self,
         _: GroupId,
@@ -53,7 +53,7 @@ struct Node {
 impl Node {
     fn new(number: u64, groups: u64) -> Self {
         let engine = apply::engine(Path::new(""), EngineKind::Memory);
-        let host = Host::new(Config::default(), Arc::new(Unread));
+        let host = Host::new(Config::default(), Arc::new(EmptyLog));
         let mut node = Self { host, appliers: BTreeMap::new(), inbox: Vec::new() };
         let known = Arc::new(KnownItems::new(1 << 20, [1, 2]));
         for group in 1..=groups {
@@ -78,18 +78,18 @@ impl Node {
 
 struct Cluster {
     nodes: Vec<Node>,
-    begun: Instant,
+    started: Instant,
 }
 
 impl Cluster {
     fn new(groups: u64) -> Self {
         let nodes = (1..=3).map(|number| Node::new(number, groups)).collect();
-        let mut cluster = Self { nodes, begun: Instant::now() };
+        let mut cluster = Self { nodes, started: Instant::now() };
         cluster.settle();
         assert_eq!(
             cluster.nodes[0].host.leads() as u64,
             groups,
-            "the first of each group leads it"
+            "the first replica of each group is its leader"
         );
         cluster
     }
@@ -101,18 +101,18 @@ impl Cluster {
         while let Some(at) = self.nodes.iter().position(|node| !node.inbox.is_empty()) {
             let events = std::mem::take(&mut self.nodes[at].inbox);
             let now = Instant::now();
-            let now_ns = (now - self.begun).as_nanos() as u64 + 1;
+            let now_ns = (now - self.started).as_nanos() as u64 + 1;
             let effects = self.nodes[at].host.turn(now_ns, 1, events);
             if at == 0 {
                 took += now.elapsed();
             }
-            done += self.carry_out(at, effects);
+            done += self.run_effects(at, effects);
         }
         (done, took)
     }
 
     /// Does the work of a node's other threads.
-    fn carry_out(&mut self, at: usize, effects: Effects<PartitionEvaluator, ()>) -> usize {
+    fn run_effects(&mut self, at: usize, effects: Effects<PartitionEvaluator, ()>) -> usize {
         assert!(effects.faults.is_empty(), "{:?}", effects.faults);
         for (to, message) in effects.send {
             self.nodes[to.0 as usize - 1].inbox.push(Event::Message(message));

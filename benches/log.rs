@@ -81,9 +81,9 @@ pub(crate) fn through_log(
         b.iter(|| {
             index += 1;
             let (done, wait) = sync_channel(1);
-            let told = move |result| done.send(result).expect("waited for");
-            log.append(&batch(index, data), told).expect("taken");
-            wait.recv().expect("told").expect("synced");
+            let on_synced = move |result| done.send(result).expect("the receiver exists");
+            log.append(&batch(index, data), on_synced).expect("appended");
+            wait.recv().expect("a result").expect("synced");
         });
     });
     log.close().expect("closed");

@@ -51,7 +51,7 @@ impl fmt::Display for OpenError {
 
 impl std::error::Error for OpenError {}
 
-/// So `?` works in functions that return the client's error. The kind is [`ErrorKind::Unavailable`].
+/// Lets `?` work in functions that return the client's error. The kind is [`ErrorKind::Unavailable`].
 impl From<OpenError> for stator_client::Error {
     fn from(error: OpenError) -> Self {
         Error::new(ErrorKind::Unavailable, error.0).with_retry(Retry::Never).into()
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_error_type_is_enough() {
+    async fn open_errors_convert_to_client_errors() {
         async fn tables(path: &Path) -> stator_client::Result<Vec<String>> {
             let database = open(path).await?;
             Ok(database.client().list_tables().send().await?.table_names)
@@ -321,8 +321,11 @@ mod tests {
         let refused = |name| engine_of(name, &built).expect_err("refused").to_string();
         assert!(refused("sled").contains("the feature engine-sled"));
         for name in ["rocks", "memory", ""] {
-            let told = refused(name);
-            assert!(told.contains("must be fjall or sled") && told.contains("in_memory"), "{told}");
+            let message = refused(name);
+            assert!(
+                message.contains("must be fjall or sled") && message.contains("in_memory"),
+                "{message}"
+            );
         }
         assert_eq!(engine_of("fjall", &built).ok(), Some(EngineKind::Fjall));
     }

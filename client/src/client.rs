@@ -195,12 +195,12 @@ impl Client {
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut pause = Duration::from_millis(5);
         loop {
-            let told = self.describe_table().table_name(table_name.clone()).send().await?;
-            if matches!(told.table.status, TableStatus::Active | TableStatus::Updating) {
+            let described = self.describe_table().table_name(table_name.clone()).send().await?;
+            if matches!(described.table.status, TableStatus::Active | TableStatus::Updating) {
                 return Ok(());
             }
             if Instant::now() + pause > deadline {
-                let status = told.table.status.name();
+                let status = described.table.status.name();
                 let text = format!("The table {table_name} is still {status}");
                 return Err(stator_model::Error::new(ErrorKind::DeadlineExceeded, text).into());
             }
@@ -260,8 +260,8 @@ impl Client {
         let table_name = table_name.into();
         let mut pause = Duration::from_millis(20);
         loop {
-            let told = self.describe_table().table_name(table_name.clone()).send().await?;
-            let mut indexes = told.table.global_indexes.iter();
+            let described = self.describe_table().table_name(table_name.clone()).send().await?;
+            let mut indexes = described.table.global_indexes.iter();
             match indexes.find(|known| known.index.name == index_name).map(|known| known.status) {
                 Some(IndexStatus::Active) => return Ok(()),
                 Some(IndexStatus::Creating) => {}

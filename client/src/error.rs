@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use stator_model::error::{Applied, ErrorKind};
 
-/// How the text of errors starts if no node was reached. Only the transport creates them, never a node.
-pub(crate) const UNREACHED: &str = "No node can be reached";
+/// The prefix of the error message if no node was reached. Only the transport creates such errors, never a node.
+pub(crate) const UNREACHABLE_PREFIX: &str = "No node can be reached";
 
 /// Whether an attempt reached its deadline before it reached a node. It may not have tried all nodes.
 pub(crate) fn is_late(error: &stator_model::Error) -> bool {
-    error.kind() == ErrorKind::DeadlineExceeded && error.message().starts_with(UNREACHED)
+    error.kind() == ErrorKind::DeadlineExceeded && error.message().starts_with(UNREACHABLE_PREFIX)
 }
 
 /// A result whose error is [`Error`].
@@ -102,7 +102,7 @@ impl Error {
     /// [`is_unavailable`](Self::is_unavailable) is true, the cluster runs, but has too few nodes or is too slow.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
-        self.is_unavailable() && self.message().starts_with(UNREACHED)
+        self.is_unavailable() && self.message().starts_with(UNREACHABLE_PREFIX)
     }
 
     /// Converts into the model's error.

@@ -93,15 +93,16 @@ impl Client {
         let stream_arn = parts.next().unwrap_or_default();
         let is_of_table = |arn: &StreamArn| arn.table_name == table_name;
         stream_arn.parse().ok().filter(is_of_table).ok_or_else(invalid_token)?;
-        let places: Option<BTreeMap<&str, &str>> = parts.map(|part| part.split_once('=')).collect();
-        let mut places = places.ok_or_else(invalid_token)?;
+        let positions: Option<BTreeMap<&str, &str>> =
+            parts.map(|part| part.split_once('=')).collect();
+        let mut positions = positions.ok_or_else(invalid_token)?;
         let mut readers = Vec::new();
         for shard in self.shards(stream_arn).await? {
             let mut reader = ShardReader::new(self, stream_arn, &shard.shard_id);
-            reader.begin_at(places.remove(&*shard.shard_id).map(ToOwned::to_owned));
+            reader.begin_at(positions.remove(&*shard.shard_id).map(ToOwned::to_owned));
             readers.push(reader);
         }
-        if places.is_empty() {
+        if positions.is_empty() {
             Ok(Changes::new(stream_arn.to_owned(), readers))
         } else {
             Err(invalid_token())
@@ -148,22 +149,22 @@ type Change = (ItemChange, Option<String>);
 pub struct Changes {
     stream_arn: String,
     /// The shards, each with the sequence number at which to continue. `None` is the oldest available change.
-    places: Vec<(String, Option<String>)>,
+    positions: Vec<(String, Option<String>)>,
     /// The changes, each with the index of its shard and the position after it.
     changes: BoxStream<'static, Result<(usize, Change)>>,
 }
 
 impl Changes {
     fn new(stream_arn: String, readers: Vec<ShardReader>) -> Self {
-        let place = |reader: &ShardReader| (reader.shard_id.clone(), reader.position());
-        let places = readers.iter().map(place).collect();
+        let position = |reader: &ShardReader| (reader.shard_id.clone(), reader.position());
+        let positions = readers.iter().map(position).collect();
         let each = readers.into_iter().enumerate().map(|(number, reader)| {
             reader.changes().map_ok(move |change| (number, change)).boxed()
         });
         let until_error = stream::try_unfold(stream::select_all(each), |mut all| async move {
             Ok(all.try_next().await?.map(|change| (change, all)))
         });
-        Self { stream_arn, places, changes: until_error.boxed() }
+        Self { stream_arn, positions, changes: until_error.boxed() }
     }
 
     /// The position after the last received change, as text. [`Client::follow_from`] continues there, also in another process.
@@ -188,9 +189,9 @@ impl Changes {
     #[must_use]
     pub fn token(&self) -> String {
         let mut token = self.stream_arn.clone();
-        for (shard_id, place) in &self.places {
-            if let Some(place) = place {
-                token.push_str(&format!(",{shard_id}={place}"));
+        for (shard_id, position) in &self.positions {
+            if let Some(position) = position {
+                token.push_str(&format!(",{shard_id}={position}"));
             }
         }
         token
@@ -203,8 +204,8 @@ impl Stream for Changes {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = ready!(self.changes.poll_next_unpin(cx));
         Poll::Ready(next.map(|change| {
-            let (shard, (change, behind)) = change?;
-            self.places[shard].1 = behind;
+            let (shard, (change, position_after)) = change?;
+            self.positions[shard].1 = position_after;
             Ok(change)
         }))
     }
@@ -224,7 +225,7 @@ pub(crate) struct ShardReader {
     /// Where to start while there is no iterator.
     start: (ShardIteratorType, Option<String>),
     /// The iterator with which to continue.
-    place: Option<String>,
+    iterator: Option<String>,
     /// Whether the shard has ended and was read completely.
     is_over: bool,
     /// The maximum number of changes in a page.
@@ -238,7 +239,7 @@ impl ShardReader {
             stream_arn: stream_arn.to_owned(),
             shard_id: shard_id.to_owned(),
             start: (ShardIteratorType::TrimHorizon, None),
-            place: None,
+            iterator: None,
             is_over: false,
             limit: None,
         }
@@ -256,7 +257,7 @@ impl ShardReader {
     /// The errors of GetShardIterator.
     pub(crate) async fn begin_now(&mut self) -> Result<()> {
         self.start.0 = ShardIteratorType::Latest;
-        self.place = Some(self.new_iterator().await?);
+        self.iterator = Some(self.new_iterator().await?);
         Ok(())
     }
 
@@ -280,17 +281,17 @@ impl ShardReader {
             Some(_) => ShardIteratorType::AtSequenceNumber,
             None => ShardIteratorType::TrimHorizon,
         };
-        (self.start, self.place, self.is_over) = ((kind, number), None, false);
+        (self.start, self.iterator, self.is_over) = ((kind, number), None, false);
     }
 
     /// The sequence number at which to continue. `None` at the start of the shard.
     pub(crate) fn position(&self) -> Option<String> {
-        let number = self.place.as_deref().and_then(sequence_number_in);
+        let number = self.iterator.as_deref().and_then(sequence_number_in);
         number.map(|number| number.to_string()).or_else(|| self.start.1.clone())
     }
 
-    async fn read(&self, place: &str) -> Result<Records> {
-        let mut request = self.client.get_records().shard_iterator(place);
+    async fn read(&self, iterator: &str) -> Result<Records> {
+        let mut request = self.client.get_records().shard_iterator(iterator);
         if let Some(limit) = self.limit {
             request = request.limit(limit);
         }
@@ -315,32 +316,32 @@ impl ShardReader {
         if self.is_over {
             return Ok(None);
         }
-        let mut place = match self.place.take() {
-            Some(place) => place,
+        let mut iterator = match self.iterator.take() {
+            Some(iterator) => iterator,
             None => self.new_iterator().await?,
         };
-        let mut read = self.read(&place).await;
+        let mut read = self.read(&iterator).await;
         if let Err(error) = &read
             && error.kind() == ErrorKind::ExpiredIterator
-            && let Some(number) = sequence_number_in(&place)
+            && let Some(number) = sequence_number_in(&iterator)
         {
             self.start = (ShardIteratorType::AtSequenceNumber, Some(number.to_string()));
-            place = self.new_iterator().await?;
-            read = self.read(&place).await;
+            iterator = self.new_iterator().await?;
+            read = self.read(&iterator).await;
         }
         match read {
             Ok(Records { records, next_shard_iterator }) => {
                 self.is_over = next_shard_iterator.is_none();
                 if self.is_over {
-                    // After all changes, even if they are deleted later.
+                    // This position is past every change, so it stays valid after the changes are deleted.
                     let end = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
                     self.start = (ShardIteratorType::AtSequenceNumber, Some(end.to_string()));
                 }
-                self.place = next_shard_iterator;
+                self.iterator = next_shard_iterator;
                 Ok(Some(records))
             }
             Err(error) => {
-                self.place = Some(place);
+                self.iterator = Some(iterator);
                 Err(error)
             }
         }
@@ -355,8 +356,9 @@ impl ShardReader {
                     Ok(None) => return Ok(None),
                     Ok(Some(changes)) if !changes.is_empty() => {
                         let next = changes[1..].iter().map(|next| next.sequence_number.clone());
-                        let behind: Vec<_> = next.map(Some).chain([reader.position()]).collect();
-                        let changes = changes.into_iter().zip(behind).map(Ok);
+                        let position_after: Vec<_> =
+                            next.map(Some).chain([reader.position()]).collect();
+                        let changes = changes.into_iter().zip(position_after).map(Ok);
                         return Ok(Some((stream::iter(changes), (reader, PAUSE_MIN))));
                     }
                     Ok(Some(_)) => failures = 0,
@@ -372,8 +374,8 @@ impl ShardReader {
 }
 
 /// The sequence number in a shard iterator.
-fn sequence_number_in(place: &str) -> Option<SequenceNumber> {
-    place.parse::<ShardIterator>().ok().map(|place| place.next)
+fn sequence_number_in(iterator: &str) -> Option<SequenceNumber> {
+    iterator.parse::<ShardIterator>().ok().map(|iterator| iterator.next)
 }
 
 /// Whether to try a failed read of a shard again: the partition has no leader at the moment, or its node has failed only a few times.

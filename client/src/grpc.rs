@@ -36,7 +36,7 @@ use self::nodes::{Connections, Node, Nodes};
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
 use crate::endpoints::parse_endpoints;
-use crate::error::UNREACHED;
+use crate::error::UNREACHABLE_PREFIX;
 use crate::transport::{CallOptions, Transport};
 
 /// Sends requests over gRPC, see [the module](self). Clones share connections and routes.
@@ -256,7 +256,7 @@ impl Shared {
 
     async fn load_routes(&self, table_name: &str) -> Result<()> {
         match self.request_routes(table_name, Duration::from_secs(1)).await {
-            Ok(told) => self.routes.install(table_name, told),
+            Ok(response) => self.routes.install(table_name, response),
             Err(error) => {
                 if error.kind() == ErrorKind::ResourceNotFound {
                     self.routes.forget(table_name);
@@ -342,7 +342,7 @@ fn no_answer(effect: Effect, endpoint: &str) -> Error {
 
 /// The error after all nodes were tried and none was reached.
 fn no_node_reached(reasons: &[String]) -> Error {
-    Error::new(ErrorKind::Unavailable, format!("{UNREACHED}: {}", reasons.join("; ")))
+    Error::new(ErrorKind::Unavailable, format!("{UNREACHABLE_PREFIX}: {}", reasons.join("; ")))
 }
 
 /// The error if the deadline passed before a node was reached.
@@ -350,7 +350,7 @@ fn deadline_passed(reasons: &[String]) -> Error {
     let text = if reasons.is_empty() {
         "The deadline passed before the request was sent".to_owned()
     } else {
-        format!("{UNREACHED} before the deadline: {}", reasons.join("; "))
+        format!("{UNREACHABLE_PREFIX} before the deadline: {}", reasons.join("; "))
     };
     Error::new(ErrorKind::DeadlineExceeded, text)
 }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_come_back_exactly() {
+    fn keys_survive_a_round_trip() {
         let number = |text: &str| AttributeValue::N(text.parse().expect("a number"));
         let key = Item::from([
             ("digits".to_owned(), number("-1.2345678901234567890123456789012345678E-100")),

@@ -126,12 +126,12 @@ impl RetryPolicy {
         }
         let growing = self.backoff(attempt).mul_f64(jitter.clamp(0.0, 1.0));
         // If the error asks for a pause, wait at least half of it.
-        let asked = |pause: Duration| pause / 2 + pause.mul_f64(jitter.clamp(0.0, 1.0));
+        let with_jitter = |pause: Duration| pause / 2 + pause.mul_f64(jitter.clamp(0.0, 1.0));
         let pause = match error.retry() {
             // Another node may succeed at once. After the second failure, pause first.
             Retry::Now | Retry::Elsewhere if attempt == 1 => Duration::ZERO,
             Retry::Now | Retry::Elsewhere => growing,
-            Retry::After(pause) => asked(pause).max(growing),
+            Retry::After(pause) => with_jitter(pause).max(growing),
             Retry::Never if self.should_try_another_node(error, reads) => growing,
             Retry::Never => return Decision::Stop,
         };

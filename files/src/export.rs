@@ -72,8 +72,9 @@ pub fn data_files(folder: &Path) -> Result<Vec<DataFile>, String> {
         // Only the file name is used, so that a manifest cannot refer to files outside of the folder.
         let key = Path::new(&entry.data_file_s3_key);
         let name = key.file_name().ok_or_else(|| refused(&"a data file has no name"))?;
-        let places = [manifest.join("data"), manifest.join("../data"), manifest.clone()];
-        let path = places.iter().map(|place| place.join(name)).find(|path| path.is_file());
+        let candidates = [manifest.join("data"), manifest.join("../data"), manifest.clone()];
+        let path =
+            candidates.iter().map(|candidate| candidate.join(name)).find(|path| path.is_file());
         let path = path.ok_or_else(|| refused(&format_args!(
             "the data file {} is missing. Copy the whole export, as with `aws s3 cp --recursive`",
             key.display()

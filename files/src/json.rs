@@ -41,8 +41,8 @@ pub(crate) enum Fault {
 impl From<Fault> for String {
     fn from(fault: Fault) -> Self {
         match fault {
-            Fault::CutShort(place) => format!(
-                "the file ends too early ({place}): it was cut short, or a closing quote or bracket is missing"
+            Fault::CutShort(location) => format!(
+                "the file ends too early ({location}): it was cut short, or a closing quote or bracket is missing"
             ),
             Fault::Other(why) => why,
         }
@@ -52,7 +52,7 @@ impl From<Fault> for String {
 /// Reads all values of a text, and passes the objects in them to `each`. Returns whether the last value has a [`Layout::Mark`] that is not null.
 pub(crate) fn read(text: Text, layout: &'static Layout, each: Each<'_>) -> Result<bool, Fault> {
     let allowance = Allowance::of(&text);
-    let mut state = State { allowance, each, place: String::new(), is_marked: false, error: None };
+    let mut state = State { allowance, each, member: String::new(), is_marked: false, error: None };
     let mut json = serde_json::Deserializer::from_reader(text);
     loop {
         match json.end() {
@@ -84,7 +84,7 @@ fn invalid(why: &str) -> String {
 struct State<'a> {
     allowance: Allowance,
     each: Each<'a>,
-    place: String,
+    member: String,
     is_marked: bool,
     /// The error of `each`. `serde_json` would change its text.
     error: Option<String>,
@@ -133,7 +133,7 @@ impl<'de> Visitor<'de> for Seed<'_, '_> {
         while let Some(name) = members.next_key::<String>()? {
             match layout_of(&name) {
                 Some(layout) => {
-                    self.state.place = name;
+                    self.state.member = name;
                     members.next_value_seed(Seed { layout, state: &mut *self.state })?;
                 }
                 None => drop(members.next_value::<IgnoredAny>()?),
@@ -155,7 +155,7 @@ impl Seed<'_, '_> {
             object.insert(name, value);
         }
         self.state.allowance.renew();
-        (self.state.each)(&self.state.place, object).map_err(|error| {
+        (self.state.each)(&self.state.member, object).map_err(|error| {
             self.state.error = Some(error);
             A::Error::custom("")
         })

@@ -214,7 +214,7 @@ fn notes(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_scan_without_its_last_page_is_noted() {
+fn a_scan_without_its_last_page_causes_a_warning() {
     let page = |name: &str, value: Value| json!({"Items": songs(), name: value}).to_string();
     let key = page("LastEvaluatedKey", json!({"artist": {"S": "a"}}));
     let all = page("LastEvaluatedKey", Value::Null);
@@ -232,7 +232,7 @@ fn a_scan_without_its_last_page_is_noted() {
 }
 
 #[test]
-fn a_header_between_joined_tables_is_no_item() {
+fn a_repeated_header_is_skipped() {
     let more = "artist,year,title,price\nc,5,,\n";
     let text = format!("{TABLE}{more}\u{feff}{more}");
     let mut expected = rows();
@@ -243,7 +243,7 @@ fn a_header_between_joined_tables_is_no_item() {
 }
 
 #[test]
-fn points_between_thousands_are_noted() {
+fn possible_thousands_separators_cause_a_warning() {
     for (prices, example) in [
         (&["1.234", "", "-12.500", "999"][..], Some("1.234")),
         (&["1.234", "1.5"], None),
@@ -263,7 +263,7 @@ fn points_between_thousands_are_noted() {
 }
 
 #[test]
-fn only_what_the_sample_has_is_checked_before_the_rest() {
+fn the_early_check_reads_only_the_sample() {
     let first = |text: &str| {
         let source = Source::open(Cursor::new(text.to_owned()), None).unwrap().unwrap();
         source.first(&columns(&[]))
@@ -295,7 +295,7 @@ fn rows() -> Vec<Change> {
 }
 
 #[test]
-fn a_table_is_read_as_people_save_it() {
+fn common_csv_dialects_are_read() {
     let tabs = TABLE
         .replace("\"Comma, \"\"quote\"\"\"", "Comma; \"quote\"")
         .replace(',', "\t")
@@ -357,7 +357,7 @@ fn errors_name_the_line_of_a_row() {
 }
 
 #[test]
-fn types_of_only_some_attributes_are_named() {
+fn mixed_typed_and_plain_attributes_are_reported() {
     for (text, part) in [
         (
             r#"{"artist": {"S": "a"}, "year": 1}"#,
@@ -517,7 +517,7 @@ proptest! {
     }
 
     #[test]
-    fn a_table_that_was_written_is_read_as_it_was(
+    fn csv_survives_a_round_trip(
         cells in vec(("[a-z]{1,3}", any::<i32>(), "[ ,;\t\"\n\r|'a\u{e9}]{1,6}", any::<bool>()), 1..6),
     ) {
         let items: Vec<Item> = cells.into_iter().map(|(artist, year, text, sold)| {

@@ -34,7 +34,7 @@ const READ_UNIT_BYTES: u64 = 4096;
 /// The size that a write unit covers, in bytes.
 const WRITE_UNIT_BYTES: u64 = 1024;
 /// The half units in a unit.
-const WHOLE: u64 = 2;
+const HALF_UNITS_PER_UNIT: u64 = 2;
 
 /// The number of units for a read of this size.
 pub(crate) const fn read_units(bytes: u64) -> u64 {
@@ -48,7 +48,7 @@ const fn write_units(bytes: u64) -> u64 {
 
 /// The number of half units for these read units.
 const fn at_rate(units: u64, consistent_read: bool) -> u64 {
-    units.saturating_mul(if consistent_read { WHOLE } else { 1 })
+    units.saturating_mul(if consistent_read { HALF_UNITS_PER_UNIT } else { 1 })
 }
 
 /// The capacity that a request, or a part of it, consumed in one table and its indexes, in half units.
@@ -100,7 +100,10 @@ impl Usage {
     /// A write to a table without indexes, with the item's size before and after it. `None` if it did not exist or was deleted.
     #[must_use]
     pub fn of_sizes(old: Option<u64>, new: Option<u64>) -> Self {
-        Self { table: WHOLE * write_units(old.max(new).unwrap_or(0)), ..Self::default() }
+        Self {
+            table: HALF_UNITS_PER_UNIT * write_units(old.max(new).unwrap_or(0)),
+            ..Self::default()
+        }
     }
 
     /// A write of the item with this key, which was `old` before and is `new` after it.
@@ -121,7 +124,7 @@ impl Usage {
         }
         let add = |to: &mut BTreeMap<String, u64>, name: &str, units: u64| {
             if units > 0 {
-                to.insert(name.to_owned(), WHOLE * units);
+                to.insert(name.to_owned(), HALF_UNITS_PER_UNIT * units);
             }
         };
         for index in &schema.local_indexes {
@@ -176,7 +179,7 @@ impl Usage {
         table_name: &str,
         level: ReturnConsumedCapacity,
     ) -> Option<ConsumedCapacity> {
-        let units = |half_units: u64| half_units as f64 / WHOLE as f64;
+        let units = |half_units: u64| half_units as f64 / HALF_UNITS_PER_UNIT as f64;
         let indexes = self.local_indexes.values().chain(self.global_indexes.values());
         let total = indexes.fold(self.table, |total, units| total.saturating_add(*units));
         let total = ConsumedCapacity::total(table_name, units(total));
@@ -198,7 +201,7 @@ impl Usage {
 
 /// An item's entry in an index.
 struct Entry {
-    place: Bytes,
+    entry_key: Bytes,
     attributes: EncodedItem,
 }
 
@@ -209,10 +212,10 @@ impl Entry {
         key: &Key,
         item: &EncodedItem,
     ) -> Result<Option<Self>> {
-        let Some(place) = LocalIndexKey::of_item(index, key, item)? else { return Ok(None) };
+        let Some(entry_key) = LocalIndexKey::of_item(index, key, item)? else { return Ok(None) };
         let attributes = index.attributes_of(schema, item)?;
         let attributes = attributes.map_or_else(|| item.clone(), |it| EncodedItem::encode(&it));
-        Ok(Some(Self { place: place.bytes().clone(), attributes }))
+        Ok(Some(Self { entry_key: entry_key.bytes().clone(), attributes }))
     }
 
     fn of_global_index(
@@ -221,14 +224,14 @@ impl Entry {
         key: &Key,
         item: &EncodedItem,
     ) -> Result<Option<Self>> {
-        let place = match index.key_of(key, item) {
+        let entry_key = match index.key_of(key, item) {
             // Written before the index existed, with an attribute that does not fit it.
             Err(error) if error.kind() == ErrorKind::Validation => None,
-            place => place?,
+            entry_key => entry_key?,
         };
-        let Some(place) = place else { return Ok(None) };
+        let Some(entry_key) = entry_key else { return Ok(None) };
         let attributes = index.project(schema, item)?;
-        Ok(Some(Self { place: place.bytes().clone(), attributes }))
+        Ok(Some(Self { entry_key: entry_key.bytes().clone(), attributes }))
     }
 
     fn units(&self) -> Result<u64> {
@@ -243,7 +246,7 @@ fn entry_units(
 ) -> Result<u64> {
     let (old, new) = (old.transpose()?.flatten(), new.transpose()?.flatten());
     if let (Some(old), Some(new)) = (&old, &new)
-        && old.place == new.place
+        && old.entry_key == new.entry_key
     {
         let is_unchanged = old.attributes == new.attributes;
         return if is_unchanged { Ok(0) } else { Ok(old.units()?.max(new.units()?)) };

@@ -261,7 +261,7 @@ pub(crate) fn is_empty_value(error: &Error) -> bool {
     error.message().starts_with(EMPTY_VALUE)
 }
 
-/// How the error of an empty value begins.
+/// The prefix of the error message for an empty value.
 const EMPTY_VALUE: &str = "One or more parameter values are not valid. ";
 
 fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &str, length: usize) -> Result<()> {

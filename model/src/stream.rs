@@ -41,8 +41,8 @@ pub struct SequenceNumber {
     pub ordinal: u32,
 }
 
-/// A time in the place of a sequence number, in milliseconds since the Unix epoch. An iterator of the type `AT_SEQUENCE_NUMBER` then starts at
-/// the first record that was made at this time or later.
+/// A timestamp used instead of a sequence number, in milliseconds since the Unix epoch. An iterator of the type `AT_SEQUENCE_NUMBER` then
+/// starts at the first record that was made at this time or later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartTime(pub u64);
 
@@ -144,7 +144,7 @@ impl FromStr for SequenceNumber {
 
 impl fmt::Display for StartTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // As long as a sequence number, and never one.
+        // The text has the length of a sequence number, but starts with 2 instead of 1.
         write!(f, "2{:030}", self.0)
     }
 }
@@ -169,8 +169,8 @@ impl FromStr for ShardIterator {
     type Err = NotAName;
 
     fn from_str(text: &str) -> Result<Self, NotAName> {
-        let (stream, place) = text.split_once("|1|").ok_or(NotAName)?;
-        let mut numbers = place.split('.');
+        let (stream, position) = text.split_once("|1|").ok_or(NotAName)?;
+        let mut numbers = position.split('.');
         let mut next = || numbers.next().ok_or(NotAName);
         let iterator = Self {
             stream: stream.parse()?,
@@ -200,8 +200,8 @@ impl FromStr for WatchPlace {
     type Err = NotAName;
 
     fn from_str(text: &str) -> Result<Self, NotAName> {
-        let (stream, place) = text.split_once("|2|").ok_or(NotAName)?;
-        let mut parts = place.split('|');
+        let (stream, position) = text.split_once("|2|").ok_or(NotAName)?;
+        let mut parts = position.split('|');
         let copying = match parts.next().ok_or(NotAName)? {
             "" => None,
             key => Some(decode_hex(key.strip_prefix('k').ok_or(NotAName)?)?),
@@ -247,7 +247,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_come_back(
+        fn names_survive_a_round_trip(
             numbers in any::<[u64; 3]>(),
             ordinal in any::<u32>(),
             table_name in "[a-zA-Z0-9_.-]{3,20}",
@@ -272,8 +272,8 @@ mod tests {
             for copying in [None, Some(Vec::new()), Some(numbers[0].to_be_bytes().to_vec())] {
                 let stream = iterator.stream.clone();
                 let shards = numbers[..numbers.len() % 4].iter().map(|it| (ShardId(*it), next));
-                let place = WatchPlace { stream, copying, shards: shards.collect() };
-                prop_assert_eq!(place.to_string().parse::<WatchPlace>(), Ok(place));
+                let position = WatchPlace { stream, copying, shards: shards.collect() };
+                prop_assert_eq!(position.to_string().parse::<WatchPlace>(), Ok(position));
             }
         }
 
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn their_lengths_are_those_that_dynamodb_allows() {
+    fn name_lengths_are_within_dynamodb_limits() {
         let number = SequenceNumber::default().to_string();
         assert!((21..=40).contains(&number.len()), "{number}");
         let shard = ShardId(7).to_string();

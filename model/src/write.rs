@@ -5,7 +5,7 @@
 //! the partition then evaluates one write after the other: from the old item it computes a [`Decision`]. Neither step
 //! does IO.
 //!
-//! - `prepare`: prepares requests. `evaluate`: computes decisions. `index_key`: words the errors of index keys.
+//! - `prepare`: prepares requests. `evaluate`: computes decisions. `index_key`: error messages for invalid index keys.
 //!
 //! # Invariants
 //! - A put without a condition decodes neither the old item nor the new one, if the new one is canonical.

@@ -105,7 +105,7 @@ without_capacity! {
 
 const fn level_to_wire(level: ReturnConsumedCapacity) -> v1::ReturnConsumedCapacity {
     match level {
-        // So that requests without it do not grow.
+        // Protobuf omits the default value, which keeps these requests small.
         ReturnConsumedCapacity::None => v1::ReturnConsumedCapacity::Unspecified,
         ReturnConsumedCapacity::Total => v1::ReturnConsumedCapacity::Total,
         ReturnConsumedCapacity::Indexes => v1::ReturnConsumedCapacity::Indexes,
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_level_and_every_detail_comes_back() {
+    fn capacity_survives_a_round_trip() {
         use ReturnConsumedCapacity::{Indexes, None, Total};
         for level in [None, Total, Indexes] {
             let mut request = v1::GetItemRequest::default();

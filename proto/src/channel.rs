@@ -1,8 +1,8 @@
 //! The connections of gRPC clients.
 //!
-//! Many callers share a connection, so callers that give up their requests must not end it for the others. `h2` closes a connection after a few
-//! thousand small frames that nobody reads. On a node, these are requests that were given up while the node was paused. On a client, they are
-//! answers that came too late, over the whole life of the connection. So a [`Channel`] reconnects before there are that many.
+//! Many callers share a connection, so callers that cancel their requests must not close it for the others. `h2` closes a connection after
+//! a few thousand small frames that nobody reads. On a node, these are requests that were cancelled while the node was paused. On a client,
+//! they are answers that came too late, over the whole life of the connection. So a [`Channel`] reconnects before there are that many.
 
 use std::io;
 use std::pin::Pin;
@@ -19,12 +19,12 @@ use tonic::codegen::http::{Request, Response, Uri};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint, Error};
 
-/// How many requests can be given up on one connection. A small frame counts up to 256 bytes for `h2`. It allows half of the connection's window:
-/// 1 MiB on a node, 2.5 MiB on a client.
-const GIVEN_UP_MAX: usize = 2000;
+/// How many requests can be cancelled on one connection. A small frame counts up to 256 bytes for `h2`. It allows half of the connection's
+/// window: 1 MiB on a node, 2.5 MiB on a client.
+const CANCELLED_MAX: usize = 2000;
 
-/// A connection for the generated clients. It reconnects when it breaks, and after [many](self) requests were given up. Requests that wait for
-/// an answer then still receive it. Clones share the connection.
+/// A connection for the generated clients. It reconnects when it breaks, and after [many](self) requests were cancelled. Requests that wait
+/// for an answer then still receive it. Clones share the connection.
 #[derive(Debug)]
 pub struct Channel {
     latest: Arc<Latest>,
@@ -35,7 +35,7 @@ pub struct Channel {
 #[derive(Clone, Debug)]
 struct Connection {
     channel: transport::Channel,
-    given_up: Arc<AtomicUsize>,
+    cancelled: Arc<AtomicUsize>,
 }
 
 /// The connection for new requests.
@@ -88,7 +88,7 @@ fn with_limits(endpoint: Endpoint) -> Endpoint {
     let endpoint = endpoint.http2_max_local_error_reset_streams(None);
     match stator_machine::simulated() {
         None => endpoint,
-        // By default, h2 remembers for a second which requests were given up. It takes the time from the system's clock.
+        // By default, h2 remembers for a second which requests were cancelled. It uses the real clock, which a simulation must avoid.
         Some(_) => endpoint.http2_max_concurrent_reset_streams(0),
     }
 }
@@ -122,18 +122,18 @@ impl Service<Uri> for SimulatedConnector {
 
 impl Connection {
     fn new(channel: transport::Channel) -> Self {
-        Self { channel, given_up: Arc::default() }
+        Self { channel, cancelled: Arc::default() }
     }
 
-    fn is_worn(&self) -> bool {
-        self.given_up.load(Ordering::Relaxed) >= GIVEN_UP_MAX
+    fn needs_reconnect(&self) -> bool {
+        self.cancelled.load(Ordering::Relaxed) >= CANCELLED_MAX
     }
 }
 
 impl Latest {
     fn connection(&self) -> Connection {
         let mut latest = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
-        if latest.is_worn() {
+        if latest.needs_reconnect() {
             *latest = Connection::new(connect_lazy(&self.endpoint));
         }
         latest.clone()
@@ -146,39 +146,39 @@ impl Service<Request<Body>> for Channel {
     type Future = PendingResponse;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        self.connection.take_if(|connection| connection.is_worn());
+        self.connection.take_if(|connection| connection.needs_reconnect());
         self.connection().channel.poll_ready(cx)
     }
 
     fn call(&mut self, request: Request<Body>) -> PendingResponse {
         let connection = self.connection();
-        let given_up = Some(Arc::clone(&connection.given_up));
-        PendingResponse { response: connection.channel.call(request), given_up }
+        let cancelled = Some(Arc::clone(&connection.cancelled));
+        PendingResponse { response: connection.channel.call(request), cancelled }
     }
 }
 
-/// A request that waits for its response. It counts as given up if it is dropped before, or its deadline passes.
+/// A request that waits for its response. It counts as cancelled if it is dropped before the response arrives, or its deadline passes.
 #[derive(Debug)]
 pub struct PendingResponse {
     response: ResponseFuture,
-    given_up: Option<Arc<AtomicUsize>>,
+    cancelled: Option<Arc<AtomicUsize>>,
 }
 
 impl Future for PendingResponse {
     type Output = Result<Response<Body>, Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // A passed deadline is an error here.
+        // A timeout returns early here, so the request counts as cancelled.
         let response = ready!(Pin::new(&mut self.response).poll(cx))?;
-        self.given_up = None;
+        self.cancelled = None;
         Poll::Ready(Ok(response))
     }
 }
 
 impl Drop for PendingResponse {
     fn drop(&mut self) {
-        if let Some(given_up) = &self.given_up {
-            given_up.fetch_add(1, Ordering::Relaxed);
+        if let Some(cancelled) = &self.cancelled {
+            cancelled.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

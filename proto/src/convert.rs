@@ -9,7 +9,7 @@
 //! and the codec limits their depth.
 
 /// Converts between messages and types with the same fields.
-macro_rules! alike {
+macro_rules! convert_same_fields {
     ($($typed:ident <-> $message:ident { $($field:ident),* })*) => { $(
         impl From<stator_model::api::$typed> for crate::v1::$message {
             fn from(typed: stator_model::api::$typed) -> Self {

@@ -79,7 +79,7 @@ fn to_json(value: &impl Serialize) -> Value {
 /// # Errors
 /// `ValidationException` if the JSON is not a valid item.
 pub fn item_from_dynamodb_json(json: &Value) -> Result<Item> {
-    judged(wire_entries(json, TOP_LEVEL)?)
+    validated(wire_entries(json, TOP_LEVEL)?)
 }
 
 /// Converts DynamoDB JSON to a value.
@@ -88,12 +88,12 @@ pub fn item_from_dynamodb_json(json: &Value) -> Result<Item> {
 /// `ValidationException` if the JSON is not a valid value.
 pub fn value_from_dynamodb_json(json: &Value) -> Result<AttributeValue> {
     let name = "value";
-    let mut item = judged(BTreeMap::from([(name.to_owned(), wire_value(json, TOP_LEVEL)?)]))?;
+    let mut item = validated(BTreeMap::from([(name.to_owned(), wire_value(json, TOP_LEVEL)?)]))?;
     item.remove(name).ok_or_else(|| Error::internal("The decoded value is missing"))
 }
 
 /// Checks attributes with the item codec: numbers, sets and names. Parsing the JSON only checked its structure.
-fn judged(attributes: BTreeMap<String, v1::AttributeValue>) -> Result<Item> {
+fn validated(attributes: BTreeMap<String, v1::AttributeValue>) -> Result<Item> {
     let bytes = v1::Item { attributes }.encode_to_vec();
     EncodedItem::from_bytes(Bytes::from(bytes)).decode()
 }

@@ -137,7 +137,7 @@ pub fn put_call(
     out.put_u8(name.len() as u8);
     out.put_slice(name);
     match put_request(request, out) {
-        Ok(asked) => out[operation] = asked as u8,
+        Ok(encoded) => out[operation] = encoded as u8,
         Err(error) => {
             out.truncate(start);
             return Err(error);
@@ -287,8 +287,8 @@ impl Reply {
             return None;
         }
         let number = frame.get_u32_le();
-        let said = frame.get_u8();
-        let kind = match said & !FORWARDED {
+        let kind_byte = frame.get_u8();
+        let kind = match kind_byte & !FORWARDED {
             1 => Kind::Answer,
             2 => Kind::Error,
             3 => Kind::TooLarge,
@@ -296,7 +296,7 @@ impl Reply {
             5 => Kind::Goodbye,
             _ => return None,
         };
-        Some(Self { number, kind, forwarded: said & FORWARDED != 0, message: frame })
+        Some(Self { number, kind, forwarded: kind_byte & FORWARDED != 0, message: frame })
     }
 }
 

@@ -56,18 +56,20 @@ const DETAIL_BYTES_LIMIT: usize = 1024 * 1024;
 /// Returns the maximum length of an error detail that this client accepts, within limits.
 #[must_use]
 pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
-    let said = metadata.get(DETAIL_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
-    said.map_or(DETAIL_BYTES_DEFAULT, |bytes: usize| bytes.min(DETAIL_BYTES_LIMIT))
+    let requested =
+        metadata.get(DETAIL_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
+    requested.map_or(DETAIL_BYTES_DEFAULT, |bytes: usize| bytes.min(DETAIL_BYTES_LIMIT))
 }
 
 /// Returns the maximum length of an answer that this client accepts, within limits.
 #[must_use]
 pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
-    let said = metadata.get(ANSWER_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
+    let requested =
+        metadata.get(ANSWER_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
     // Version 0.1.0 of the Rust client accepts long messages, but does not say so. Its limit for error details
     // identifies it.
     let is_rust_client = || detail_bytes_max(metadata) == DETAIL_BYTES_LIMIT;
-    match said {
+    match requested {
         Some(bytes) => usize::clamp(bytes, ANSWER_BYTES_DEFAULT, MESSAGE_BYTES_MAX),
         None if is_rust_client() => MESSAGE_BYTES_MAX,
         None => ANSWER_BYTES_DEFAULT,

@@ -151,9 +151,10 @@ pub fn never_served(status: &Status) -> bool {
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {
             // A GOAWAY without an error only ends streams that the node has not processed (RFC 9113, 6.8).
-            let going = error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
+            let is_graceful_shutdown =
+                error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
             let refused = error.is_reset() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
-            return error.is_remote() && (going || refused);
+            return error.is_remote() && (is_graceful_shutdown || refused);
         }
         source = error.source();
     }

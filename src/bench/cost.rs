@@ -68,8 +68,9 @@ impl ResourceUsage {
     /// # Errors
     /// If a process does not exist.
     pub(super) async fn until_now(measured: &MeasuredProcesses) -> Result<Self, Failure> {
-        let told = join_all(measured.admin.iter().map(|admin| parts(admin))).await;
-        let sum = told.into_iter().reduce(|sum, one| Some(sum?.with(one?, u64::saturating_add)));
+        let per_node = join_all(measured.admin.iter().map(|admin| parts(admin))).await;
+        let sum =
+            per_node.into_iter().reduce(|sum, one| Some(sum?.with(one?, u64::saturating_add)));
         let sum = sum.flatten();
         let used = |pid: &u32| process::of(*pid).map(|used| (*pid, used));
         let processes = measured.pids.iter().map(used).collect::<Result<_, _>>();
@@ -113,9 +114,9 @@ async fn parts(admin: &str) -> Option<WrittenBytes> {
     let address = admin.strip_prefix("http://").unwrap_or(admin);
     let page = async {
         let mut stream = TcpStream::connect(address).await.ok()?;
-        let asked =
+        let request =
             format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(asked.as_bytes()).await.ok()?;
+        stream.write_all(request.as_bytes()).await.ok()?;
         let mut page = String::new();
         stream.take(PAGE_BYTES_MAX).read_to_string(&mut page).await.ok()?;
         Some(page)

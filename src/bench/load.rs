@@ -37,7 +37,7 @@ struct Shared {
     layout: Layout,
     values: Values,
     seed: u64,
-    begun: AtomicU64,
+    started: AtomicU64,
     done: AtomicU64,
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn load(
         layout: settings.layout(),
         values: values.clone(),
         seed: settings.seed,
-        begun: AtomicU64::new(0),
+        started: AtomicU64::new(0),
         done: AtomicU64::new(0),
     });
     let start = Instant::now();
@@ -91,7 +91,7 @@ async fn put_batches(
     // A seed that the clients of the measurement do not use.
     let mut rng = Rng::new(!shared.seed, number);
     loop {
-        let first = shared.begun.fetch_add(shared.batch_records, Ordering::Relaxed);
+        let first = shared.started.fetch_add(shared.batch_records, Ordering::Relaxed);
         if first >= shared.records {
             return Ok(());
         }
@@ -109,7 +109,7 @@ async fn put_batches(
             attempt += 1;
         }
         shared.done.fetch_add(count, Ordering::Relaxed);
-        // Some targets never make the task wait.
+        // Let other tasks run, because calls to some targets never yield.
         tokio::task::consume_budget().await;
     }
 }

@@ -70,7 +70,7 @@ impl Tally {
     pub(super) fn ended(
         &mut self,
         kind: Kind,
-        begun: Instant,
+        started: Instant,
         ended: Instant,
         result: Result<Success, OperationError>,
     ) {
@@ -80,13 +80,13 @@ impl Tally {
                 self.done += u64::from(counts);
                 self.values_written += u64::from(counts && kind.writes());
                 self.missing += u64::from(counts && found == Success::NotFound);
-                if self.window.contains(begun) {
-                    self.latencies.entry(kind).or_default().add(ended - begun);
+                if self.window.contains(started) {
+                    self.latencies.entry(kind).or_default().add(ended - started);
                 }
             }
             // Also count failures that end after the window if the operation started in it. A timeout can be longer
             // than the window.
-            Err(failed) if counts || self.window.contains(begun) => {
+            Err(failed) if counts || self.window.contains(started) => {
                 self.errors += 1;
                 add_error(&mut self.error_kinds, failed.kind, 1, failed.text);
             }
@@ -200,8 +200,8 @@ impl Latencies {
     pub(super) fn distribution(&self) -> Vec<(f64, f64)> {
         let left = (0..).map(|number| 10_f64.powf(f64::from(number) / -10.0));
         // The last point corresponds to a single operation.
-        let told = left.take_while(|left| left * self.count() as f64 >= 1.0);
-        told.map(|left| (1.0 - left, self.quantile_ms(1.0 - left))).collect()
+        let tails = left.take_while(|left| left * self.count() as f64 >= 1.0);
+        tails.map(|left| (1.0 - left, self.quantile_ms(1.0 - left))).collect()
     }
 
     /// The maximum, in milliseconds.

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 mod tests;
 
 /// The thread sleeps at most this long, and ends within this time after its run was dropped.
-const NAP_MAX: Duration = Duration::from_millis(100);
+const SLEEP_MAX: Duration = Duration::from_millis(100);
 
 /// The times at which operations are due, at a fixed rate.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -98,12 +98,12 @@ pub(super) struct Open {
     end: Instant,
     /// Has a permit for each operation that is due and was not started. Closed at the end.
     due: Semaphore,
-    begun: AtomicU64,
+    started: AtomicU64,
 }
 
 impl Open {
     const fn new(schedule: Schedule, end: Instant) -> Self {
-        Self { schedule, end, due: Semaphore::const_new(0), begun: AtomicU64::new(0) }
+        Self { schedule, end, due: Semaphore::const_new(0), started: AtomicU64::new(0) }
     }
 
     fn start(schedule: Schedule, end: Instant) -> Arc<Self> {
@@ -112,9 +112,9 @@ impl Open {
         std::thread::spawn(move || {
             let mut released = 0;
             while let Some(open) = clock.upgrade() {
-                let Some(nap) = open.release_due(&mut released, Instant::now()) else { return };
+                let Some(pause) = open.release_due(&mut released, Instant::now()) else { return };
                 drop(open);
-                std::thread::sleep(nap);
+                std::thread::sleep(pause);
             }
         });
         open
@@ -129,20 +129,20 @@ impl Open {
         }
         let count = self.schedule.due_by(now);
         // A semaphore has a maximum number of permits. Operations beyond that are part of the backlog anyway.
-        let room = Semaphore::MAX_PERMITS - self.due.available_permits();
-        self.due.add_permits(usize::try_from(count - *released).unwrap_or(room).min(room));
+        let capacity = Semaphore::MAX_PERMITS - self.due.available_permits();
+        self.due.add_permits(usize::try_from(count - *released).unwrap_or(capacity).min(capacity));
         *released = count;
         let until = self.schedule.due(count).min(self.end);
-        Some(until.saturating_duration_since(now).min(NAP_MAX))
+        Some(until.saturating_duration_since(now).min(SLEEP_MAX))
     }
 
     async fn next(&self) -> Option<Instant> {
         self.due.acquire().await.ok()?.forget();
-        Some(self.schedule.due(self.begun.fetch_add(1, Ordering::Relaxed)))
+        Some(self.schedule.due(self.started.fetch_add(1, Ordering::Relaxed)))
     }
 
     fn backlog(&self) -> Vec<Instant> {
-        let begun = self.begun.load(Ordering::Relaxed);
-        (begun..self.schedule.due_by(self.end)).map(|number| self.schedule.due(number)).collect()
+        let started = self.started.load(Ordering::Relaxed);
+        (started..self.schedule.due_by(self.end)).map(|number| self.schedule.due(number)).collect()
     }
 }

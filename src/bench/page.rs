@@ -146,32 +146,32 @@ fn cost(out: &mut String, report: &Report<'_>) {
     let together = report.pids_cpu_us();
     let together = together.map(|used| format!("All processes together: {} µs.", figure(used)));
     let written = report.written().map(|written| format!("Bytes {written}."));
-    for told in together.into_iter().chain(written) {
-        let _ = writeln!(out, "<p>{}</p>", escaped(&told));
+    for sentence in together.into_iter().chain(written) {
+        let _ = writeln!(out, "<p>{}</p>", escaped(&sentence));
     }
 }
 
 fn errors(out: &mut String, report: &Report<'_>) {
     let tally = &report.run.tally;
     let kinds = tally.error_kinds.iter();
-    let mut told: Vec<_> = kinds
+    let mut entries: Vec<_> = kinds
         .map(|(kind, (count, text))| (kind.clone(), format!("{count}, such as: {text}")))
         .collect();
     if tally.missing > 0 {
-        told.push(("reads that found no record".to_owned(), tally.missing.to_string()));
+        entries.push(("reads that found no record".to_owned(), tally.missing.to_string()));
     }
     if tally.backlog > 0 {
-        told.push(("due, but never started".to_owned(), tally.backlog.to_string()));
+        entries.push(("due, but never started".to_owned(), tally.backlog.to_string()));
     }
-    if !told.is_empty() {
-        rows(out, "Errors", &told);
+    if !entries.is_empty() {
+        rows(out, "Errors", &entries);
     }
 }
 
 fn setting_rows(report: &Report<'_>) -> Vec<(String, String)> {
     let settings = report.settings;
     let row = |name: &str, value: &dyn Display| (name.to_owned(), value.to_string());
-    let mut told = vec![
+    let mut entries = vec![
         row("target", &settings.target.name()),
         row("distribution", &settings.distribution.name()),
         row("clients per connection", &settings.callers_per_channel),
@@ -179,15 +179,15 @@ fn setting_rows(report: &Report<'_>) -> Vec<(String, String)> {
         row("bench", &env!("VERSION_AND_COMMIT")),
     ];
     if !settings.endpoints.is_empty() {
-        told.push(row("endpoints", &settings.endpoints.join(", ")));
+        entries.push(row("endpoints", &settings.endpoints.join(", ")));
     }
     if let Some(loaded) = report.loaded {
-        told.push(row("loaded in", &format!("{:.1} s", loaded.seconds)));
+        entries.push(row("loaded in", &format!("{:.1} s", loaded.seconds)));
     }
     if let Ok(cores) = std::thread::available_parallelism() {
-        told.push(row("cores", &cores));
+        entries.push(row("cores", &cores));
     }
-    told
+    entries
 }
 
 /// Adds a table with two columns.

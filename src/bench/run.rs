@@ -119,7 +119,7 @@ struct Worker {
 impl Worker {
     async fn work(mut self, window: Window) -> Tally {
         let mut tally = Tally::new(window);
-        while let Some(begun) = self.pace.next().await {
+        while let Some(started) = self.pace.next().await {
             let operation = self.generator.next();
             let kind = operation.kind();
             let inserted = match &operation {
@@ -133,12 +133,12 @@ impl Worker {
             }
             self.ended.fetch_add(1, Ordering::Relaxed);
             let failed = result.is_err();
-            self.recorder.ended(begun, ended, !failed);
-            tally.ended(kind, begun, ended, result);
+            self.recorder.ended(started, ended, !failed);
+            tally.ended(kind, started, ended, result);
             if failed {
                 sleep(PAUSE_AFTER_ERROR).await;
             }
-            // An embedded database may never make the task wait. Other tasks must also run.
+            // Calls to an embedded database may never yield, which would starve the other tasks.
             tokio::task::consume_budget().await;
         }
         tally

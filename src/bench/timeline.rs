@@ -81,7 +81,7 @@ pub(super) struct SliceRecorder {
 
 impl SliceRecorder {
     /// Counts a completed operation.
-    pub(super) fn ended(&mut self, begun: Instant, ended: Instant, succeeded: bool) {
+    pub(super) fn ended(&mut self, started: Instant, ended: Instant, succeeded: bool) {
         let Timeline { window, width, .. } = &self.timeline;
         if !window.contains(ended) {
             return;
@@ -93,7 +93,7 @@ impl SliceRecorder {
         }
         if succeeded {
             self.slice.done += 1;
-            self.slice.latencies.add(ended.saturating_duration_since(begun));
+            self.slice.latencies.add(ended.saturating_duration_since(started));
         } else {
             self.slice.errors += 1;
         }

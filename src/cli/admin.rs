@@ -14,7 +14,7 @@ use super::verify_index::VerifyIndex;
 /// The partition of the catalog, which is not in a table that clients can name.
 const CATALOG_GROUP: u64 = 0;
 /// How many partitions are compared at the same time.
-const AT_ONCE: usize = 4;
+const CONCURRENCY: usize = 4;
 /// The timeout for one partition: all of its items are read.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -66,7 +66,7 @@ impl Verify {
         let is_json = self.output.json(Format::Text);
         let count = groups.len();
         let mut compared =
-            stream::iter(groups).map(|group| verify(&transport, group)).buffered(AT_ONCE);
+            stream::iter(groups).map(|group| verify(&transport, group)).buffered(CONCURRENCY);
         let (mut different, mut incomplete) = (0, 0);
         while let Some(partition) = compared.next().await {
             match partition.verdict() {
@@ -74,7 +74,7 @@ impl Verify {
                 Verdict::Different => different += 1,
                 Verdict::Unspecified | Verdict::Incomplete => incomplete += 1,
             }
-            // At once, because the comparison of a large table takes long.
+            // Print each result immediately, because the comparison of a large table takes long.
             if is_json { print(json(&partition))? } else { print(text(&partition))? }
         }
         if different + incomplete == 0 {
@@ -103,7 +103,7 @@ impl Verify {
             let more = partitions_of(connection, transport, &table).await;
             match more {
                 Ok(more) => groups.extend(more),
-                // It has been deleted meanwhile.
+                // The table was deleted in the meantime.
                 Err(error) if self.table.is_none() && error.is_resource_not_found() => {}
                 Err(error) => return Err(connection.failure(error)),
             }
@@ -131,7 +131,7 @@ async fn partitions_of(
     Ok(groups)
 }
 
-/// Compares the replicas of a partition. The reason why that failed is part of the answer.
+/// Compares the replicas of a partition. If that fails, the response contains the reason.
 async fn verify(transport: &GrpcTransport, group: u64) -> VerifyPartitionResponse {
     let compared = transport.verify_partition(group, PARTITION_TIMEOUT).await;
     compared.unwrap_or_else(|error| VerifyPartitionResponse {
@@ -208,9 +208,9 @@ fn text(partition: &VerifyPartitionResponse) -> String {
             }
             Some(_) if partition.verdict() != Verdict::Different => continue,
             Some(sum) => {
-                let doubt = if replica.suspect { ", unlike the majority" } else { "" };
+                let remark = if replica.suspect { ", unlike the majority" } else { "" };
                 format!(
-                    "; node {node} has {} items, checksum {}{doubt}",
+                    "; node {node} has {} items, checksum {}{remark}",
                     replica.item_count,
                     hex(sum)
                 )
@@ -232,7 +232,7 @@ mod tests {
         ReplicaSum { node_id, sum, item_count: 7, size_bytes: 70, why_not, suspect }
     }
 
-    fn told(verdict: Verdict, sums: [Option<u64>; 3]) -> String {
+    fn result_line(verdict: Verdict, sums: [Option<u64>; 3]) -> String {
         let replicas = (1..).zip(sums);
         let replicas = replicas.map(|(node, sum)| replica(node, sum, sum == Some(9)));
         text(&VerifyPartitionResponse {
@@ -249,12 +249,12 @@ mod tests {
     fn a_line_shows_the_comparison_and_the_differing_replicas() {
         let one = "0000000000000001";
         let most = format!("partition 5 of music at log entry 12: 7 items, checksum {one}: ");
-        assert_eq!(told(Verdict::Equal, [Some(1); 3]), format!("{most}equal"));
+        assert_eq!(result_line(Verdict::Equal, [Some(1); 3]), format!("{most}equal"));
         assert_eq!(
-            told(Verdict::Incomplete, [Some(1), None, Some(1)]),
+            result_line(Verdict::Incomplete, [Some(1), None, Some(1)]),
             format!("{most}not all compared; node 2: no answer in time; the others are equal")
         );
-        let different = told(Verdict::Different, [Some(9), Some(1), Some(1)]);
+        let different = result_line(Verdict::Different, [Some(9), Some(1), Some(1)]);
         assert!(
             different.starts_with(&format!("{most}different; node 1 has 7 items")),
             "{different}"

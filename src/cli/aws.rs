@@ -1,4 +1,4 @@
-//! The first command that a user of DynamoDB tries.
+//! The example AWS CLI command that is printed at startup.
 
 /// The command that lists the tables of a node with the AWS CLI, to be copied.
 ///

@@ -68,7 +68,7 @@ pub(crate) async fn run(command: Changes) -> Result<(), Failure> {
         return watch(&command, connection).await;
     }
     let followed = match &command.after {
-        Some(place) => connection.client.follow_from(table, place).await,
+        Some(position) => connection.client.follow_from(table, position).await,
         None => connection.client.follow(table, since).await,
     };
     let mut changes = followed.map_err(|error| connection.failure(error))?;
@@ -100,8 +100,8 @@ pub(crate) async fn run(command: Changes) -> Result<(), Failure> {
 /// Prints items and then their changes.
 async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure> {
     let mut watching = connection.client.watch(&command.table, WatchFrom::Items);
-    if let Some(place) = &command.after {
-        watching = watching.from_place(place);
+    if let Some(position) = &command.after {
+        watching = watching.from_place(position);
     }
     let limit = command.limit.map_or(usize::MAX, |limit| limit as usize);
     let (mut printed, mut quiet) = (0, Quiet::new(&command.table));
@@ -111,7 +111,7 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
     {
         let items = next.items.iter().map(|item| json!({ "item": command.dialect.json(item) }));
         let changes = next.changes.iter().map(|change| as_json(change, command.dialect));
-        // All of them, because no place between them could be continued from.
+        // Print the whole page even past the limit, because a watch can only resume between pages.
         for next in items.chain(changes) {
             show(&next, command.output)?;
             if !command.output.json(Format::Json) {
@@ -121,7 +121,7 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
         }
     }
     match watching.place().filter(|_| printed >= limit) {
-        Some(place) => note(format_args!("To continue, add --items --after '{place}'")),
+        Some(position) => note(format_args!("To continue, add --items --after '{position}'")),
         None => note("The stream was disabled."),
     }
     Ok(())
@@ -130,23 +130,23 @@ async fn watch(command: &Changes, connection: Connection) -> Result<(), Failure>
 /// Prints once that there are no changes at the moment, so that the command does not seem to hang.
 struct Quiet<'a> {
     table: &'a str,
-    is_noted: bool,
+    is_note_printed: bool,
 }
 
 impl<'a> Quiet<'a> {
     const fn new(table: &'a str) -> Self {
-        Self { table, is_noted: false }
+        Self { table, is_note_printed: false }
     }
 
     async fn next<T>(&mut self, next: impl Future<Output = T>) -> T {
         let mut next = std::pin::pin!(next);
-        if self.is_noted {
+        if self.is_note_printed {
             return next.await;
         }
         match tokio::time::timeout(NOTE_AFTER, &mut next).await {
             Ok(next) => next,
             Err(_) => {
-                self.is_noted = true;
+                self.is_note_printed = true;
                 note(format_args!(
                     "Waiting for changes of the table {}. Ctrl-C stops.",
                     self.table

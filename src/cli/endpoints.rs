@@ -53,7 +53,7 @@ pub(crate) fn known(given: &[String]) -> Result<(Vec<String>, &'static str), Fai
     })
 }
 
-/// A client, with what error messages need.
+/// A client, with context for error messages.
 pub(crate) struct Connection {
     pub(crate) client: Client,
     pub(crate) endpoints: Vec<String>,
@@ -86,13 +86,13 @@ impl Connection {
         Self { table: Some(table.to_owned()), ..self }
     }
 
-    /// Turns an error of the database into the command's, with advice.
+    /// Converts a database error to a [`Failure`], with advice.
     pub(crate) fn failure(&self, error: impl Into<stator_client::Error>) -> Failure {
         let advice = "The write may have been applied, or may be applied yet: read the item before you write it again.";
         self.failure_with_advice(error.into(), advice)
     }
 
-    /// Turns an error of a change to a table into the command's, with advice.
+    /// Converts the error of a table change to a [`Failure`], with advice.
     pub(crate) fn table_failure(
         &self,
         error: impl Into<stator_client::Error>,
@@ -115,16 +115,16 @@ impl Connection {
         self.failure_with_advice(error, &advice)
     }
 
-    fn failure_with_advice(&self, error: stator_client::Error, in_doubt: &str) -> Failure {
+    fn failure_with_advice(&self, error: stator_client::Error, uncertain_advice: &str) -> Failure {
         if error.is_uncertain() {
-            return Failure::uncertain(format!("{error}\n{in_doubt}"));
+            return Failure::uncertain(format!("{error}\n{uncertain_advice}"));
         }
-        let asked = || format!("{} (from {})", self.endpoints.join(", "), self.source);
+        let tried_endpoints = || format!("{} (from {})", self.endpoints.join(", "), self.source);
         if error.is_unreachable() {
             return Failure::unavailable(format!(
                 "{error}\nTried {}. Is the database running? Start a node with `stator serve`, or several with `stator cluster`; or give \
                  the address of one with --endpoints.",
-                asked()
+                tried_endpoints()
             ));
         }
         if error.is_unavailable() {
@@ -143,12 +143,12 @@ impl Connection {
         if let Some(advice) = self.expression_advice(&error) {
             return Failure::refused(format!("{error}\n{advice}"));
         }
-        // The words are tonic's, for an HTTP answer that is not one of gRPC.
+        // tonic produces this message for an HTTP response that is not gRPC.
         if error.message().contains("grpc-status header missing") {
             return Failure::refused(format!(
                 "{error}\nTried {}. An HTTP server answers there, but not a node's port for clients. If it is an admin port, use the port \
                  below it.",
-                asked()
+                tried_endpoints()
             ));
         }
         if error.is_throttled() {

@@ -27,18 +27,22 @@ pub(super) fn read(flag: &str, argument: &str) -> Result<Value, Failure> {
             Failure::usage(format!("{flag} @{path}: cannot read the file: {why}"))
         })?,
     };
-    let place = if argument == "-" { "standard input" } else { argument };
+    let location = if argument == "-" { "standard input" } else { argument };
     let is_text = !argument.starts_with('@') && argument != "-";
-    let text = text::decode(bytes).map_err(|why| refused(flag, place, why))?;
+    let text = text::decode(bytes).map_err(|why| refused(flag, location, why))?;
     json::parse(text.as_bytes()).map_err(|error| {
         let cause = cause(&text, is_text.then_some(flag));
         let why = cause.unwrap_or_else(|| error.message().to_owned());
-        if is_text { Failure::usage(format!("{flag}: {why}")) } else { refused(flag, place, why) }
+        if is_text {
+            Failure::usage(format!("{flag}: {why}"))
+        } else {
+            refused(flag, location, why)
+        }
     })
 }
 
-fn refused(flag: &str, place: &str, why: impl std::fmt::Display) -> Failure {
-    Failure::usage(format!("{flag} {place}: {why}"))
+fn refused(flag: &str, location: &str, why: impl std::fmt::Display) -> Failure {
+    Failure::usage(format!("{flag} {location}: {why}"))
 }
 
 fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
@@ -50,7 +54,8 @@ fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Finds the likely cause why a text is not JSON. `flag` is that of a text which was typed, and which may be the name of a file.
+/// Finds the likely cause why a text is not JSON. `flag` is set if the text was typed on the command line, where the user may have meant a
+/// file name.
 fn cause(text: &str, flag: Option<&str>) -> Option<String> {
     let error = serde_json::from_str::<Value>(text).err()?;
     let text_of_line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
@@ -70,10 +75,10 @@ fn cause(text: &str, flag: Option<&str>) -> Option<String> {
             "{text:?} is the name of a file. To read the file, write {flag} @{text}"
         ));
     }
-    let place = format!("line {} column {}", error.line(), error.column());
+    let location = format!("line {} column {}", error.line(), error.column());
     if error.is_eof() {
         return Some(format!(
-            "not JSON: it ends too early, at {place}: a closing quote or bracket is missing"
+            "not JSON: it ends too early, at {location}: a closing quote or bracket is missing"
         ));
     }
     match found? {
@@ -83,9 +88,11 @@ fn cause(text: &str, flag: Option<&str>) -> Option<String> {
         | '\u{2032}'
         | '\u{2033}'
         | '\u{ff02}') => Some(format!(
-            "not JSON: {quote} at {place} is a typographic quote; JSON needs the straight one, \""
+            "not JSON: {quote} at {location} is a typographic quote; JSON needs the straight one, \""
         )),
-        '\'' => Some(format!("not JSON: single quote at {place}; JSON needs double quotes (\")")),
+        '\'' => {
+            Some(format!("not JSON: single quote at {location}; JSON needs double quotes (\")"))
+        }
         letter if letter.is_alphabetic() && error.is_syntax() => Some(format!(
             "not JSON: {error}. Names and texts need double quotes; in a shell, put single quotes around all of it, as in '{{\"artist\": \"a\"}}'"
         )),
@@ -114,7 +121,7 @@ mod tests {
             ("{\"a\": 'b'}", "JSON needs double quotes"),
             ("{artist: a}", "in a shell, put single quotes around all of it"),
             ("{\"artist\": a}", "in a shell, put single quotes around all of it"),
-            // These quotes are part of a text: the fault is another one.
+            // The typographic quote is inside a string, so it is not the cause.
             ("{\"a\": \"it\u{2019}s\" 1}", "expected `,` or `}`"),
             ("{\"a\": 1,}", "trailing comma"),
             ("{\"a\": 1", "it ends too early"),

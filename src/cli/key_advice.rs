@@ -6,7 +6,7 @@ use stator_model::schema::{KeyAttribute, KeySchema};
 use super::endpoints::Connection;
 use super::output::Failure;
 
-/// Turns an error of a request with a key or an item into the command's. If that does not fit the table's primary key, the message says so.
+/// Converts a request's error to a [`Failure`]. If the request's key or item does not fit the table's primary key, the message says so.
 pub(super) async fn failure(
     connection: &Connection,
     table: &str,
@@ -18,7 +18,7 @@ pub(super) async fn failure(
     if !is_validation {
         return failure;
     }
-    // Only an error message depends on it, so it may fail.
+    // Ignore a failure: the schema only improves the error message.
     let found = connection.client.describe_table().table_name(table).send().await;
     let advice = found.ok().and_then(|found| explain(table, &found.table.key_schema, flag, given));
     match advice {
@@ -84,10 +84,10 @@ mod tests {
                 "the attribute song, which is not part of the key",
             ),
         ] {
-            let told = explained("--key", &given).expect("explained");
+            let message = explained("--key", &given).expect("explained");
             assert!(
-                told.contains(part) && told.ends_with("music is artist:S and year:N."),
-                "{told}"
+                message.contains(part) && message.ends_with("music is artist:S and year:N."),
+                "{message}"
             );
         }
         let item = [("artist", text.clone()), ("year", number), ("song", text)];

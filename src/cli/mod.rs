@@ -37,7 +37,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use self::output::{Failure, complain};
+use self::output::{Failure, print_error};
 
 #[cfg(test)]
 mod tests;
@@ -158,12 +158,12 @@ fn run(command: Command) -> Result<(), Failure> {
 /// Reports why there is no command to run: an invalid command line, or one that asks for help.
 fn not_run(error: &clap::Error) -> ExitCode {
     match error.kind() {
-        // If this cannot be printed, nothing can.
+        // Ignore a failure to print, because it could not be reported either.
         ErrorKind::DisplayHelp
         | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
         | ErrorKind::DisplayVersion => drop(error.print()),
-        // In one line, as an invalid setting from anywhere else.
-        _ => complain(&stator_server::config::one_line(error)),
+        // Print one line, as for any other invalid setting.
+        _ => print_error(&stator_server::config::one_line(error)),
     }
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }

@@ -53,7 +53,7 @@ impl Failure {
     /// Prints the error.
     pub(crate) fn report(&self) -> ExitCode {
         if !self.text.is_empty() {
-            complain(&self.text);
+            print_error(&self.text);
         }
         ExitCode::from(self.code)
     }
@@ -120,9 +120,9 @@ impl Question {
             )));
         }
         let mut answer = String::new();
-        let asked = write!(questions, "{} [y/N] ", self.text);
-        let asked = asked.and_then(|()| questions.flush());
-        asked.and_then(|()| answers.read_line(&mut answer)).map_err(Failure::refused)?;
+        let prompted = write!(questions, "{} [y/N] ", self.text);
+        let prompted = prompted.and_then(|()| questions.flush());
+        prompted.and_then(|()| answers.read_line(&mut answer)).map_err(Failure::refused)?;
         if matches!(answer.trim(), "y" | "Y" | "yes") {
             return Ok(());
         }
@@ -133,7 +133,7 @@ impl Question {
 }
 
 /// Prints an error on standard error.
-pub(crate) fn complain(text: &str) {
+pub(crate) fn print_error(text: &str) {
     // If this fails, the exit code still shows the error.
     let _ = writeln!(io::stderr().lock(), "error: {text}");
 }
@@ -144,7 +144,7 @@ pub(crate) fn note(text: impl fmt::Display) {
 }
 
 /// Prints a line of a long-running process, which must not end if its output is closed.
-pub(crate) fn say(text: impl fmt::Display) {
+pub(crate) fn print_status(text: impl fmt::Display) {
     let mut stdout = io::stdout().lock();
     let _ = writeln!(stdout, "{text}").and_then(|()| stdout.flush());
 }

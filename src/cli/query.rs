@@ -50,7 +50,7 @@ pub(crate) struct Scan {
     read: Read,
 }
 
-/// The flags of both.
+/// The flags that `query` and `scan` share.
 #[derive(Debug, clap::Args)]
 struct Read {
     /// Read this index instead of the table

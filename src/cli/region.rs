@@ -106,9 +106,11 @@ pub(crate) async fn run(region: Region) -> Result<(), Failure> {
 async fn shared(connection: &Connection, region: &str) -> Result<Vec<String>, Failure> {
     let mut shared = Vec::new();
     for table in names(connection).await? {
-        let told = connection.client.describe_table().table_name(&table).send().await;
-        let is_in = match told {
-            Ok(told) => told.table.replicas.iter().any(|replica| replica.region_name == region),
+        let described = connection.client.describe_table().table_name(&table).send().await;
+        let is_in = match described {
+            Ok(described) => {
+                described.table.replicas.iter().any(|replica| replica.region_name == region)
+            }
             Err(error) if error.is_resource_not_found() => false,
             Err(error) => return Err(connection.failure(error)),
         };

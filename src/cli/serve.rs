@@ -11,8 +11,8 @@ use stator_server::{Node, Sockets, telemetry};
 
 use super::aws;
 use super::cluster::check_data_dir;
-use super::output::{Failure, say};
-use super::stop::{Asker, Stop};
+use super::output::{Failure, print_status};
+use super::stop::{Stop, StopSource};
 
 /// How long a node may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -92,36 +92,36 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let sockets = Sockets::bind(&config).await.map_err(Failure::refused)?;
     let node = tokio::select! {
         node = Node::serve(config, sockets) => node.map_err(Failure::refused)?,
-        _ = stop.asked() => return Ok(()),
+        _ = stop.requested() => return Ok(()),
     };
     let line = ready_line(&node);
     if !serve.json {
         if let Some(former) = node.former_engine() {
-            say(format_args!(
+            print_status(format_args!(
                 "rebuilding the engine from the other nodes; the old one is kept in {}",
                 former.display()
             ));
         }
-        say(format_args!("node {} listens on {}", line.node, line.endpoint));
+        print_status(format_args!("node {} listens on {}", line.node, line.endpoint));
         if let Some(admin) = &line.admin {
-            say(format_args!("admin port: {admin}"));
+            print_status(format_args!("admin port: {admin}"));
         }
         let endpoint = line.http.as_ref().unwrap_or(&line.endpoint);
-        say(format_args!(
+        print_status(format_args!(
             "To list tables with the AWS CLI, run: {}",
             aws::list_tables(endpoint, has_keys)
         ));
     }
     let ended = tokio::select! {
         why = node.failed() => Err(Failure::refused(format_args!("the node has failed: {why}"))),
-        who = stop.asked() => Ok(who),
+        source = stop.requested() => Ok(source),
         never = report_ready(&node, &line, serve.json) => match never {},
     };
-    if let Ok(who) = &ended {
-        tracing::info!("stopping: requested by {who}");
+    if let Ok(source) = &ended {
+        tracing::info!("stopping: requested by {source}");
     }
     stop.no_later_than(STOP_TIMEOUT);
-    if matches!(ended, Ok(Asker::Supervisor)) {
+    if matches!(ended, Ok(StopSource::Supervisor)) {
         // The other nodes stop as well.
         node.shutdown_with_cluster().await;
         if let Some(dir) = serve.temporary {
@@ -160,9 +160,9 @@ async fn report_ready(node: &Node, line: &ReadyLine, json: bool) -> Infallible {
     }
     if json {
         // Numbers and texts can always be written as JSON.
-        say(serde_json::to_string(line).unwrap_or_default());
+        print_status(serde_json::to_string(line).unwrap_or_default());
     } else {
-        say("ready");
+        print_status("ready");
     }
     std::future::pending().await
 }

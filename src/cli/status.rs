@@ -57,31 +57,31 @@ impl EndpointAnswer {
 pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     let connection = status.endpoints.connect()?;
     let is_json = status.output.json(Format::Text);
-    // Each endpoint on its own: if none of them knows the cluster, it still helps to know which are running.
-    let asked = connection.endpoints.iter().map(|endpoint| ask(endpoint.clone()));
-    let asked = join_all(asked).await;
-    let asked_json: Vec<_> = asked.iter().map(EndpointAnswer::json).collect();
-    if let Some(cluster) = asked.iter().find_map(|asked| asked.answer.as_ref().ok()) {
-        for silent in asked.iter().filter(|asked| asked.answer.is_err()) {
+    // Query each endpoint separately: if none of them knows the cluster, it still helps to know which are running.
+    let polled = connection.endpoints.iter().map(|endpoint| poll_endpoint(endpoint.clone()));
+    let polled = join_all(polled).await;
+    let polled_json: Vec<_> = polled.iter().map(EndpointAnswer::json).collect();
+    if let Some(cluster) = polled.iter().find_map(|polled| polled.answer.as_ref().ok()) {
+        for silent in polled.iter().filter(|polled| polled.answer.is_err()) {
             note(format_args!("{} {}", silent.endpoint, silent.state()));
         }
-        if is_json { json(cluster, &asked_json) } else { text(cluster) }?;
+        if is_json { json(cluster, &polled_json) } else { text(cluster) }?;
         return match cluster.catalog_leader_node_id {
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
     }
     let reached =
-        |asked: &&EndpointAnswer| asked.answer.as_ref().is_err_and(|why| !why.is_unreachable());
-    let some = asked.iter().find(reached).or_else(|| asked.first());
-    let error = some.and_then(|asked| asked.answer.as_ref().err());
+        |polled: &&EndpointAnswer| polled.answer.as_ref().is_err_and(|why| !why.is_unreachable());
+    let some = polled.iter().find(reached).or_else(|| polled.first());
+    let error = some.and_then(|polled| polled.answer.as_ref().err());
     match error {
         Some(error) if error.is_unavailable() && !error.is_unreachable() => {
             if is_json {
-                print(json!({ "asked": asked_json }))?;
+                print(json!({ "asked": polled_json }))?;
             } else {
                 let heads = ["ENDPOINT", "STATE"].map(str::to_owned);
-                let rows = asked.iter().map(|asked| [asked.endpoint.clone(), asked.state()]);
+                let rows = polled.iter().map(|polled| [polled.endpoint.clone(), polled.state()]);
                 print_columns(&std::iter::once(heads).chain(rows).collect::<Vec<_>>())?;
             }
             Err(Failure::unavailable(NO_CATALOG))
@@ -92,7 +92,7 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
 }
 
 /// Asks the node at an endpoint.
-async fn ask(endpoint: String) -> EndpointAnswer {
+async fn poll_endpoint(endpoint: String) -> EndpointAnswer {
     let answer = match GrpcTransport::builder().endpoint(&endpoint).build() {
         Ok(transport) => transport.describe_cluster().await,
         Err(error) => Err(error),
@@ -109,7 +109,7 @@ const fn liveness(liveness: Liveness) -> &'static str {
     }
 }
 
-fn json(cluster: &DescribeClusterResponse, asked: &[serde_json::Value]) -> Result<(), Failure> {
+fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Result<(), Failure> {
     let nodes = cluster.nodes.iter().map(|node| {
         json!({
             "node": node.node_id,
@@ -127,7 +127,7 @@ fn json(cluster: &DescribeClusterResponse, asked: &[serde_json::Value]) -> Resul
     });
     print(json!({
         "cluster_id": cluster.cluster_id,
-        "asked": asked,
+        "asked": polled,
         "answered_by": cluster.answering_node_id,
         "catalog_leader": cluster.catalog_leader_node_id,
         "format_version": cluster.format_version,
@@ -217,7 +217,7 @@ fn difference(partition: &PartitionDescription) -> Option<String> {
     let suspects = partition.replicas.iter().filter(|replica| replica.suspect);
     let suspects: Vec<String> =
         suspects.map(|replica| format!("node {}", replica.node_id)).collect();
-    let who = match &suspects[..] {
+    let detail = match &suspects[..] {
         [] => "there is no majority to tell which one is right".to_owned(),
         suspects => format!(
             "{} has other data than the majority, and does not serve this partition. Rebuild its engine: restart the node once with \
@@ -225,10 +225,10 @@ fn difference(partition: &PartitionDescription) -> Option<String> {
             suspects.join(", ")
         ),
     };
-    Some(format!("ALARM: the replicas of partition {group} of {table_name} differ: {who}"))
+    Some(format!("ALARM: the replicas of partition {group} of {table_name} differ: {detail}"))
 }
 
-/// The clocks that are wrong, a line each, and what follows if too many are.
+/// Returns a line for each node with a wrong clock, and a warning if no majority of the clocks agrees.
 fn clocks(cluster: &DescribeClusterResponse) -> Vec<String> {
     let than = if cluster.clocks_disagree {
         format!("that of node {}", cluster.answering_node_id)

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-use super::output::complain;
+use super::output::print_error;
 
 /// Signals within this time count as one.
-const ONCE: Duration = Duration::from_millis(500);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// The source of a request to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Asker {
+pub(crate) enum StopSource {
     /// Ctrl-C.
     Interrupt,
     /// SIGTERM.
@@ -23,7 +23,7 @@ pub(crate) enum Asker {
     Supervisor,
 }
 
-impl Asker {
+impl StopSource {
     /// The exit code of a command that was stopped before its end: the one that shells show for a signal.
     pub(crate) const fn exit_code(self) -> i32 {
         match self {
@@ -34,7 +34,7 @@ impl Asker {
     }
 }
 
-impl fmt::Display for Asker {
+impl fmt::Display for StopSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Interrupt => "Ctrl-C (SIGINT)",
@@ -63,7 +63,7 @@ impl Stop {
     }
 
     /// Waits until the process is asked to stop.
-    pub(crate) async fn asked(&mut self) -> Asker {
+    pub(crate) async fn requested(&mut self) -> StopSource {
         let parent = async {
             match &mut self.parent {
                 // A message and a dropped sender both mean that the pipe has closed.
@@ -72,9 +72,9 @@ impl Stop {
             }
         };
         tokio::select! {
-            _ = self.interrupt.recv() => Asker::Interrupt,
-            _ = self.terminate.recv() => Asker::Terminate,
-            () = parent => Asker::Supervisor,
+            _ = self.interrupt.recv() => StopSource::Interrupt,
+            _ = self.terminate.recv() => StopSource::Terminate,
+            () = parent => StopSource::Supervisor,
         }
     }
 
@@ -83,22 +83,22 @@ impl Stop {
         drop(self);
         tokio::spawn(async {
             // Some programs signal a process and then its whole group, as `timeout` does.
-            tokio::time::sleep(ONCE).await;
+            tokio::time::sleep(SIGNAL_DEBOUNCE).await;
             let Ok(mut again) = Self::listen(false) else { return };
-            let who = again.asked().await;
-            complain(&format!("{who} again: stopping at once"));
+            let source = again.requested().await;
+            print_error(&format!("{source} again: stopping at once"));
             std::process::exit(1);
         });
-        // A thread, because all threads of the runtime may hang.
+        // Use a separate thread, because all threads of the runtime may hang.
         std::thread::spawn(move || {
             std::thread::sleep(limit);
-            complain("the process did not stop in time: stopping at once");
+            print_error("the process did not stop in time: stopping at once");
             std::process::exit(1);
         });
     }
 }
 
-/// Reads in a thread of its own: a blocked thread of the runtime would keep that from stopping.
+/// Reads in a thread of its own: a blocked thread of the runtime would keep the runtime from stopping.
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (ended, end) = oneshot::channel();
     std::thread::Builder::new().name("parent-pipe".to_owned()).spawn(move || {

@@ -280,14 +280,14 @@ impl Update {
         if !self.wait {
             return show(&changed.table, self.output);
         }
-        let (begun, mut is_noted) = (Instant::now(), false);
+        let (started, mut is_note_printed) = (Instant::now(), false);
         loop {
             let table = describe(&connection, &self.table).await?;
             if is_settled(&table) {
                 return show(&table, self.output);
             }
-            if !is_noted && begun.elapsed() > NOTE_AFTER {
-                is_noted = true;
+            if !is_note_printed && started.elapsed() > NOTE_AFTER {
+                is_note_printed = true;
                 note_regions(&table);
             }
             tokio::time::sleep(POLL_EVERY).await;
@@ -318,8 +318,8 @@ pub(crate) async fn describe(
     connection: &Connection,
     table: &str,
 ) -> Result<TableDescription, Failure> {
-    let told = connection.client.describe_table().table_name(table).send().await;
-    Ok(told.map_err(|error| connection.failure(error))?.table)
+    let described = connection.client.describe_table().table_name(table).send().await;
+    Ok(described.map_err(|error| connection.failure(error))?.table)
 }
 
 /// Says what a table waits for while it is added to a region or removed from one.

@@ -96,7 +96,7 @@ pub(crate) struct Substitutions {
 }
 
 impl Substitutions {
-    /// Only names.
+    /// Creates placeholders with names and no values.
     pub(crate) const fn of_names(names: Option<String>) -> Self {
         Self { names, values: None }
     }

@@ -40,20 +40,20 @@ fn every_workload_has_its_operations() {
         ("f", &["read", "read_modify_write"]),
         ("churn", &["read", "put", "delete"]),
     ] {
-        let found = run(&["--workload", workload]);
-        assert_eq!(found["workload"], json!(workload));
-        assert_eq!(found["errors"], json!(0), "{found}");
+        let report = run(&["--workload", workload]);
+        assert_eq!(report["workload"], json!(workload));
+        assert_eq!(report["errors"], json!(0), "{report}");
         // Reads only miss records in workloads that delete some.
-        let is_missed = found["missing"].as_u64().is_some_and(|missing| missing > 0);
-        assert_eq!(is_missed, workload == "churn", "{found}");
-        assert_eq!(found["load"]["records"], json!(200), "{found}");
-        let done = found["by_operation"].as_object().expect("kinds of operations");
+        let is_missed = report["missing"].as_u64().is_some_and(|missing| missing > 0);
+        assert_eq!(is_missed, workload == "churn", "{report}");
+        assert_eq!(report["load"]["records"], json!(200), "{report}");
+        let done = report["by_operation"].as_object().expect("kinds of operations");
         let mut done: Vec<&str> = done.keys().map(String::as_str).collect();
         done.sort_unstable();
         let mut kinds = kinds.to_vec();
         kinds.sort_unstable();
-        assert_eq!(done, kinds, "{workload}: {found}");
-        assert!(found["operations"].as_u64().is_some_and(|done| done > 0), "{found}");
+        assert_eq!(done, kinds, "{workload}: {report}");
+        assert!(report["operations"].as_u64().is_some_and(|done| done > 0), "{report}");
     }
 }
 
@@ -68,41 +68,41 @@ fn the_api_of_dynamodb_is_measured_over_http() {
         ("churn", ["delete", "put"]),
     ] {
         let target = ["--target", "dynamodb", "--endpoints", node.database.endpoints()];
-        let found = run_in(&dir, &[&target[..], &["--workload", workload]].concat());
-        assert_eq!(found["errors"], json!(0), "{found}");
+        let report = run_in(&dir, &[&target[..], &["--workload", workload]].concat());
+        assert_eq!(report["errors"], json!(0), "{report}");
         for kind in kinds {
-            let done = found["by_operation"][kind]["count"].as_u64();
-            assert!(done.is_some_and(|done| done > 0), "{workload}: {found}");
+            let done = report["by_operation"][kind]["count"].as_u64();
+            assert!(done.is_some_and(|done| done > 0), "{workload}: {report}");
         }
-        let is_missed = found["missing"].as_u64().is_some_and(|missing| missing > 0);
-        assert_eq!(is_missed, workload == "churn", "{found}");
+        let is_missed = report["missing"].as_u64().is_some_and(|missing| missing > 0);
+        assert_eq!(is_missed, workload == "churn", "{report}");
     }
 }
 
 #[test]
-fn operations_at_fixed_times_are_counted() {
-    let found = run(&["--workload", "get", "--rate", "50"]);
-    assert_eq!(found["settings"]["rate"], json!(50.0));
-    let count = |name: &str| found[name].as_u64().expect("a number");
-    assert_eq!(found["errors"], json!(0));
+fn operations_at_a_fixed_rate_are_counted() {
+    let report = run(&["--workload", "get", "--rate", "50"]);
+    assert_eq!(report["settings"]["rate"], json!(50.0));
+    let count = |name: &str| report[name].as_u64().expect("a number");
+    assert_eq!(report["errors"], json!(0));
     // Operations that were due but not done at the end are counted, too. The end of the second can be counted either
     // way.
     let due = count("operations") + count("backlog");
-    assert!((1..=51).contains(&due), "{found}");
+    assert!((1..=51).contains(&due), "{report}");
 }
 
 #[test]
 fn the_echo_server_ends_with_the_benchmark() {
     let dir = directory();
     for (workload, kind) in [("put", "put"), ("get", "read"), ("get-eventual", "read")] {
-        let found = run_in(&dir, &["--target", "echo", "--workload", workload]);
-        assert_eq!((&found["errors"], &found["missing"]), (&json!(0), &json!(0)), "{found}");
-        assert!(found["by_operation"][kind]["count"].as_u64().is_some_and(|done| done > 0));
+        let report = run_in(&dir, &["--target", "echo", "--workload", workload]);
+        assert_eq!((&report["errors"], &report["missing"]), (&json!(0), &json!(0)), "{report}");
+        assert!(report["by_operation"][kind]["count"].as_u64().is_some_and(|done| done > 0));
         // The cost is that of the echo's own process, which has ended.
-        let processes = found["each_pid_cpu_us_per_op"].as_object().expect("processes");
+        let processes = report["each_pid_cpu_us_per_op"].as_object().expect("processes");
         let pids: Vec<u64> = processes.keys().map(|pid| pid.parse().expect("a number")).collect();
-        assert_eq!(pids.len(), 1, "{found}");
-        assert!(eventually(|| !runs(pids[0])), "{found}");
+        assert_eq!(pids.len(), 1, "{report}");
+        assert!(eventually(|| !runs(pids[0])), "{report}");
     }
     let mut command = program(dir.path());
     command.args(["bench", "--target", "echo", "--workload", "a"]);
@@ -110,17 +110,17 @@ fn the_echo_server_ends_with_the_benchmark() {
 }
 
 #[test]
-fn a_run_writes_a_page() {
+fn a_run_writes_an_html_report() {
     let dir = directory();
     let page = ["--target", "embedded", "--engine", "memory", "--report", "run.html"];
-    let found = run_in(&dir, &page);
+    let report = run_in(&dir, &page);
     let html = std::fs::read_to_string(dir.path().join("run.html")).expect("written");
     assert_eq!((html.matches("<svg").count(), html.matches("</html>").count()), (4, 1));
     let done = |slice: &Value| slice["ops_per_sec"].as_f64().expect("a rate");
-    let slices = found["timeline"]["slices"].as_array().expect("slices");
-    let width = found["timeline"]["slice_seconds"].as_f64().expect("a length");
+    let slices = report["timeline"]["slices"].as_array().expect("slices");
+    let width = report["timeline"]["slice_seconds"].as_f64().expect("a length");
     // The slices add up to the total.
     let sum = slices.iter().map(done).sum::<f64>() * width;
-    let all = found["operations"].as_f64().expect("a number");
+    let all = report["operations"].as_f64().expect("a number");
     assert!((sum - all).abs() < 1.0, "{sum} of {all}");
 }

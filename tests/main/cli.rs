@@ -35,26 +35,26 @@ fn a_table_is_created_listed_described_and_deleted() {
     assert_eq!(database.run(&["table", "list"]).ok(), "music\nother\n");
     let names = database.run(&["table", "list", "--output", "json"]).json();
     assert_eq!(names, json!(["music", "other"]));
-    let told = database.run(&["table", "describe", "other", "--output", "json"]).json();
-    assert_eq!(told["key"], json!("n:N"));
-    assert_eq!(told["sort"], json!(null));
-    assert_eq!(told["partitions"], json!(2));
+    let output = database.run(&["table", "describe", "other", "--output", "json"]).json();
+    assert_eq!(output["key"], json!("n:N"));
+    assert_eq!(output["sort"], json!(null));
+    assert_eq!(output["partitions"], json!(2));
 
     let protect =
         |on| ["table", "update", "other", "--deletion-protection", on, "--output", "json"];
-    let told = database.run(&protect("true")).json();
-    assert_eq!(told["deletion_protection"], json!(true));
+    let output = database.run(&protect("true")).json();
+    assert_eq!(output["deletion_protection"], json!(true));
     let refused = database.run(&["table", "delete", "other", "--yes"]).refused(1);
     assert!(refused.contains("stator table update other --deletion-protection false"), "{refused}");
-    let told = database.run(&protect("false")).json();
-    assert_eq!(told["deletion_protection"], json!(false));
+    let output = database.run(&protect("false")).json();
+    assert_eq!(output["deletion_protection"], json!(false));
 
     assert!(database.run(&["table", "delete", "other"]).refused(2).contains("--yes"));
     assert_eq!(database.run(&["table", "list"]).ok(), "music\nother\n");
     database.run(&["table", "delete", "other", "--yes"]).ok();
     assert!(eventually(|| database.run(&["table", "list"]).ok() == "music\n"));
-    let gone = database.run(&["table", "describe", "other"]).refused(1);
-    assert!(gone.contains("ResourceNotFoundException") && gone.contains("stator table list"));
+    let error = database.run(&["table", "describe", "other"]).refused(1);
+    assert!(error.contains("ResourceNotFoundException") && error.contains("stator table list"));
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn a_single_node_verifies_its_data() {
     let node = music();
     put(&node.database, &json!({ "artist": "a", "song": "x" }));
     let verify = |more: &[&str]| node.database.run(&[&["admin", "verify"], more].concat());
-    let told = verify(&[]).ok();
+    let output = verify(&[]).ok();
     assert!(
-        told.contains("1 items, checksum ") && told.ends_with("5 partitions, all equal\n"),
-        "{told}"
+        output.contains("1 items, checksum ") && output.ends_with("5 partitions, all equal\n"),
+        "{output}"
     );
     assert_eq!(verify(&["music", "--output", "json"]).lines().len(), 4);
     assert!(verify(&["other"]).refused(1).contains("ResourceNotFoundException"));
@@ -93,8 +93,8 @@ fn items_that_do_not_fit_an_index_are_kept_and_reloaded() {
         "{refused}"
     );
     // The partitions of the catalog, the table and the index.
-    let told = database.run(&["admin", "verify"]).ok();
-    assert!(told.ends_with("9 partitions, all equal\n"), "{told}");
+    let output = database.run(&["admin", "verify"]).ok();
+    assert!(output.ends_with("9 partitions, all equal\n"), "{output}");
     let dump = database.run(&["dump", "music"]).ok();
     let loaded = database.run_with(&["load", "copy"], &dump);
     assert_eq!(loaded.code, Some(0), "{}", loaded.err);
@@ -119,12 +119,12 @@ fn printing_items_and_changes_can_be_continued() {
     put(database, &json!({ "artist": "a", "song": "x" }));
     let changes = ["changes", "music", "--items", "--limit", "1", "--output", "json"];
     let first = database.run(&changes);
-    let (_, place) = first.err.split_once("--after '").expect("where to go on");
-    let place = place.trim_end().trim_end_matches('\'').to_owned();
+    let (_, position) = first.err.split_once("--after '").expect("a hint on how to continue");
+    let position = position.trim_end().trim_end_matches('\'').to_owned();
     assert_eq!(first.json()["item"], json!({ "artist": "a", "song": "x" }));
     put(database, &json!({ "artist": "a", "song": "y" }));
-    let second = database.run(&[&changes[..], &["--after", &place]].concat()).lines();
-    assert!(second.iter().any(|told| told["keys"]["song"] == json!("y")), "{second:?}");
+    let second = database.run(&[&changes[..], &["--after", &position]].concat()).lines();
+    assert!(second.iter().any(|output| output["keys"]["song"] == json!("y")), "{second:?}");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_global_index_is_compared_with_its_table() {
 }
 
 #[test]
-fn an_item_is_put_got_updated_and_deleted() {
+fn an_item_is_written_read_updated_and_deleted() {
     let node = music();
     let database = &node.database;
     let key = r#"{"artist":"a","song":"x"}"#;
@@ -188,8 +188,11 @@ fn an_item_is_put_got_updated_and_deleted() {
         ]
         .concat(),
     );
-    let told = refused.refused(1);
-    assert!(told.contains("ConditionalCheckFailedException") && told.contains("1972"), "{told}");
+    let output = refused.refused(1);
+    assert!(
+        output.contains("ConditionalCheckFailedException") && output.contains("1972"),
+        "{output}"
+    );
 
     let delete = ["item", "delete", "music", "--key", key];
     let old = database.run(&[delete.as_slice(), &["--return", "all-old"]].concat()).json();
@@ -212,7 +215,7 @@ fn typed_json_has_types_that_plain_json_lacks() {
 }
 
 #[test]
-fn queries_and_scans_print_a_line_an_item() {
+fn queries_and_scans_print_one_item_per_line() {
     let node = music();
     let database = &node.database;
     for song in ["a", "b", "c", "d"] {
@@ -224,8 +227,8 @@ fn queries_and_scans_print_a_line_an_item() {
         lines.iter().map(|line| line["song"].as_str().expect("a song").to_owned()).collect()
     };
     let query = |more: &[&str]| {
-        let whole = ["query", "music", "--key-condition", "artist = :a"];
-        songs(&[whole.as_slice(), more].concat())
+        let base = ["query", "music", "--key-condition", "artist = :a"];
+        songs(&[base.as_slice(), more].concat())
     };
     let one = ["--values", r#"{":a":"one"}"#];
     assert_eq!(query(&one), ["a", "b", "c", "d"]);
@@ -235,7 +238,7 @@ fn queries_and_scans_print_a_line_an_item() {
 
     let limited = [&["query", "music", "--key-condition", "artist = :a"], &one[..]].concat();
     let limited = database.run(&[&limited[..], &["--limit", "3"]].concat());
-    let (_, next) = limited.err.split_once("--start-key '").expect("where to go on");
+    let (_, next) = limited.err.split_once("--start-key '").expect("a hint on how to continue");
     let next = next.trim_end().trim_end_matches('\'').to_owned();
     assert_eq!(query(&[&one[..], &["--start-key", &next]].concat()), ["d"]);
 
@@ -253,17 +256,21 @@ fn queries_and_scans_print_a_line_an_item() {
 }
 
 #[test]
-fn the_status_of_a_node_alone() {
+fn status_describes_a_single_node() {
     let node = music();
-    let told = node.database.run(&["status", "--output", "json"]).json();
-    assert_eq!(told["catalog_leader"], json!(1));
-    assert_eq!(told["nodes"].as_array().map(Vec::len), Some(1));
-    assert_eq!(told["nodes"][0]["liveness"], json!("alive"));
-    assert_eq!(told["nodes"][0]["partitions_led"], json!(5), "the table's and the catalog");
-    let partitions = told["partitions"].as_array().expect("partitions");
+    let output = node.database.run(&["status", "--output", "json"]).json();
+    assert_eq!(output["catalog_leader"], json!(1));
+    assert_eq!(output["nodes"].as_array().map(Vec::len), Some(1));
+    assert_eq!(output["nodes"][0]["liveness"], json!("alive"));
+    assert_eq!(
+        output["nodes"][0]["partitions_led"],
+        json!(5),
+        "four of the table, and the catalog"
+    );
+    let partitions = output["partitions"].as_array().expect("partitions");
     assert_eq!(partitions.len(), 5);
     let replica = json!([{ "node": 1, "behind": 0, "lacking": false, "suspect": false }]);
-    assert!(partitions.iter().all(|told| told["leader"] == 1 && told["replicas"] == replica));
+    assert!(partitions.iter().all(|output| output["leader"] == 1 && output["replicas"] == replica));
     let text = node.database.run(&["status"]).ok();
     assert!(text.contains("5 partitions, all with a leader"), "{text}");
     assert!(text.contains("alive") && text.starts_with("cluster "), "{text}");
@@ -293,7 +300,7 @@ fn the_name_of_a_deleted_table_is_free_after_waiting() {
 }
 
 #[test]
-fn setting_the_current_expiry_again_is_no_error() {
+fn setting_the_same_expiry_again_succeeds() {
     let node = music();
     let ttl = |more: &[&str]| {
         let ttl = ["table", "ttl", "music", "--output", "json"];

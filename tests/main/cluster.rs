@@ -33,8 +33,8 @@ impl Cluster {
 
     #[track_caller]
     fn start_in(dir: TempDir, arguments: &[&str]) -> Self {
-        let whole = [&["--base-port", "0"], arguments].concat();
-        let supervisor = Running::start(cluster(dir.path(), &whole));
+        let all_arguments = [&["--base-port", "0"], arguments].concat();
+        let supervisor = Running::start(cluster(dir.path(), &all_arguments));
         let endpoints = texts(&supervisor.ready["endpoints"]).join(",");
         Self { supervisor, database: Database::at(endpoints), dir }
     }
@@ -49,8 +49,8 @@ impl Cluster {
 
     /// Reads `cluster.json`.
     fn record(&self) -> Value {
-        let text = fs::read(self.data().join("cluster.json")).expect("the record is there");
-        serde_json::from_slice(&text).expect("and whole")
+        let text = fs::read(self.data().join("cluster.json")).expect("cluster.json exists");
+        serde_json::from_slice(&text).expect("valid JSON")
     }
 
     fn create_table(&self) {
@@ -102,8 +102,8 @@ fn a_killed_node_is_restarted_while_the_cluster_serves() {
     }));
     assert_eq!(now[1..], [json!(pids[1]), json!(pids[2])]);
     let alive = || {
-        let told = cluster.database.run(&["status", "--output", "json"]).json();
-        let nodes = told["nodes"].as_array().expect("nodes");
+        let output = cluster.database.run(&["status", "--output", "json"]).json();
+        let nodes = output["nodes"].as_array().expect("nodes");
         assert_eq!(nodes.len(), 3);
         nodes.iter().all(|node| node["liveness"] == json!("alive") && node["replicas"] == json!(5))
     };
@@ -112,15 +112,15 @@ fn a_killed_node_is_restarted_while_the_cluster_serves() {
     // The restarted node has the same data as the others.
     let verify = |more: &[&str]| cluster.database.run(&[&["admin", "verify"], more].concat());
     let verified = |more: &[&str]| {
-        let mut told = None;
-        eventually(|| told.insert(verify(more)).code == Some(0));
-        told.expect("it was asked")
+        let mut output = None;
+        eventually(|| output.insert(verify(more)).code == Some(0));
+        output.expect("the command ran")
     };
     assert!(verified(&[]).ok().ends_with("5 partitions, all equal\n"));
-    let told = verified(&["music", "--output", "json"]).lines();
+    let output = verified(&["music", "--output", "json"]).lines();
     let items = |of: &Value| of["replicas"][0]["items"].as_u64().expect("a number");
-    assert_eq!((told.len(), told.iter().map(items).sum::<u64>()), (4, 20), "{told:?}");
-    for partition in &told {
+    assert_eq!((output.len(), output.iter().map(items).sum::<u64>()), (4, 20), "{output:?}");
+    for partition in &output {
         let sums = partition["replicas"].as_array().expect("replicas");
         assert!(sums.len() == 3 && sums.iter().all(|it| it["sum"] == sums[0]["sum"]), "{sums:?}");
         assert_eq!(partition["verdict"], json!("equal"));
@@ -131,10 +131,11 @@ fn a_killed_node_is_restarted_while_the_cluster_serves() {
     signal(pids[1], Signal::KILL);
     cluster.put("at the end");
     assert_eq!(cluster.count(), json!(21));
-    let told = verify(&["music"]);
-    assert!(told.out.contains("not all compared; node 2: "), "{told:?}");
+    let output = verify(&["music"]);
+    assert!(output.out.contains("not all compared; node 2: "), "{output:?}");
     assert!(
-        told.refused(1)
+        output
+            .refused(1)
             .contains("0 of 4 partitions have replicas that differ, and 4 could not be compared")
     );
     signal(cluster.supervisor.pid(), Signal::CONT);
@@ -150,9 +151,9 @@ fn a_stopped_cluster_restarts_with_its_data() {
     let pids = first.pids();
     let Cluster { supervisor, dir, database } = first;
     let endpoints = supervisor.ready["endpoints"].clone();
-    let (code, said) = supervisor.terminate();
-    assert_eq!(code, Some(0), "{said}");
-    assert!(!said.contains("at once"), "{said}");
+    let (code, stderr) = supervisor.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(!stderr.contains("at once"), "{stderr}");
     assert!(!pids.iter().any(|pid| runs(*pid)));
     database.run(&["table", "list"]).refused(3);
 
@@ -162,21 +163,24 @@ fn a_stopped_cluster_restarts_with_its_data() {
         (["--engine", "sled"], ["--engine sled", "fjall"]),
         (["--base-port", "7000"], ["--base-port 7000", "created with"]),
     ] {
-        let whole = [&["--dir", "data"], &arguments[..]].concat();
-        let told = finish(self::cluster(dir.path(), &whole), "").refused(2);
-        assert!(parts.iter().all(|part| told.contains(part)), "{told}");
-        assert!(told.contains(&format!("Leave {} out", arguments[0])), "{told}");
+        let all_arguments = [&["--dir", "data"], &arguments[..]].concat();
+        let output = finish(self::cluster(dir.path(), &all_arguments), "").refused(2);
+        assert!(parts.iter().all(|part| output.contains(part)), "{output}");
+        assert!(output.contains(&format!("Leave {} out", arguments[0])), "{output}");
     }
 
-    // A record by a newer version is refused, too, and not changed.
+    // A `cluster.json` written by a newer version is refused, too, and not changed.
     let file = dir.path().join("data/cluster.json");
     let text = fs::read_to_string(&file).expect("read");
     let newer = text.replace("\"format\": 1", "\"format\": 2");
     assert_ne!(newer, text);
     fs::write(&file, &newer).expect("written");
-    let told = finish(self::cluster(dir.path(), &["--dir", "data"]), "").refused(1);
+    let output = finish(self::cluster(dir.path(), &["--dir", "data"]), "").refused(1);
     let parts = ["cluster.json", "format 2", "reads only format 1"];
-    assert!(parts.iter().all(|part| told.contains(part)) && told.lines().count() == 1, "{told}");
+    assert!(
+        parts.iter().all(|part| output.contains(part)) && output.lines().count() == 1,
+        "{output}"
+    );
     assert_eq!(fs::read_to_string(&file).expect("read"), newer);
     fs::write(&file, text).expect("written");
 
@@ -209,36 +213,36 @@ fn a_node_that_cannot_start_is_restarted_until_it_can() {
     cluster.put("a");
     set_format(&cluster, "node-2", "format = 2", "format = 1");
     let alive = || {
-        let told = cluster.database.run(&["status", "--output", "json"]);
-        told.code == Some(0)
-            && told.json()["nodes"]
+        let output = cluster.database.run(&["status", "--output", "json"]);
+        output.code == Some(0)
+            && output.json()["nodes"]
                 .as_array()
                 .is_some_and(|nodes| nodes.iter().all(|node| node["liveness"] == "alive"))
     };
     assert!(eventually(alive));
     signal(pids[2], Signal::KILL);
     cluster.put("b");
-    let back = |pid: &Value| pid.as_u64().is_some_and(|pid| pid != pids[2]);
-    assert!(eventually(|| back(&cluster.record()["pids"][2])));
+    let is_restarted = |pid: &Value| pid.as_u64().is_some_and(|pid| pid != pids[2]);
+    assert!(eventually(|| is_restarted(&cluster.record()["pids"][2])));
     assert_eq!(cluster.count(), json!(2));
 
-    let (code, said) = cluster.supervisor.terminate();
-    assert_eq!(code, Some(0), "{said}");
+    let (code, stderr) = cluster.supervisor.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
     let lines = |parts: &[&str]| {
-        said.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
+        stderr.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
     };
-    assert_eq!(lines(&["node 2 ended", "newer version"]), 1, "told once: {said}");
-    assert_eq!(lines(&["node 2", "restarting it"]), 1, "it was killed once: {said}");
-    assert_eq!(lines(&["node 2 is ready"]), 1, "{said}");
+    assert_eq!(lines(&["node 2 ended", "newer version"]), 1, "reported once: {stderr}");
+    assert_eq!(lines(&["node 2", "restarting it"]), 1, "it was killed once: {stderr}");
+    assert_eq!(lines(&["node 2 is ready"]), 1, "{stderr}");
 }
 
 /// Stops a cluster gracefully, and deletes a node's data.
-fn lose(cluster: Cluster, node: &str) -> (TempDir, String) {
+fn stop_and_delete_data(cluster: Cluster, node: &str) -> (TempDir, String) {
     let Cluster { supervisor, dir, .. } = cluster;
-    let (code, said) = supervisor.terminate();
-    assert_eq!(code, Some(0), "{said}");
+    let (code, stderr) = supervisor.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
     fs::remove_dir_all(dir.path().join("data").join(node).join("data")).expect("removed");
-    (dir, said)
+    (dir, stderr)
 }
 
 #[test]
@@ -246,15 +250,18 @@ fn the_others_serve_without_a_node_that_lost_its_data() {
     let cluster = Cluster::start(&["--dir", "data"]);
     cluster.create_table();
     cluster.put("a");
-    let (dir, _) = lose(cluster, "node-2");
+    let (dir, _) = stop_and_delete_data(cluster, "node-2");
 
     let again = Cluster::start_in(dir, &["--dir", "data"]);
     assert!(again.supervisor.ready["pids"][1].is_null(), "{}", again.supervisor.ready);
     again.put("b");
     assert_eq!(again.count(), json!(2));
-    let (dir, said) = lose(again, "node-3");
-    assert!(said.contains("node 2 ended") && said.contains("another data directory"), "{said}");
-    assert!(said.contains("node.log") && !said.contains("node 3 ended"), "{said}");
+    let (dir, stderr) = stop_and_delete_data(again, "node-3");
+    assert!(
+        stderr.contains("node 2 ended") && stderr.contains("another data directory"),
+        "{stderr}"
+    );
+    assert!(stderr.contains("node.log") && !stderr.contains("node 3 ended"), "{stderr}");
 
     // One of three nodes is not enough.
     let refused = finish(self::cluster(dir.path(), &["--dir", "data"]), "").refused(1);
@@ -264,7 +271,7 @@ fn the_others_serve_without_a_node_that_lost_its_data() {
 
 /// Starts a node that joins the cluster, or that has joined it before, in a directory next to the cluster's. It has no admin port, because the next
 /// port may be in use by an outgoing connection.
-fn joins(cluster: &Cluster, listen: &str, for_the_first_time: bool) -> Running {
+fn start_joining_node(cluster: &Cluster, listen: &str, for_the_first_time: bool) -> Running {
     let mut command = program(cluster.dir.path());
     command.args(["serve", "--json", "--parent-pipe", "--data-dir", "joined"]);
     command.args(["--listen", listen, "--admin-listen", "off"]);
@@ -278,13 +285,13 @@ fn joins(cluster: &Cluster, listen: &str, for_the_first_time: bool) -> Running {
 #[test]
 fn a_joined_node_gets_replicas_of_new_tables() {
     let cluster = Cluster::start(&["--no-restart"]);
-    let mut joined = joins(&cluster, "127.0.0.1:0", true);
+    let mut joined = start_joining_node(&cluster, "127.0.0.1:0", true);
     assert_eq!(joined.ready["node"], json!(4));
     let endpoint = joined.ready["endpoint"].as_str().expect("an endpoint").to_owned();
     let nodes = || {
-        let told = cluster.database.run(&["status", "--output", "json"]);
-        let told = if told.code == Some(0) { told.json() } else { Value::Null };
-        told["nodes"].as_array().cloned().unwrap_or_default()
+        let output = cluster.database.run(&["status", "--output", "json"]);
+        let output = if output.code == Some(0) { output.json() } else { Value::Null };
+        output["nodes"].as_array().cloned().unwrap_or_default()
     };
     let all_alive = |nodes: &[Value]| {
         nodes.len() == 4 && nodes.iter().all(|node| node["liveness"] == json!("alive"))
@@ -294,24 +301,24 @@ fn a_joined_node_gets_replicas_of_new_tables() {
     cluster.database.run(&make).ok();
     // Eight partitions have 24 replicas on four nodes, and each node leads two. The first three nodes also have the
     // catalog.
-    let holds_its_part = || {
+    let is_balanced = || {
         let nodes = nodes();
         let replicas: Vec<_> = nodes.iter().map(|node| node["replicas"].clone()).collect();
         all_alive(&nodes) && replicas == [7, 7, 7, 6] && nodes[3]["partitions_led"] == json!(2)
     };
-    assert!(eventually(holds_its_part), "{:?}", nodes());
+    assert!(eventually(is_balanced), "{:?}", nodes());
     for n in 0..20 {
         cluster.put(&format!("{n}"));
     }
 
-    // It comes back with its data, and answers requests directly.
+    // The joined node restarts with its data, and answers requests directly.
     joined.kill();
     for n in 20..30 {
         cluster.put(&format!("{n}"));
     }
-    let joined = joins(&cluster, endpoint.trim_start_matches("http://"), false);
+    let joined = start_joining_node(&cluster, endpoint.trim_start_matches("http://"), false);
     assert_eq!(joined.ready["node"], json!(4));
-    assert!(eventually(holds_its_part), "{:?}", nodes());
+    assert!(eventually(is_balanced), "{:?}", nodes());
     let fourth = Database::at(endpoint);
     let count = || fourth.run(&["scan", "music", "--count"]).json()["count"].clone();
     assert_eq!(count(), json!(30));
@@ -344,8 +351,8 @@ fn a_temporary_cluster_leaves_nothing() {
     cluster.put("a");
     let (data, pids) = (cluster.data(), cluster.pids());
     assert!(data.join("node-1").is_dir());
-    let (code, said) = cluster.supervisor.terminate();
-    assert_eq!(code, Some(0), "{said}");
+    let (code, stderr) = cluster.supervisor.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(!data.exists());
     assert!(!pids.iter().any(|pid| runs(*pid)));
 }
@@ -361,7 +368,7 @@ fn a_temporary_cluster_whose_supervisor_is_killed_leaves_nothing_either() {
 }
 
 #[test]
-fn killed_nodes_are_not_restarted_on_request() {
+fn no_restart_leaves_killed_nodes_down() {
     let cluster = Cluster::start(&["--no-restart"]);
     cluster.create_table();
     let pids = cluster.pids();
@@ -369,11 +376,11 @@ fn killed_nodes_are_not_restarted_on_request() {
     assert!(eventually(|| cluster.record()["pids"][2].is_null()));
     cluster.put("a");
     assert_eq!(cluster.record()["pids"], json!([pids[0], pids[1], null]));
-    let told = cluster.database.run(&["status"]);
-    assert!(told.err.contains("cannot be reached"), "{told:?}");
-    // This depends on how long it has been silent.
-    let told = told.ok();
-    assert!(told.contains("suspect") || told.contains("dead"), "{told}");
+    let output = cluster.database.run(&["status"]);
+    assert!(output.err.contains("cannot be reached"), "{output:?}");
+    // The node is suspect or dead, depending on how long it has been silent.
+    let output = output.ok();
+    assert!(output.contains("suspect") || output.contains("dead"), "{output}");
 
     // With one node of three, nothing is served. The error must differ from that for a database that does not run.
     signal(pids[1], Signal::KILL);
@@ -384,28 +391,31 @@ fn killed_nodes_are_not_restarted_on_request() {
     let mut last = None;
     let refused = eventually(|| last.insert(cluster.database.run(&get)).code != Some(0));
     assert!(refused, "{last:?}");
-    let told = last.expect("it was asked").refused(3);
-    assert!(told.contains("stator status") && !told.contains("Is the database running"), "{told}");
+    let output = last.expect("the command ran").refused(3);
+    assert!(
+        output.contains("stator status") && !output.contains("Is the database running"),
+        "{output}"
+    );
     // The remaining node reports what it knows, and the exit code shows that nothing can be served.
-    let mut told = String::new();
-    let lines_with = |told: &str, word| told.lines().filter(|line| line.contains(word)).count();
-    let given_up = eventually(|| {
+    let mut output = String::new();
+    let lines_with = |output: &str, word| output.lines().filter(|line| line.contains(word)).count();
+    let reported_dead = eventually(|| {
         let ended = cluster.database.run(&["status"]);
-        told = ended.out;
-        lines_with(&told, " dead ") == 2 && ended.code == Some(3)
+        output = ended.out;
+        lines_with(&output, " dead ") == 2 && ended.code == Some(3)
     });
-    assert!(given_up && lines_with(&told, " alive ") == 1, "{told}");
-    assert!(told.contains("catalog led by no node"), "{told}");
+    assert!(reported_dead && lines_with(&output, " alive ") == 1, "{output}");
+    assert!(output.contains("catalog led by no node"), "{output}");
     let ended = cluster.database.run(&["status", "--output", "json"]);
     assert_eq!(ended.code, Some(3), "{ended:?}");
-    let told: Value = serde_json::from_str(&ended.out).expect("JSON");
-    assert_eq!(told["asked"][0]["reached"], json!(true));
-    assert_eq!(told["asked"][1]["reached"], json!(false));
+    let output: Value = serde_json::from_str(&ended.out).expect("JSON");
+    assert_eq!(output["asked"][0]["reached"], json!(true));
+    assert_eq!(output["asked"][1]["reached"], json!(false));
 
-    let (code, said) = cluster.supervisor.terminate();
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("node 3") && said.contains("signal: 9"), "{said}");
-    assert!(!said.contains("error:"), "a notice is no error: {said}");
+    let (code, stderr) = cluster.supervisor.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stderr.contains("node 3") && stderr.contains("signal: 9"), "{stderr}");
+    assert!(!stderr.contains("error:"), "a notice must not be printed as an error: {stderr}");
 }
 
 #[test]
@@ -420,24 +430,27 @@ fn a_cluster_refuses_invalid_settings() {
         (["--nodes", "0"], ["--nodes", "0"]),
         (["--base-port", "65530"], ["--base-port 65530", "65535"]),
     ] {
-        let told = refused(&arguments, 2);
-        assert!(parts.iter().all(|part| told.contains(part)), "{told}");
+        let output = refused(&arguments, 2);
+        assert!(parts.iter().all(|part| output.contains(part)), "{output}");
     }
     let mut misspelt = cluster(dir.path(), &[]);
     misspelt.env("STATOR_LOG_BUGDET", "1GiB");
-    let told = finish(misspelt, "").refused(2);
-    assert!(told.contains("STATOR_LOG_BUGDET") && told.contains("STATOR_LOG_BUDGET"), "{told}");
+    let output = finish(misspelt, "").refused(2);
+    assert!(
+        output.contains("STATOR_LOG_BUGDET") && output.contains("STATOR_LOG_BUDGET"),
+        "{output}"
+    );
     assert!(!dir.path().join("stator-data").exists(), "nothing was touched");
 
-    fs::create_dir(dir.path().join("mine")).expect("made");
+    fs::create_dir(dir.path().join("mine")).expect("created");
     fs::write(dir.path().join("mine/letter.txt"), "mine").expect("written");
-    let told = refused(&["--dir", "mine"], 1);
-    assert!(told.contains("--dir mine") && told.contains("letter.txt"), "{told}");
+    let output = refused(&["--dir", "mine"], 1);
+    assert!(output.contains("--dir mine") && output.contains("letter.txt"), "{output}");
     assert_eq!(fs::read_dir(dir.path().join("mine")).expect("read").count(), 1);
-    fs::create_dir(dir.path().join("alone")).expect("made");
+    fs::create_dir(dir.path().join("alone")).expect("created");
     fs::write(dir.path().join("alone/node.toml"), "").expect("written");
-    let told = refused(&["--dir", "alone"], 1);
-    assert!(told.contains("stator serve"), "{told}");
+    let output = refused(&["--dir", "alone"], 1);
+    assert!(output.contains("stator serve"), "{output}");
 
     // The second node's port is in use: all nodes stop, and the error names this node. The port is below the range of
     // outgoing connections, which could use its neighbours.
@@ -453,17 +466,17 @@ fn a_cluster_refuses_invalid_settings() {
     let taken = taken.expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let base = (port - 10).to_string();
-    let told = refused(&["--dir", "new", "--base-port", &base], 1);
-    assert!(told.contains("node 2") && told.contains(&format!("127.0.0.1:{port}")), "{told}");
-    assert!(told.contains("--base-port") && !dir.path().join("new").exists(), "{told}");
+    let output = refused(&["--dir", "new", "--base-port", &base], 1);
+    assert!(output.contains("node 2") && output.contains(&format!("127.0.0.1:{port}")), "{output}");
+    assert!(output.contains("--base-port") && !dir.path().join("new").exists(), "{output}");
 
-    // A record without any node's data does not fix the ports, nodes or engine.
+    // If no node has data yet, the options can override the ports, nodes and engine in `cluster.json`.
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let record = json!({
         "format": 1, "engine": "sled", "base_port": port, "endpoints": [url(port)], "admin": [url(port + 1)],
         "pids": [null], "supervisor": null,
     });
-    fs::create_dir(dir.path().join("new")).expect("made");
+    fs::create_dir(dir.path().join("new")).expect("created");
     fs::write(dir.path().join("new/cluster.json"), record.to_string()).expect("written");
     let new = Cluster::start_in(dir, &["--dir", "new", "--nodes", "2"]);
     assert_eq!(new.pids().len(), 2);

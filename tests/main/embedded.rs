@@ -38,7 +38,7 @@ async fn items_are_there_after_the_directory_is_reopened() {
             .key("artist", AttributeValue::from(format!("a{n}")))
             .send()
             .await
-            .expect("got");
+            .expect("read");
         assert_eq!(
             found.item.as_ref().and_then(|item| item.get("n")),
             Some(&AttributeValue::from(n))
@@ -72,6 +72,6 @@ fn a_program_without_tokio_can_write_and_read() {
     }
     let database = stator::blocking::open(&path).expect("opens again");
     let get = database.client().get_item().table_name("music").key("artist", key());
-    assert!(database.wait(get.send()).expect("got").item.is_some());
-    assert!(stator::blocking::open(&path).is_err(), "two programs would not have one directory");
+    assert!(database.wait(get.send()).expect("read").item.is_some());
+    assert!(stator::blocking::open(&path).is_err(), "the directory is locked");
 }

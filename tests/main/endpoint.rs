@@ -25,7 +25,7 @@ fn memory(pid: u64) -> u64 {
 #[test]
 fn ten_thousand_idle_connections_take_little_memory() {
     let limit = getrlimit(Resource::Nofile);
-    let count = limit.maximum.map_or(CONNECTIONS, |most| CONNECTIONS.min(most - OTHER_FILES));
+    let count = limit.maximum.map_or(CONNECTIONS, |max| CONNECTIONS.min(max - OTHER_FILES));
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("allowed");
     let dir = directory();
     let mut command = serve(dir.path(), "data");
@@ -35,14 +35,14 @@ fn ten_thousand_idle_connections_take_little_memory() {
     let before = memory(node.pid());
     let open = |_| {
         let mut stream = TcpStream::connect(&address).expect("connects");
-        ask(&mut stream);
+        assert_responds(&mut stream);
         stream
     };
     let mut connections: Vec<_> = (0..count).map(open).collect();
-    let taken = || memory(node.pid()).saturating_sub(before);
-    assert!(eventually(|| taken() < MEMORY_MAX), "{} KiB for {count} connections", taken());
+    let used_kib = || memory(node.pid()).saturating_sub(before);
+    assert!(eventually(|| used_kib() < MEMORY_MAX), "{} KiB for {count} connections", used_kib());
     // All connections still work.
-    connections.iter_mut().step_by(100).for_each(ask);
+    connections.iter_mut().step_by(100).for_each(assert_responds);
 }
 
 /// A node logs who can use the API, and who can use gRPC regardless.
@@ -68,7 +68,7 @@ fn a_node_logs_what_is_protected() {
     assert!(!with.contains("hidden"), "{with}");
 }
 
-fn ask(stream: &mut TcpStream) {
+fn assert_responds(stream: &mut TcpStream) {
     stream.write_all(b"GET / HTTP/1.1\r\nhost: node\r\n\r\n").expect("written");
     let mut answer = [0; 1024];
     let length = stream.read(&mut answer).expect("answered");

@@ -36,7 +36,7 @@ const CLIENTS: u64 = 4;
 /// The records and counters of a member.
 #[derive(Default)]
 struct MemberState {
-    kept: BTreeMap<Bytes, Bytes>,
+    records: BTreeMap<Bytes, Bytes>,
     loaded: u64,
     puts: u64,
     deletes: u64,
@@ -50,7 +50,7 @@ struct MemberState {
 
 impl MemberState {
     /// Counts a request. Returns an error if it must be refused; then it has no effect.
-    fn judge(&mut self) -> Result<(), Status> {
+    fn maybe_refuse(&mut self) -> Result<(), Status> {
         let number = self.puts + self.deletes + self.gets + self.ranges + self.refused;
         if !self.refuses.is_some_and(|refuses| refuses(number)) {
             return Ok(());
@@ -60,16 +60,16 @@ impl MemberState {
     }
 
     fn put(&mut self, put: PutRequest) -> Result<PutResponse, Status> {
-        self.judge()?;
+        self.maybe_refuse()?;
         self.puts += 1;
-        self.kept.insert(put.key, put.value);
+        self.records.insert(put.key, put.value);
         Ok(PutResponse {})
     }
 
     fn delete(&mut self, range: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Status> {
-        self.judge()?;
+        self.maybe_refuse()?;
         self.deletes += 1;
-        self.kept.remove(&range.key);
+        self.records.remove(&range.key);
         Ok(DeleteRangeResponse {})
     }
 
@@ -77,13 +77,13 @@ impl MemberState {
     fn transact(&mut self, transaction: TxnRequest) -> Result<TxnResponse, Status> {
         for put in transaction.success.into_iter().filter_map(|operation| operation.put) {
             self.loaded += 1;
-            self.kept.insert(put.key, put.value);
+            self.records.insert(put.key, put.value);
         }
         Ok(TxnResponse {})
     }
 
     fn range(&mut self, range: RangeRequest) -> Result<RangeResponse, Status> {
-        self.judge()?;
+        self.maybe_refuse()?;
         self.serializable += u64::from(range.serializable);
         let end = if range.range_end.is_empty() {
             self.gets += 1;
@@ -92,8 +92,8 @@ impl MemberState {
             self.ranges += 1;
             Bound::Excluded(range.range_end)
         };
-        let most = if range.limit == 0 { usize::MAX } else { range.limit as usize };
-        let found = self.kept.range((Bound::Included(range.key), end)).take(most);
+        let max_keys = if range.limit == 0 { usize::MAX } else { range.limit as usize };
+        let found = self.records.range((Bound::Included(range.key), end)).take(max_keys);
         let kvs = found.map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() });
         Ok(RangeResponse { kvs: kvs.collect() })
     }
@@ -101,21 +101,21 @@ impl MemberState {
 
 /// A member with the services `KV` and `Maintenance`.
 struct Member {
-    seen: Arc<Mutex<MemberState>>,
+    state: Arc<Mutex<MemberState>>,
     endpoint: String,
     _runtime: Runtime,
 }
 
 impl Member {
     fn start(refuses: Option<fn(u64) -> bool>) -> Self {
-        let seen = Arc::new(Mutex::new(MemberState { refuses, ..MemberState::default() }));
+        let state = Arc::new(Mutex::new(MemberState { refuses, ..MemberState::default() }));
         let runtime = Runtime::new().expect("a runtime");
         let bound = async { TcpIncoming::bind("127.0.0.1:0".parse().expect("an address")) };
         let incoming = runtime.block_on(bound).expect("a port").with_nodelay(Some(true));
         let address = incoming.local_addr().expect("an address");
-        let server = Server::builder().add_service(Kv(seen.clone())).add_service(Maintenance);
+        let server = Server::builder().add_service(Kv(state.clone())).add_service(Maintenance);
         runtime.spawn(server.serve_with_incoming(incoming));
-        Self { seen, endpoint: format!("http://{address}"), _runtime: runtime }
+        Self { state, endpoint: format!("http://{address}"), _runtime: runtime }
     }
 
     /// Runs a short benchmark. Returns its output and results.
@@ -157,14 +157,14 @@ impl Service<http::Request<Body>> for Kv {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Answer {
-        let seen = self.0.clone();
+        let state = self.0.clone();
         match request.uri().path() {
-            "/etcdserverpb.KV/Put" => unary(request, move |put| lock(&seen).put(put)),
+            "/etcdserverpb.KV/Put" => unary(request, move |put| lock(&state).put(put)),
             "/etcdserverpb.KV/DeleteRange" => {
-                unary(request, move |range| lock(&seen).delete(&range))
+                unary(request, move |range| lock(&state).delete(&range))
             }
-            "/etcdserverpb.KV/Range" => unary(request, move |range| lock(&seen).range(range)),
-            "/etcdserverpb.KV/Txn" => unary(request, move |txn| lock(&seen).transact(txn)),
+            "/etcdserverpb.KV/Range" => unary(request, move |range| lock(&state).range(range)),
+            "/etcdserverpb.KV/Txn" => unary(request, move |txn| lock(&state).transact(txn)),
             _ => unknown(),
         }
     }
@@ -189,8 +189,8 @@ impl Service<http::Request<Body>> for Maintenance {
     }
 }
 
-fn lock(seen: &Mutex<MemberState>) -> MutexGuard<'_, MemberState> {
-    seen.lock().expect("no panic")
+fn lock(state: &Mutex<MemberState>) -> MutexGuard<'_, MemberState> {
+    state.lock().expect("no panic")
 }
 
 fn unknown() -> Answer {
@@ -241,27 +241,27 @@ fn assert_counted(found: &Value, operations: u64) {
 fn requests_to_etcd_are_counted_correctly() {
     std::thread::scope(|scope| {
         for workload in ["put", "get", "get-eventual", "b", "d", "e", "f"] {
-            scope.spawn(move || does_as_it_says(workload));
+            scope.spawn(move || check_workload(workload));
         }
     });
 }
 
-fn does_as_it_says(workload: &str) {
+fn check_workload(workload: &str) {
     let member = Member::start(None);
     let (ended, found) = member.bench(&["--workload", workload, "--value-bytes", "50"]);
     assert!(ended.ok().contains("errors: 0"));
-    let seen = lock(&member.seen);
+    let state = lock(&member.state);
     assert_eq!((&found["target"], &found["workload"]), (&json!("etcd"), &json!(workload)));
     assert_eq!(found["target_version"], json!("etcd 3.4.23, endpoints: 1"));
     assert_eq!((&found["errors"], &found["missing"]), (&json!(0), &json!(0)), "{found}");
-    assert_eq!((&found["load"]["records"], seen.loaded), (&json!(RECORDS), RECORDS));
+    assert_eq!((&found["load"]["records"], state.loaded), (&json!(RECORDS), RECORDS));
 
     // A read-modify-write is one operation with two requests.
-    let requests = seen.puts + seen.gets + seen.ranges;
-    let operations = if workload == "f" { seen.gets } else { requests };
+    let requests = state.puts + state.gets + state.ranges;
+    let operations = if workload == "f" { state.gets } else { requests };
     assert!(operations > CLIENTS, "{found}");
     assert_counted(&found, operations);
-    let (puts, gets, ranges) = (seen.puts > 0, seen.gets > 0, seen.ranges > 0);
+    let (puts, gets, ranges) = (state.puts > 0, state.gets > 0, state.ranges > 0);
     let expected = match workload {
         "put" => (true, false, false),
         "get" | "get-eventual" => (false, true, false),
@@ -270,13 +270,13 @@ fn does_as_it_says(workload: &str) {
     };
     assert_eq!((puts, gets, ranges), expected, "{workload}");
     let serializable = if workload == "get-eventual" { requests } else { 0 };
-    assert_eq!(seen.serializable, serializable, "{workload}");
+    assert_eq!(state.serializable, serializable, "{workload}");
 
-    let inserted = if matches!(workload, "d" | "e") { seen.puts } else { 0 };
-    assert_eq!(seen.kept.len() as u64, RECORDS + inserted, "{workload}");
+    let inserted = if matches!(workload, "d" | "e") { state.puts } else { 0 };
+    assert_eq!(state.records.len() as u64, RECORDS + inserted, "{workload}");
     let prefix: &[u8] = if workload == "e" { b"bench-ranges/user" } else { b"bench/user" };
-    assert!(seen.kept.keys().all(|key| key.starts_with(prefix)));
-    assert!(seen.kept.values().all(|value| value.len() == 50));
+    assert!(state.records.keys().all(|key| key.starts_with(prefix)));
+    assert!(state.records.values().all(|value| value.len() == 50));
 }
 
 #[test]
@@ -284,26 +284,26 @@ fn deleted_records_are_missing_until_they_are_put_again() {
     let member = Member::start(None);
     let (ended, found) = member.bench(&["--workload", "churn"]);
     assert!(ended.ok().contains("errors: 0"));
-    let seen = lock(&member.seen);
-    assert!(seen.deletes > 0 && (seen.kept.len() as u64) < RECORDS, "{found}");
-    assert_counted(&found, seen.puts + seen.deletes + seen.gets);
+    let state = lock(&member.state);
+    assert!(state.deletes > 0 && (state.records.len() as u64) < RECORDS, "{found}");
+    assert_counted(&found, state.puts + state.deletes + state.gets);
 }
 
 #[test]
-fn refused_requests_are_errors_and_no_operations() {
+fn refused_requests_count_as_errors_not_operations() {
     let member = Member::start(Some(|number| number % 3 == 1));
     let (ended, found) = member.bench(&["--workload", "put"]);
-    let told = ended.ok();
-    let seen = lock(&member.seen);
-    assert!(seen.puts > CLIENTS && seen.refused > 0, "{found}");
-    assert_counted(&found, seen.puts);
-    assert_eq!(found["errors"], json!(seen.refused), "{found}");
+    let output = ended.ok();
+    let state = lock(&member.state);
+    assert!(state.puts > CLIENTS && state.refused > 0, "{found}");
+    assert_counted(&found, state.puts);
+    assert_eq!(found["errors"], json!(state.refused), "{found}");
     let kinds = json!({ "ResourceExhausted": {
-        "count": seen.refused, "example": "etcdserver: mvcc: database space exceeded",
+        "count": state.refused, "example": "etcdserver: mvcc: database space exceeded",
     } });
     assert_eq!(found["error_kinds"], kinds);
-    let line = format!("{} ResourceExhausted: etcdserver: mvcc: database", seen.refused);
-    assert!(told.contains(&line), "{told}");
+    let line = format!("{} ResourceExhausted: etcdserver: mvcc: database", state.refused);
+    assert!(output.contains(&line), "{output}");
 }
 
 #[test]
@@ -312,5 +312,5 @@ fn a_run_without_successful_operations_fails() {
     let (ended, found) = member.bench(&["--workload", "get"]);
     assert!(ended.refused(1).contains("no operation succeeded"));
     assert_counted(&found, 0);
-    assert_eq!(found["errors"], json!(lock(&member.seen).refused));
+    assert_eq!(found["errors"], json!(lock(&member.state).refused));
 }

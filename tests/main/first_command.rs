@@ -26,7 +26,7 @@ impl RunningCluster {
 
     /// Skips lines until one starts with this text, and returns the rest of that line.
     #[track_caller]
-    fn line_of(&self, begin: &str) -> String {
+    fn line_with_prefix(&self, begin: &str) -> String {
         loop {
             if let Some(rest) = self.line().strip_prefix(begin) {
                 return rest.to_owned();
@@ -53,7 +53,7 @@ fn free_base() -> u16 {
 
 /// Whether this process listens on a port.
 fn listens(pid: u64, port: u16) -> bool {
-    // `  0: 0100007F:1CE8 00000000:0000 0A ... inode ...`, where 0A listens, and the inode is the tenth.
+    // `  0: 0100007F:1CE8 00000000:0000 0A ... inode ...`, where 0A is the state LISTEN, and the inode is the tenth field.
     let table = fs::read_to_string("/proc/net/tcp").expect("Linux");
     let sockets: Vec<String> = table
         .lines()
@@ -79,15 +79,15 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
     let mut cluster = RunningCluster { child, lines };
 
     assert_eq!(cluster.line(), "directory: stator-data");
-    cluster.line_of("ready");
-    let mut told = Vec::new();
+    cluster.line_with_prefix("ready");
+    let mut pids = Vec::new();
     for n in 0..3_u16 {
-        let line = cluster.line_of(&format!(
+        let line = cluster.line_with_prefix(&format!(
             "node {}: http://127.0.0.1:{} (process ",
             n + 1,
             base + 10 * n
         ));
-        told.push(line.trim_end_matches(')').parse::<u64>().expect("a process"));
+        pids.push(line.trim_end_matches(')').parse::<u64>().expect("a process"));
     }
     assert!(cluster.line().starts_with("Stop the cluster with Ctrl-C, or with `kill "));
     let list = format!("aws dynamodb list-tables --endpoint-url http://127.0.0.1:{base}");
@@ -100,7 +100,7 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
         serde_json::from_slice(&text).expect("JSON")
     };
     let found = record();
-    assert_eq!(found["pids"], json!(told));
+    assert_eq!(found["pids"], json!(pids));
     for n in 0..3_u16 {
         let (port, index) = (base + 10 * n, usize::from(n));
         assert_eq!(found["endpoints"][index], json!(format!("http://127.0.0.1:{port}")));
@@ -109,7 +109,7 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
         let ready = http_get(&admin, "/readyz");
         assert!(ready.starts_with("HTTP/1.1 200"), "node {}: {ready}", n + 1);
         for port in [port, port + 1] {
-            assert!(listens(told[index], port), "process {} has the port {port}", told[index]);
+            assert!(listens(pids[index], port), "process {} has the port {port}", pids[index]);
         }
     }
     let database = Database::at(format!("http://127.0.0.1:{base}"));
@@ -117,13 +117,14 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
     assert_eq!(nodes.as_array().map(Vec::len), Some(3));
 
     // A killed node starts again as another process, and the cluster prints this.
-    signal(told[1], Signal::KILL);
-    let anew = cluster.line_of("node 2 is process ");
-    let anew: u64 = anew.strip_suffix(" now").and_then(|pid| pid.parse().ok()).expect("a process");
+    signal(pids[1], Signal::KILL);
+    let new_pid = cluster.line_with_prefix("node 2 is process ");
+    let new_pid: u64 =
+        new_pid.strip_suffix(" now").and_then(|pid| pid.parse().ok()).expect("a process");
     assert_eq!(cluster.line(), "node 2 is ready");
     let now = record()["pids"].clone();
-    assert!(anew != told[1] && now[1] == json!(anew), "{anew}: {now}");
-    assert_eq!((&now[0], &now[2]), (&json!(told[0]), &json!(told[2])));
+    assert!(new_pid != pids[1] && now[1] == json!(new_pid), "{new_pid}: {now}");
+    assert_eq!((&now[0], &now[2]), (&json!(pids[0]), &json!(pids[2])));
 
     signal(cluster.child.id().into(), Signal::INT);
     let mut status = None;
@@ -132,7 +133,10 @@ fn the_first_command_prints_all_endpoints_and_stops_with_ctrl_c() {
         status.is_some()
     }));
     assert_eq!(status.and_then(|status| status.code()), Some(0));
-    assert!([told[0], anew, told[2]].iter().all(|pid| !runs(*pid)), "a node outlives the cluster");
+    assert!(
+        [pids[0], new_pid, pids[2]].iter().all(|pid| !runs(*pid)),
+        "a node outlives the cluster"
+    );
     assert_eq!(record()["supervisor"], json!(null));
 }
 
@@ -156,7 +160,7 @@ fn stop(mut cluster: RunningCluster) {
 fn a_node_whose_engine_is_lost_is_rebuilt_by_the_command_that_is_printed() {
     let dir = directory();
     let cluster = start(dir.path(), &["--base-port", "0"]);
-    let endpoint = cluster.line_of("node 1: ");
+    let endpoint = cluster.line_with_prefix("node 1: ");
     let database = Database::at(endpoint.split(' ').next().expect("an endpoint"));
     database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
     database.run(&["item", "put", "music", "--item", r#"{"artist":"a"}"#]).ok();
@@ -164,14 +168,14 @@ fn a_node_whose_engine_is_lost_is_rebuilt_by_the_command_that_is_printed() {
     fs::remove_dir_all(dir.path().join("data/node-2/data/engine")).expect("removed");
 
     let cluster = start(dir.path(), &[]);
-    let advice = cluster.line_of("To rebuild node 2 from the other nodes, ");
+    let advice = cluster.line_with_prefix("To rebuild node 2 from the other nodes, ");
     let (_, command) = advice.split_once('`').expect("a command");
     let (command, _) = command.split_once('`').expect("its end");
     assert_eq!(command, "stator cluster --dir data --rebuild-engine 2");
     stop(cluster);
 
     let cluster = start(dir.path(), &["--rebuild-engine", "2"]);
-    cluster.line_of("ready");
+    cluster.line_with_prefix("ready");
     let verified = || database.run(&["admin", "verify"]).out.ends_with("5 partitions, all equal\n");
     assert!(eventually(verified));
     stop(cluster);

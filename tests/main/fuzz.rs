@@ -1,11 +1,11 @@
 //! Replays the corpus of the fuzz targets: each seed, each seed cut at every length, and each seed with one changed
 //! byte.
 
-mod doors;
-mod made;
+mod format_seeds;
+mod node_seeds;
 #[path = "../../fuzz/src/protobuf.rs"]
 mod protobuf;
-mod steps;
+mod replica_seeds;
 #[path = "../../fuzz/src/targets/mod.rs"]
 mod targets;
 
@@ -33,11 +33,11 @@ fn no_target_fails_on_its_corpus() {
         assert!(!seeds.is_empty(), "{name} has no corpus");
         for seed in seeds {
             target(&seed);
-            let apart = if SLOW.contains(&name) { 1 + seed.len() / 8 } else { 1 };
-            for len in (0..seed.len().min(512)).step_by(apart) {
+            let stride = if SLOW.contains(&name) { 1 + seed.len() / 8 } else { 1 };
+            for len in (0..seed.len().min(512)).step_by(stride) {
                 target(&seed[..len]);
             }
-            for at in (0..seed.len().min(256)).step_by(apart) {
+            for at in (0..seed.len().min(256)).step_by(stride) {
                 let mut changed = seed.clone();
                 for byte in [seed[at] ^ 0x01, seed[at] ^ 0x80, 0, 0xff] {
                     changed[at] = byte;
@@ -67,32 +67,32 @@ fn mutated_messages_are_valid() {
         data[..size].reverse();
         size
     }
-    let is_sound = |data: &[u8]| targets::calls::Calls::decode(data).is_ok();
+    let is_valid = |data: &[u8]| targets::calls::Calls::decode(data).is_ok();
     let seeds = seeds("clients");
-    let (mut sound, mut same) = (0, 0);
+    let (mut valid, mut same) = (0, 0);
     for number in 0..1000 {
         let seed = &seeds[number as usize % seeds.len()];
         let mut data = seed.clone();
         data.resize(seed.len() + 4096, 0);
         let size = (seed.len(), seed.len() + 4096);
         let size = protobuf::mutate(&mut data, size, 0, number, by_bytes);
-        sound += usize::from(is_sound(&data[..size]));
+        valid += usize::from(is_valid(&data[..size]));
         same += usize::from(data[..size] == **seed);
         let other = &seeds[(number as usize + 1) % seeds.len()];
         let size = protobuf::cross(seed, other, &mut data, 0, number);
-        assert!(is_sound(&data[..size]));
+        assert!(is_valid(&data[..size]));
     }
-    assert!(sound > 500 && same < 100, "{sound} sound, {same} the same");
+    assert!(valid > 500 && same < 100, "{valid} valid, {same} unchanged");
 }
 
 /// Binary seeds must equal what today's code writes. Older formats would be rejected at once, and their targets would
 /// test nothing. After a format change, run `STATOR_BLESS=1 cargo test --test main fuzz` to write new seeds.
 #[test]
 fn binary_seeds_have_the_current_format() {
-    for (target, name, bytes) in made::all() {
+    for (target, name, bytes) in format_seeds::all() {
         let file = fuzz().join("corpus").join(target).join(name);
         if std::env::var_os("STATOR_BLESS").is_some() {
-            fs::create_dir_all(file.parent().expect("a folder")).expect("made");
+            fs::create_dir_all(file.parent().expect("a folder")).expect("created");
             fs::write(file, bytes).expect("a seed");
         } else {
             assert!(fs::read(&file).is_ok_and(|seed| seed == bytes), "{}", file.display());

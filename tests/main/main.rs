@@ -11,7 +11,7 @@ mod catalog;
 mod cli;
 #[cfg(feature = "cli")]
 mod cluster;
-mod consuming;
+mod consumer;
 mod embedded;
 #[cfg(feature = "cli")]
 mod endpoint;
@@ -25,9 +25,9 @@ mod first_command;
 mod fuzz;
 #[cfg(feature = "cli")]
 mod kills;
-mod levels;
 #[cfg(feature = "cli")]
 mod manual;
 mod regions;
 #[cfg(feature = "cli")]
 mod released;
+mod soak_growth;

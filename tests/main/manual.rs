@@ -33,10 +33,10 @@ impl Page {
             Some((begin, line.trim_end()))
         });
         while let Some((begin, fence)) = lines.next() {
-            let Some(of) = fence.strip_prefix("```") else { continue };
+            let Some(block_language) = fence.strip_prefix("```") else { continue };
             let begin = begin + fence.len() + 1;
             let (end, _) = lines.find(|(_, line)| *line == "```").expect("a block ends");
-            if of == language {
+            if block_language == language {
                 blocks.push(self.text[begin..end].trim_end());
             }
         }
@@ -68,24 +68,24 @@ fn pages() -> Vec<Page> {
 /// Splits a shell line into words, which may have single quotes. A comment ends the line.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let (mut word, mut begun, mut quoted) = (String::new(), false, false);
+    let (mut word, mut in_word, mut quoted) = (String::new(), false, false);
     for letter in line.chars() {
         match letter {
-            '\'' => (quoted, begun) = (!quoted, true),
-            '#' if !quoted && !begun => break,
+            '\'' => (quoted, in_word) = (!quoted, true),
+            '#' if !quoted && !in_word => break,
             ' ' if !quoted => {
-                if std::mem::take(&mut begun) {
+                if std::mem::take(&mut in_word) {
                     words.push(std::mem::take(&mut word));
                 }
             }
             letter => {
                 word.push(letter);
-                begun = true;
+                in_word = true;
             }
         }
     }
     assert!(!quoted, "{line}");
-    if begun {
+    if in_word {
         words.push(word);
     }
     words
@@ -154,8 +154,8 @@ fn the_flags_in_the_text_exist() {
     let known: BTreeSet<&str> = helps.split(|other| !letter(other)).collect();
     let mut count = 0;
     // These pages also contain flags of scripts.
-    let of_scripts = |page: &Page| page.path.ends_with("benchmarks.md");
-    for page in pages().into_iter().filter(|page| !of_scripts(page)) {
+    let documents_scripts = |page: &Page| page.path.ends_with("benchmarks.md");
+    for page in pages().into_iter().filter(|page| !documents_scripts(page)) {
         let quoted = page.text.split('`').filter(|text| text.starts_with("--"));
         for flag in quoted.filter_map(|text| text.split(|other| !letter(other)).next()) {
             assert!(known.contains(flag), "{flag} in {}", page.path.display());
@@ -174,14 +174,14 @@ fn the_first_steps_work() {
     let steps = steps.expect("a block of commands");
     let commands = commands(steps);
     assert_eq!(commands.len(), steps.lines().count(), "each line is a command");
-    let said: Vec<String> =
+    let output: Vec<String> =
         commands.iter().map(|command| database.run(&strs(command)).ok()).collect();
-    assert!(said[0].contains("ACTIVE"), "{said:?}");
-    assert!(said[2].contains("1971") && said[3].contains("1971"), "{said:?}");
+    assert!(output[0].contains("ACTIVE"), "{output:?}");
+    assert!(output[2].contains("1971") && output[3].contains("1971"), "{output:?}");
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
-        stand_in::ENDPOINT.set(database.endpoints().to_owned()).expect("nobody else uses it");
+        stand_in::ENDPOINT.set(database.endpoints().to_owned()).expect("set only once");
         programs::put().await.expect("put");
-        programs::put_once().await.expect_err("it is there already");
+        programs::put_once().await.expect_err("the item exists");
         let embedded = stator::in_memory().await.expect("opened");
         programs::create(&embedded.client()).await.expect("a new database is empty");
         programs::create(&embedded.client()).await.expect_err("the table is there already");
@@ -198,9 +198,9 @@ fn the_guide_to_tables_works() {
     let guide = Page::at("docs/guide/tables.md");
     let mut count = 0;
     for command in guide.blocks("").into_iter().flat_map(commands) {
-        let said = node.database.run(&strs(&command)).ok();
+        let output = node.database.run(&strs(&command)).ok();
         if command[0] == "query" {
-            assert!(said.contains("Home"), "{command:?} found {said}");
+            assert!(output.contains("Home"), "{command:?} found {output}");
         }
         count += 1;
     }
@@ -250,7 +250,7 @@ fn the_links_have_targets() {
     assert!(count >= 30, "{count} links");
 }
 
-/// The programs in the manual, which must be identical.
+/// Copies of the Rust examples in the docs. A test checks that they match.
 mod programs {
     use super::stand_in as stator_client;
 
@@ -340,7 +340,7 @@ mod stand_in {
 }
 
 #[test]
-fn the_programs_are_identical() {
+fn the_rust_examples_match_their_compiled_copies() {
     let lines = |text: &str| -> Vec<String> { text.lines().map(|l| l.trim().to_owned()).collect() };
     let here = lines(include_str!("manual.rs"));
     let mut count = 0;
@@ -348,7 +348,7 @@ fn the_programs_are_identical() {
         for program in page.blocks("rust") {
             let program = lines(program);
             let found = here.windows(program.len()).any(|window| window == program);
-            assert!(found, "tests/main/manual.rs has to have the same: {program:#?}");
+            assert!(found, "tests/main/manual.rs needs a copy of this example: {program:#?}");
             count += 1;
         }
     }

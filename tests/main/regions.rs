@@ -14,9 +14,9 @@ fn start(regions: &str) -> (Running, Vec<(Value, Database)>) {
     command.args(["cluster", "--json", "--temp", "--base-port", "0", "--nodes", "1"]);
     command.args(["--regions", regions]);
     let running = Running::start(command);
-    let told = running.ready["regions"].as_array().expect("regions").clone();
+    let announced = running.ready["regions"].as_array().expect("regions").clone();
     let database = |region: &Value| Database::at(texts(&region["endpoints"]).join(","));
-    (running, told.into_iter().map(|region| (region.clone(), database(&region))).collect())
+    (running, announced.into_iter().map(|region| (region.clone(), database(&region))).collect())
 }
 
 fn value(database: &Database, id: &str) -> Option<Value> {
@@ -33,23 +33,23 @@ fn put(database: &Database, id: &str, value: u64) {
 #[test]
 fn one_region_continues_while_the_other_is_down() {
     let (running, regions) = start("eu,us");
-    let [(_, eu), (told, us)] = &regions[..] else { panic!("{:?}", running.ready) };
+    let [(_, eu), (described, us)] = &regions[..] else { panic!("{:?}", running.ready) };
     let known = us.run(&["region", "list", "--output", "json"]).json();
     assert_eq!((&known[0]["region"], &known[1]["own"]), (&json!("eu"), &json!(true)), "{known}");
 
     eu.run(&["table", "create", "songs", "--key", "id:S", "--wait"]).ok();
     put(eu, "a", 1);
     eu.run(&["table", "update", "songs", "--add-region", "us"]).ok();
-    let is_there = |database: &Database| {
-        let told = database.run(&["table", "describe", "songs", "--output", "json"]);
-        told.code == Some(0) && told.json()["status"] == json!("ACTIVE")
+    let is_active = |database: &Database| {
+        let described = database.run(&["table", "describe", "songs", "--output", "json"]);
+        described.code == Some(0) && described.json()["status"] == json!("ACTIVE")
     };
-    assert!(eventually(|| is_there(us) && value(us, "a") == Some(json!(1))));
+    assert!(eventually(|| is_active(us) && value(us, "a") == Some(json!(1))));
     put(us, "b", 2);
     assert!(eventually(|| value(eu, "b") == Some(json!(2))));
 
     // Pause the only node of one region. The other region continues, and only reports the lag.
-    let node = told["pids"][0].as_u64().expect("a process");
+    let node = described["pids"][0].as_u64().expect("a process");
     signal(node, Signal::STOP);
     put(eu, "a", 3);
     let lag = || {
@@ -65,8 +65,8 @@ fn one_region_continues_while_the_other_is_down() {
     assert!(eventually(|| lag() == 0));
     let used = eu.run(&["region", "remove", "us"]).refused(1);
     assert!(used.contains("The region us still has tables: songs. Remove"), "{used}");
-    let unasked = eu.run(&["region", "remove", "us", "--lost"]).refused(2);
-    assert!(unasked.contains("add --yes"), "{unasked}");
+    let unconfirmed = eu.run(&["region", "remove", "us", "--lost"]).refused(2);
+    assert!(unconfirmed.contains("add --yes"), "{unconfirmed}");
     eu.run(&["region", "remove", "us", "--lost", "--yes"]).ok();
     assert_eq!(running.terminate().0, Some(0));
 }

@@ -158,7 +158,7 @@ impl TerminalCommand {
     fn signal(&self, signal: Signal) {
         let group =
             i32::try_from(self.0.id()).ok().and_then(Pid::from_raw).expect("a process number");
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = kill_process_group(group, signal);
     }
 }

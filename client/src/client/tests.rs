@@ -13,7 +13,7 @@ use stator_model::{AttributeValue, EncodedItem, Error as ModelError, Item};
 use super::*;
 
 /// What the script does with a call.
-#[expect(clippy::large_enum_variant, reason = "there are a few of them")]
+#[expect(clippy::large_enum_variant, reason = "tests create only a few steps")]
 pub(crate) enum Step {
     /// Returns this answer.
     Answer(Answer),
@@ -52,7 +52,7 @@ impl Transport for Script {
         options: CallOptions,
     ) -> BoxFuture<'a, stator_model::Result<Answer>> {
         self.calls.lock().unwrap().push((request.clone(), options));
-        let step = self.steps.lock().unwrap().pop_front().expect("the script is at its end");
+        let step = self.steps.lock().unwrap().pop_front().expect("the script has no more steps");
         match step {
             Step::Answer(answer) => async move { Ok(answer) }.boxed(),
             Step::Fail(error) => async move { Err(error) }.boxed(),
@@ -161,43 +161,43 @@ async fn a_refused_request_is_not_retried() {
 #[tokio::test(start_paused = true)]
 async fn a_silent_node_costs_a_read_one_attempt() {
     let script = Script::new([Step::Hang, found()]);
-    let begun = Instant::now();
+    let started = Instant::now();
     get(&Client::new(Arc::clone(&script))).await.unwrap();
     let policy = RetryPolicy::default();
-    let took = begun.elapsed();
+    let took = started.elapsed();
     assert!(took >= policy.read_attempt_timeout && took < policy.read_attempt_timeout * 3 / 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_node_makes_a_write_uncertain_and_a_read_late_at_the_deadline() {
+async fn a_silent_node_makes_writes_uncertain_and_reads_time_out() {
     let script = Script::new([Step::Hang]);
-    let begun = Instant::now();
+    let started = Instant::now();
     let error = put(&Client::new(Arc::clone(&script))).await.unwrap_err();
     assert!(error.is_uncertain());
-    assert_eq!(begun.elapsed(), TIMEOUT_DEFAULT + GRACE);
+    assert_eq!(started.elapsed(), TIMEOUT_DEFAULT + GRACE);
     let deadline = script.options()[0].deadline;
-    assert_eq!(Instant::from_std(deadline) - begun, TIMEOUT_DEFAULT);
+    assert_eq!(Instant::from_std(deadline) - started, TIMEOUT_DEFAULT);
 
     let script = Script::new([Step::Hang, Step::Hang, Step::Hang]);
     let client = Client::builder(script).timeout(Duration::from_secs(1)).build();
-    let begun = Instant::now();
+    let started = Instant::now();
     let error = get(&client).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::DeadlineExceeded);
-    assert!(begun.elapsed() <= Duration::from_secs(1) + GRACE);
+    assert!(started.elapsed() <= Duration::from_secs(1) + GRACE);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_may_have_a_timeout_of_its_own() {
     let script = Script::new([Step::Hang]);
-    let begun = Instant::now();
+    let started = Instant::now();
     let client = Client::new(script);
     let sent = client.delete_item().table_name("t").key("p", 1).timeout(Duration::from_millis(50));
     assert!(sent.send().await.unwrap_err().is_uncertain());
-    assert_eq!(begun.elapsed(), Duration::from_millis(50) + GRACE);
+    assert_eq!(started.elapsed(), Duration::from_millis(50) + GRACE);
 }
 
 #[tokio::test(start_paused = true)]
-async fn attempts_come_to_an_end() {
+async fn attempts_are_limited() {
     let steps = (0..10).map(|_| fail(ErrorKind::Unavailable));
     let script = Script::new(steps);
     let error = put(&Client::new(Arc::clone(&script))).await.unwrap_err();
@@ -209,14 +209,14 @@ async fn attempts_come_to_an_end() {
 async fn no_pause_outlives_the_deadline() {
     let later = Retry::After(Duration::from_secs(60));
     let throttled = ModelError::new(ErrorKind::Throttling, "scripted").with_retry(later);
-    let begun = Instant::now();
+    let started = Instant::now();
     let error = put(&Client::new(Script::new([Step::Fail(throttled)]))).await.unwrap_err();
     assert!(error.is_throttled());
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_to_something_else_is_an_error() {
+async fn an_answer_of_another_operation_is_an_error() {
     let error = put(&Client::new(Script::new([found()]))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InternalServerError);
     assert!(error.is_uncertain());
@@ -242,7 +242,7 @@ fn described(status: TableStatus) -> Step {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_table_is_waited_for() {
+async fn wait_until_active_polls_the_table() {
     let steps = [TableStatus::Creating, TableStatus::Creating, TableStatus::Active].map(described);
     let script = Script::new(steps);
     Client::new(Arc::clone(&script)).wait_until_active("t").await.unwrap();
@@ -385,15 +385,15 @@ async fn a_timeout_reports_the_previous_error() {
 async fn a_late_attempt_does_not_hide_the_previous_error() {
     let late = ModelError::new(
         ErrorKind::DeadlineExceeded,
-        format!("{} before the deadline", crate::error::UNREACHED),
+        format!("{} before the deadline", crate::error::UNREACHABLE_PREFIX),
     );
-    for (before, told) in [(Some(ErrorKind::Unavailable), "scripted"), (None, late.message())] {
+    for (before, expected) in [(Some(ErrorKind::Unavailable), "scripted"), (None, late.message())] {
         let mut script: Vec<Step> = before.into_iter().map(fail).collect();
         script.push(Step::Fail(late.clone()));
         let policy = RetryPolicy::default().with_attempts_max(script.len() as u32);
         let client = Client::builder(Script::new(script)).retry(policy).build();
         let error = get(&client).await.unwrap_err();
-        assert_eq!(error.message(), told);
+        assert_eq!(error.message(), expected);
         assert_eq!(error.is_unreachable(), before.is_none());
     }
 }

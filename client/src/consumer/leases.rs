@@ -47,7 +47,7 @@ impl LeaseObserver {
         own: &str,
         leases: &[Lease],
         now: Instant,
-        lasts: Duration,
+        lease_duration: Duration,
     ) -> Vec<Step> {
         let open: Vec<&Lease> = leases.iter().filter(|lease| !lease.is_over).collect();
         let mut free = Vec::new();
@@ -58,9 +58,9 @@ impl LeaseObserver {
             if count != lease.count {
                 self.seen.insert(lease.shard_id.clone(), (lease.count, now));
             }
-            let stands = count == lease.count && now.duration_since(since) >= lasts;
+            let is_expired = count == lease.count && now.duration_since(since) >= lease_duration;
             match lease.owner.as_deref() {
-                Some(owner) if owner == own || !stands => {
+                Some(owner) if owner == own || !is_expired => {
                     owned.entry(owner).or_default().push(lease);
                 }
                 _ => free.push(lease),
@@ -69,16 +69,20 @@ impl LeaseObserver {
         let all = free.len() + owned.values().map(Vec::len).sum::<usize>();
         // Some workers have one shard more than others.
         let share = all.div_ceil(owned.len());
-        let has = owned[own].len();
-        let mut steps: Vec<Step> =
-            free.into_iter().take(share - has.min(share)).cloned().map(Step::Take).collect();
+        let owned_count = owned[own].len();
+        let mut steps: Vec<Step> = free
+            .into_iter()
+            .take(share - owned_count.min(share))
+            .cloned()
+            .map(Step::Take)
+            .collect();
         // Take a shard from a worker only if it has at least two more than this one.
-        let richest = owned.values().max_by_key(|leases| leases.len());
+        let most_loaded = owned.values().max_by_key(|leases| leases.len());
         let waits = |lease: &Lease| !lease.is_over && lease.wanted_by.as_deref() == Some(own);
         let is_waiting = leases.iter().any(waits);
-        if let Some(richest) = richest.filter(|_| steps.is_empty() && !is_waiting) {
-            let more = richest.len().saturating_sub(has) / 2;
-            let free = richest.iter().filter(|lease| lease.wanted_by.is_none());
+        if let Some(most_loaded) = most_loaded.filter(|_| steps.is_empty() && !is_waiting) {
+            let more = most_loaded.len().saturating_sub(owned_count) / 2;
+            let free = most_loaded.iter().filter(|lease| lease.wanted_by.is_none());
             steps.extend(free.take(more).map(|lease| Step::Request((*lease).clone())));
         }
         steps
@@ -89,7 +93,7 @@ impl LeaseObserver {
 mod tests {
     use super::*;
 
-    const LASTS: Duration = Duration::from_secs(10);
+    const LEASE_DURATION: Duration = Duration::from_secs(10);
 
     fn lease(shard: u32, owner: &str, count: u64) -> Lease {
         let owner = (!owner.is_empty()).then(|| owner.to_owned());
@@ -111,18 +115,18 @@ mod tests {
     fn the_first_worker_takes_all_shards_and_the_second_requests_its_share() {
         let now = Instant::now();
         let free: Vec<Lease> = (0..4).map(|shard| lease(shard, "", 0)).collect();
-        let steps = LeaseObserver::default().steps("a", &free, now, LASTS);
+        let steps = LeaseObserver::default().steps("a", &free, now, LEASE_DURATION);
         assert_eq!(taken(&steps), ["0", "1", "2", "3"]);
         let mut leases: Vec<Lease> = (0..4).map(|shard| lease(shard, "a", 1)).collect();
-        let steps = LeaseObserver::default().steps("b", &leases, now, LASTS);
+        let steps = LeaseObserver::default().steps("b", &leases, now, LEASE_DURATION);
         assert_eq!(steps, [0, 1].map(|shard| Step::Request(leases[shard].clone())));
         // The worker does not request another lease while one request is pending.
         leases[0] = lease(0, "b", 2);
         leases[1].wanted_by = Some("b".into());
-        assert_eq!(LeaseObserver::default().steps("b", &leases, now, LASTS), []);
+        assert_eq!(LeaseObserver::default().steps("b", &leases, now, LEASE_DURATION), []);
         leases[1] = lease(1, "b", 3);
-        assert_eq!(LeaseObserver::default().steps("b", &leases, now, LASTS), []);
-        assert_eq!(LeaseObserver::default().steps("a", &leases, now, LASTS), []);
+        assert_eq!(LeaseObserver::default().steps("b", &leases, now, LEASE_DURATION), []);
+        assert_eq!(LeaseObserver::default().steps("a", &leases, now, LEASE_DURATION), []);
     }
 
     #[test]
@@ -130,20 +134,23 @@ mod tests {
         let now = Instant::now();
         let mut observer = LeaseObserver::default();
         let mut leases = vec![lease(0, "a", 5), lease(1, "a", 5), lease(2, "b", 1)];
-        assert_eq!(observer.steps("b", &leases, now, LASTS), []);
+        assert_eq!(observer.steps("b", &leases, now, LEASE_DURATION), []);
         leases[0].count = 6;
-        assert_eq!(observer.steps("b", &leases, now + LASTS / 2, LASTS), []);
-        let steps = observer.steps("b", &leases, now + LASTS, LASTS);
+        assert_eq!(observer.steps("b", &leases, now + LEASE_DURATION / 2, LEASE_DURATION), []);
+        let steps = observer.steps("b", &leases, now + LEASE_DURATION, LEASE_DURATION);
         assert_eq!(taken(&steps), ["1"]);
-        let steps = observer.steps("b", &leases, now + 2 * LASTS, LASTS);
+        let steps = observer.steps("b", &leases, now + 2 * LEASE_DURATION, LEASE_DURATION);
         assert_eq!(taken(&steps), ["0", "1"]);
         // A worker does not take its own leases again, even if it has not renewed them for a long time.
-        assert_eq!(observer.steps("a", &leases[..2], now + 9 * LASTS, LASTS), []);
+        assert_eq!(observer.steps("a", &leases[..2], now + 9 * LEASE_DURATION, LEASE_DURATION), []);
     }
 
     #[test]
     fn a_finished_shard_is_not_taken() {
         let over = Lease { is_over: true, ..lease(0, "", 3) };
-        assert_eq!(LeaseObserver::default().steps("a", &[over], Instant::now(), LASTS), []);
+        assert_eq!(
+            LeaseObserver::default().steps("a", &[over], Instant::now(), LEASE_DURATION),
+            []
+        );
     }
 }

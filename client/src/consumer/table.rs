@@ -37,8 +37,9 @@ impl Leases {
             Err(error) => return Err(error),
         }
         self.client.wait_until_active(&self.table_name).await?;
-        let told = self.client.describe_time_to_live().table_name(&self.table_name).send().await?;
-        if told.attribute_name.is_none() {
+        let described =
+            self.client.describe_time_to_live().table_name(&self.table_name).send().await?;
+        if described.attribute_name.is_none() {
             let expire = self.client.update_time_to_live().table_name(&self.table_name);
             match expire.attribute_name(EXPIRES).send().await {
                 // Another worker has created the table, or is doing so.

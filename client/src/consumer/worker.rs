@@ -320,12 +320,12 @@ where
     /// Writes the lease, which renews it. The lease is lost if another worker has taken it, or if it cannot be written before it expires.
     async fn write(&self, own: &mut OwnedShard) {
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let old = Lease { count: own.lease.count, ..Lease::default() };
             let new = Lease { count: old.count + 1, ..own.lease.clone() };
             match self.leases.change(&old, &new).await {
                 Ok(true) => {
-                    (own.stored_position, own.renewed) = (new.next.clone(), begun);
+                    (own.stored_position, own.renewed) = (new.next.clone(), started);
                     own.lease = new;
                     return;
                 }

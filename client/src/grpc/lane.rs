@@ -4,8 +4,8 @@
 //! at once, and distributes the answers. Before each write, it yields to callers that have just received an answer,
 //! so that their next calls are sent together.
 //!
-//! When the connection ends, some calls were certainly not processed: those that were never written, and those
-//! without an answer when the node closes the lane with a goodbye.
+//! When the connection ends, some calls were certainly not processed: those that were never written, and those without an answer when the
+//! node closes the lane with a `Goodbye` frame.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,11 +26,11 @@ use tokio::time::{Instant, sleep};
 /// How long a node can be silent while calls are pending. Then it receives a ping. If it is still silent after the
 /// same time, its pending reads go to other nodes, and it receives no calls until it answers. Distant nodes have more
 /// time.
-const SILENCE: Duration = Duration::from_millis(100);
+const PING_AFTER: Duration = Duration::from_millis(100);
 /// How long a node can be silent after a ping. Then the connection is closed, and the outcome of its pending writes
 /// is unknown. This is several times the duration of an election, so that a busy node does not cause uncertain
 /// writes.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of bytes in the write buffer. Further calls use gRPC.
 const UNSENT_MAX: usize = 1 << 20;
 /// The maximum capacity of the write buffer that is kept for the next calls, in bytes.
@@ -141,7 +141,7 @@ impl Shared {
         !state.is_dropped
     }
 
-    /// Distributes the received answers. Returns true after a goodbye.
+    /// Distributes the received answers. Returns true if the node sent `Goodbye`.
     fn distribute_answers(&self, input: &mut BytesMut) -> io::Result<bool> {
         let mut state = self.lock();
         state.is_silent = false;
@@ -184,14 +184,14 @@ impl Shared {
     }
 
     /// Closes the lane, and fails the pending calls.
-    fn close(&self, said_goodbye: bool) {
+    fn close(&self, received_goodbye: bool) {
         let mut state = self.lock();
         state.is_closed = true;
         let first_unsent = state.first_unsent;
         let pending = std::mem::take(&mut state.pending);
         drop(state);
         for (number, call) in pending {
-            let is_unsent = said_goodbye || number >= first_unsent;
+            let is_unsent = received_goodbye || number >= first_unsent;
             call.complete(Err(if is_unsent { CallFailure::Unsent } else { CallFailure::Broken }));
         }
     }
@@ -231,7 +231,7 @@ impl Lane {
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
         // Distant nodes have more time.
-        let silence = SILENCE.max(started.elapsed() * 3);
+        let silence = PING_AFTER.max(started.elapsed() * 3);
         if hello != HELLO {
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -240,12 +240,12 @@ impl Lane {
         let (read, write) = stream.into_split();
         tokio::spawn(async move {
             let shared = &close_on_drop.0;
-            let said_goodbye = tokio::select! {
+            let received_goodbye = tokio::select! {
                 biased;
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
                 _ = send(shared, write) => false,
             };
-            shared.close(said_goodbye);
+            shared.close(received_goodbye);
         });
         Ok(Self { shared })
     }
@@ -302,8 +302,8 @@ async fn send(shared: &Shared, mut stream: OwnedWriteHalf) -> io::Result<()> {
     }
 }
 
-/// Distributes answers until the connection ends. Returns true after a goodbye. Fails if the node is silent for too
-/// long after a ping.
+/// Distributes answers until the connection ends. Returns true if the node sent `Goodbye`. Fails if the node is silent for too long after a
+/// ping.
 async fn receive(
     shared: &Shared,
     mut stream: OwnedReadHalf,
@@ -326,7 +326,7 @@ async fn receive(
                         shared.ping();
                         silent = Some(Instant::now());
                     }
-                    Some(long) if long > PATIENCE => return Err(io::ErrorKind::TimedOut.into()),
+                    Some(long) if long > PING_TIMEOUT => return Err(io::ErrorKind::TimedOut.into()),
                     Some(_) => shared.fail_reads(),
                 }
                 continue;

@@ -142,7 +142,7 @@ impl Node {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
-            // Otherwise a call that begins while the connection is idle may never be watched.
+            // Otherwise keep-alive pings may never start for a call that begins on an idle connection.
             .keep_alive_while_idle(true)
             .http2_max_header_list_size(HEADERS_BYTES_MAX);
         Ok(Self {

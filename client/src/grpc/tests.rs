@@ -1,7 +1,7 @@
 //! The transport against real servers of the generated service, with scripted answers.
 
+mod abandoned_calls;
 mod fake;
-mod given_up;
 
 use std::time::Instant as StdInstant;
 
@@ -44,13 +44,13 @@ fn get(name: &str, consistent_read: bool) -> GetItem {
 }
 
 /// The endpoint of a node that does not exist.
-async fn nobody() -> String {
+async fn unreachable() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
 
 /// A server that accepts a connection, reads the first bytes, and closes it.
-async fn breaker() -> String {
+async fn resetting_endpoint() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -115,7 +115,9 @@ async fn until(mut what: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(5), all).await.expect("it never happens");
+    tokio::time::timeout(Duration::from_secs(5), all)
+        .await
+        .expect("the condition never became true");
 }
 
 #[tokio::test]
@@ -174,7 +176,7 @@ async fn complete_errors_arrive_even_with_the_largest_item() {
 #[tokio::test]
 async fn an_unsent_request_goes_to_another_node() {
     let node = Fake::start().await;
-    let dead = nobody().await;
+    let dead = unreachable().await;
     let transport = transport(&[&dead, &node.endpoint]);
     for _ in 0..4 {
         call(&transport, put("a")).await.unwrap();
@@ -184,7 +186,7 @@ async fn an_unsent_request_goes_to_another_node() {
 
 #[tokio::test]
 async fn without_any_node_nothing_is_applied() {
-    let (one, two) = (nobody().await, nobody().await);
+    let (one, two) = (unreachable().await, unreachable().await);
     let error = call(&transport(&[&one, &two]), put("a")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert_eq!(error.applied(), Applied::No);
@@ -194,7 +196,7 @@ async fn without_any_node_nothing_is_applied() {
 #[tokio::test]
 async fn a_connection_that_breaks_makes_a_write_uncertain() {
     let node = Fake::start().await;
-    let broken = breaker().await;
+    let broken = resetting_endpoint().await;
     let transport = transport(&[&broken, &node.endpoint]);
     let error = call(&transport, put("a")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Uncertain, "{error}");
@@ -204,14 +206,14 @@ async fn a_connection_that_breaks_makes_a_write_uncertain() {
 #[tokio::test]
 async fn a_connection_that_breaks_sends_a_read_to_another_node() {
     let node = Fake::start().await;
-    let broken = breaker().await;
+    let broken = resetting_endpoint().await;
     let client = Client::new(transport(&[&broken, &node.endpoint]));
     client.get_item().table_name("t").key("p", "a").send().await.unwrap();
     assert_eq!(node.take_calls().len(), 1);
 }
 
 #[tokio::test]
-async fn silence_ends_at_the_deadline() {
+async fn a_call_to_a_silent_node_ends_at_the_deadline() {
     let node = Fake::start().await;
     let transport = transport(&[&node.endpoint]);
     for (request, kind, applied) in [
@@ -219,10 +221,10 @@ async fn silence_ends_at_the_deadline() {
         (get("a", true).into(), ErrorKind::DeadlineExceeded, Applied::No),
     ] {
         node.then(Reply::Silence);
-        let begun = StdInstant::now();
+        let started = StdInstant::now();
         let error = transport.call(&request, options(Duration::from_millis(60))).await.unwrap_err();
         assert_eq!((error.kind(), error.applied()), (kind, applied));
-        assert!(begun.elapsed() < Duration::from_secs(2));
+        assert!(started.elapsed() < Duration::from_secs(2));
     }
 }
 
@@ -304,15 +306,15 @@ async fn batches_go_to_any_node() {
 #[tokio::test]
 async fn routes_are_requested_in_the_background_after_the_first_request() {
     let (one, two) = (Fake::start().await, Fake::start().await);
-    let told = routes(&one.endpoint, &two.endpoint, 1);
-    one.set_routes(told);
+    let response = routes(&one.endpoint, &two.endpoint, 1);
+    one.set_routes(response);
     let transport = transport(&[&one.endpoint]);
     call(&transport, put("a")).await.unwrap();
     until(|| transport.shared.routes.knows("t")).await;
     let (_, high) = low_and_high();
     call(&transport, put(&high)).await.unwrap();
-    assert_eq!(two.take_calls().len(), 1, "a node that nobody named at the start");
-    assert_eq!(one.routes_asked() + two.routes_asked(), 1);
+    assert_eq!(two.take_calls().len(), 1, "the node was discovered from the routes");
+    assert_eq!(one.route_requests() + two.route_requests(), 1);
 }
 
 #[tokio::test]
@@ -323,19 +325,19 @@ async fn clients_behind_proxies_do_not_request_routes() {
     let transport = builder.build().unwrap();
     call(&transport, put("a")).await.unwrap();
     tokio::time::sleep(Duration::from_millis(20)).await;
-    assert_eq!(node.routes_asked(), 0);
+    assert_eq!(node.route_requests(), 0);
 }
 
 #[tokio::test]
 async fn an_unreachable_leader_is_skipped() {
     let (one, _, transport) = two_nodes().await;
-    let dead = nobody().await;
+    let dead = unreachable().await;
     transport.shared.routes.install("t", routes(&one.endpoint, &dead, 2)).unwrap();
     let (_, high) = low_and_high();
     for _ in 0..3 {
         call(&transport, put(&high)).await.unwrap();
     }
-    assert_eq!(one.take_calls().len(), 3, "its replica is the next best");
+    assert_eq!(one.take_calls().len(), 3, "the request goes to another replica");
 }
 
 #[tokio::test]
@@ -361,12 +363,12 @@ async fn a_hint_updates_the_route_without_a_request() {
     };
     let error = Error::new(ErrorKind::Unavailable, "the leader moved");
     one.then(Reply::Refuse(error, Some(moved)));
-    let asked = one.routes_asked() + two.routes_asked();
+    let requests_before = one.route_requests() + two.route_requests();
     let client = Client::new(transport.clone());
     client.put_item().table_name("t").item("p", low.as_str()).send().await.unwrap();
     client.put_item().table_name("t").item("p", low.as_str()).send().await.unwrap();
     assert_eq!((one.take_calls().len(), two.take_calls().len()), (1, 2));
-    assert_eq!(one.routes_asked() + two.routes_asked(), asked);
+    assert_eq!(one.route_requests() + two.route_requests(), requests_before);
 }
 
 #[tokio::test]
@@ -426,34 +428,35 @@ fn routes_are_refreshed_after_a_runtime_ended() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     // Background tasks of this runtime never run.
     runtime().block_on(call(&transport, put("a"))).unwrap();
-    assert_eq!(node.routes_asked(), 0);
+    assert_eq!(node.route_requests(), 0);
     let asks_again = async {
         while !transport.shared.routes.knows("t") {
             call(&transport, put("a")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    let patience = Duration::from_secs(60);
-    runtime().block_on(async { tokio::time::timeout(patience, asks_again).await }).unwrap();
+    let time_limit = Duration::from_secs(60);
+    runtime().block_on(async { tokio::time::timeout(time_limit, asks_again).await }).unwrap();
 }
 
 #[tokio::test]
 async fn unreachable_nodes_have_their_own_error() {
-    let nobody = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
-    let client = Client::builder(transport(&nobody)).retry(crate::RetryPolicy::never()).build();
+    let unreachable = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
+    let client =
+        Client::builder(transport(&unreachable)).retry(crate::RetryPolicy::never()).build();
     let error = client.get_item().table_name("t").key("p", "a").send().await.unwrap_err();
     assert!(error.is_unreachable(), "{error}");
-    assert!(nobody.iter().all(|endpoint| error.message().contains(endpoint)), "{error}");
-    let error = transport(&nobody).describe_cluster().await.unwrap_err();
+    assert!(unreachable.iter().all(|endpoint| error.message().contains(endpoint)), "{error}");
+    let error = transport(&unreachable).describe_cluster().await.unwrap_err();
     assert!(crate::Error::from(error.clone()).is_unreachable(), "{error}");
-    assert!(nobody.iter().all(|endpoint| error.message().contains(endpoint)), "{error}");
+    assert!(unreachable.iter().all(|endpoint| error.message().contains(endpoint)), "{error}");
 
     let node = Fake::start().await;
     for _ in 0..2 {
         let lost = Error::new(ErrorKind::Unavailable, "nobody leads the partition");
         node.then(Reply::Refuse(lost, None));
     }
-    let client = Client::builder(transport(&[nobody[0], &node.endpoint]))
+    let client = Client::builder(transport(&[unreachable[0], &node.endpoint]))
         .retry(crate::RetryPolicy::default().with_attempts_max(2))
         .build();
     let error = client.get_item().table_name("t").key("p", "a").send().await.unwrap_err();
@@ -466,7 +469,7 @@ fn endpoints_are_checked() {
     assert!(GrpcTransport::builder().build().is_err());
     for endpoint in ["", "127.0.0.1", "https://a:1", "http://", "h ttp://a", "a b:1", ":"] {
         let built = GrpcTransport::builder().endpoint(endpoint).build();
-        assert!(built.is_err(), "{endpoint:?} passes");
+        assert!(built.is_err(), "{endpoint:?} was accepted");
     }
     // Routes contain the endpoint with its scheme, and must refer to the same node.
     let transport = transport(&["127.0.0.1:7400", "http://127.0.0.1:7401/"]);

@@ -197,8 +197,8 @@ builder! {
 
 impl GetRecordsBuilder {
     /// Sets the iterator: from GetShardIterator, or the last answer's `next_shard_iterator`.
-    pub fn shard_iterator(mut self, place: impl Into<String>) -> Self {
-        self.request.shard_iterator = place.into();
+    pub fn shard_iterator(mut self, iterator: impl Into<String>) -> Self {
+        self.request.shard_iterator = iterator.into();
         self
     }
 

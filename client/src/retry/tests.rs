@@ -85,12 +85,12 @@ fn pauses_grow_to_a_bound_and_use_all_of_their_range() {
 
 #[test]
 fn a_requested_pause_is_kept_approximately() {
-    let asked = Duration::from_millis(400);
-    let error = error(ErrorKind::Throttling).with_retry(Retry::After(asked));
+    let requested = Duration::from_millis(400);
+    let error = error(ErrorKind::Throttling).with_retry(Retry::After(requested));
     for jitter in [0.0, 0.5, 1.0] {
         let decision = RetryPolicy::default().decide(&error, Effect::Write, 1, LONG, jitter);
         let Decision::Wait(pause) = decision else { panic!("stopped") };
-        assert!(asked / 2 <= pause && pause <= asked * 3 / 2, "{pause:?}");
+        assert!(requested / 2 <= pause && pause <= requested * 3 / 2, "{pause:?}");
     }
 }
 

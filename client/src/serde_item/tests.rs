@@ -46,7 +46,7 @@ struct Everything {
     shapes: Vec<Shape>,
     by_name: BTreeMap<String, Vec<bool>>,
     by_number: HashMap<i64, char>,
-    by_truth: BTreeMap<bool, ()>,
+    by_bool: BTreeMap<bool, ()>,
     #[serde(with = "crate::serde_sets::string_set")]
     strings: BTreeSet<String>,
     #[serde(with = "crate::serde_sets::number_set")]
@@ -84,7 +84,7 @@ fn everything() -> Everything {
         ],
         by_name: [("a".to_owned(), vec![true])].into(),
         by_number: [(-5, 'm')].into(),
-        by_truth: [(false, ())].into(),
+        by_bool: [(false, ())].into(),
         strings: ["b".to_owned(), "a".to_owned()].into(),
         numbers: vec![10, 2],
         binaries: vec![Bytes::from_static(b"z"), Bytes::from_static(b"a")],
@@ -93,10 +93,10 @@ fn everything() -> Everything {
 }
 
 #[test]
-fn everything_comes_back() {
+fn every_type_survives_a_round_trip() {
     let item = to_item(&everything()).unwrap();
     let stored = EncodedItem::encode(&item).decode().unwrap();
-    assert_eq!(stored, item, "the database takes it");
+    assert_eq!(stored, item, "the item is valid");
     let mut expected = everything();
     expected.numbers = vec![2, 10];
     expected.binaries.reverse();
@@ -226,7 +226,7 @@ fn values_that_do_not_fit_the_type_are_refused() {
 #[test]
 fn an_error_names_the_attribute() {
     #[derive(Deserialize, Debug)]
-    #[allow(dead_code, reason = "it is only read")]
+    #[allow(dead_code, reason = "the type is only deserialized")]
     struct Order {
         id: u32,
         lines: Vec<BTreeMap<String, u8>>,
@@ -262,7 +262,7 @@ fn numbers_of_every_width_are_exact() {
 
 /// A list inside a list inside a list.
 #[derive(Deserialize, Debug)]
-struct Nested(#[allow(dead_code, reason = "it is there to be read")] Vec<Nested>);
+struct Nested(#[allow(dead_code, reason = "the type is only deserialized")] Vec<Nested>);
 
 impl Serialize for Nested {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -303,7 +303,7 @@ fn a_set_does_not_add_a_nesting_level() {
     let item = to_item(&BTreeMap::from([("a", deep(deepest))])).unwrap();
     let levels = 2 * deepest + 2;
     assert_eq!(levels, NESTING_LEVELS_MAX, "the innermost map is at the last level");
-    assert_eq!(EncodedItem::encode(&item).decode().unwrap(), item, "the database takes it");
+    assert_eq!(EncodedItem::encode(&item).decode().unwrap(), item, "the item is valid");
     let back: BTreeMap<String, Deep> = from_item(item).unwrap();
     assert_eq!(back["a"], deep(deepest));
 }
@@ -312,7 +312,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn numbers_come_back(i: i64, u: u64, wide in -10i128.pow(37)..10i128.pow(37), f in -1e100f64..1e100, g in -1e30f32..1e30) {
+    fn numbers_survive_a_round_trip(i: i64, u: u64, wide in -10i128.pow(37)..10i128.pow(37), f in -1e100f64..1e100, g in -1e30f32..1e30) {
         let value = (i, u, wide, f, g);
         let there = to_attribute_value(&value).unwrap();
         let back: (i64, u64, i128, f64, f32) = from_attribute_value(there).unwrap();

@@ -13,7 +13,7 @@ use super::{Input, Kind};
 use crate::json::{self, Fault, Layout};
 use crate::{Change, Record};
 
-/// The only format so far.
+/// The version of the dump format.
 const FORMAT: u32 = 1;
 
 /// The first line.
@@ -89,13 +89,13 @@ impl Header {
             sort: key(&index.sort),
             attributes: attributes(&index.projection),
         };
-        let global = |told: &GlobalIndexDescription| Global {
-            name: told.index.name.clone(),
-            key: key(&told.index.partition),
-            sort: told.index.sort.as_ref().map(key),
-            more_keys: told.index.more.partition.iter().map(key).collect(),
-            more_sorts: told.index.more.sort.iter().map(key).collect(),
-            attributes: attributes(&told.index.projection),
+        let global = |described: &GlobalIndexDescription| Global {
+            name: described.index.name.clone(),
+            key: key(&described.index.partition),
+            sort: described.index.sort.as_ref().map(key),
+            more_keys: described.index.more.partition.iter().map(key).collect(),
+            more_sorts: described.index.more.sort.iter().map(key).collect(),
+            attributes: attributes(&described.index.projection),
         };
         Self {
             stator_dump: FORMAT,
@@ -192,17 +192,17 @@ pub(crate) const KIND: Kind = Kind {
 };
 
 fn read(input: Input<'_>) -> Result<Vec<String>, String> {
-    let (mut is_first, mut items, mut promised) = (true, 0, None);
+    let (mut is_first, mut items, mut declared) = (true, 0, None);
     let read = json::read(input.text, &Layout::Object, &mut |_, object| {
         if std::mem::take(&mut is_first) {
             return Ok(());
         }
         // An item cannot have this attribute as a number, because all values in a dump are objects.
         if let Some(Value::Number(number)) = object.get("stator_dump_end") {
-            promised = number.as_u64();
+            declared = number.as_u64();
             return Ok(());
         }
-        if promised.is_some() {
+        if declared.is_some() {
             return Err("the file goes on after the last line of the dump".to_owned());
         }
         let item = item_from_dynamodb_json(&Value::Object(object))
@@ -210,14 +210,14 @@ fn read(input: Input<'_>) -> Result<Vec<String>, String> {
         items += 1;
         (input.each)(Record { change: Change::Put(item), number: items, line: None })
     });
-    match (read, promised) {
+    match (read, declared) {
         (Err(Fault::CutShort(_)), _) => {
             Err(format!("the dump was cut short in the middle of item {}", items + 1))
         }
         (Err(fault), _) => Err(fault.into()),
-        (Ok(_), Some(promised)) if promised == items => Ok(Vec::new()),
-        (Ok(_), Some(promised)) => Err(format!(
-            "the last line says that there are {promised} items, but the file has {items}. All {items} are loaded"
+        (Ok(_), Some(declared)) if declared == items => Ok(Vec::new()),
+        (Ok(_), Some(declared)) => Err(format!(
+            "the last line says that there are {declared} items, but the file has {items}. All {items} are loaded"
         )),
         (Ok(_), None) => Err(format!(
             "the dump was cut short: its last line is missing. All {items} items that it has are loaded"

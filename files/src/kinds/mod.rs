@@ -28,7 +28,7 @@ const KINDS: [&Kind; 5] = [&dump::KIND, &scan::KIND, &batch::KIND, &objects::KIN
 pub(crate) const ION: &str =
     "it is in Amazon Ion. Export the table again with the format DYNAMODB_JSON";
 
-/// The starts of texts that are not supported, with advice for the user.
+/// Prefixes that identify unsupported formats, with advice for the user.
 const REFUSED: [(&str, &str); 4] = [
     ("$ion_1_0", ION),
     ("```", "it starts with a code fence of Markdown (```). Remove the first and the last line"),
@@ -69,8 +69,8 @@ impl Input<'_> {
         check: &mut dyn FnMut(&str) -> Result<(), String>,
     ) -> Result<(Vec<String>, bool), String> {
         let mut converter = Converter::new(&self.columns.keys);
-        let mut each = |place: &str, object: Object| {
-            check(place)?;
+        let mut each = |member: &str, object: Object| {
+            check(member)?;
             (self.each)(converter.record(object)?)
         };
         let is_marked = json::read(self.text, layout, &mut each)?;

@@ -170,8 +170,8 @@ fn read(input: Input<'_>) -> Result<Vec<String>, String> {
             repeated = repeated.or(Some(line));
             continue;
         }
-        let place = |why| format!("line {line}: {why}");
-        let Some(item) = header.item(&row).map_err(place)? else { continue };
+        let with_line = |why| format!("line {line}: {why}");
+        let Some(item) = header.item(&row).map_err(with_line)? else { continue };
         for (((_, kind), cell), seen) in header.columns.iter().zip(&row).zip(&mut thousands) {
             if *kind == AttributeType::N && !cell.is_empty() {
                 seen.add(cell);

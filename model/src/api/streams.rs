@@ -206,15 +206,15 @@ pub enum WatchFrom {
 
 /// Returns the next items and changes of a table, from all shards of its stream.
 ///
-/// Send it repeatedly, each time with the place of the previous answer. If existing items are requested, they come first, followed by all
-/// changes since the start. So changes that were made while the items were read may already be in the items.
+/// Send it repeatedly, each time with the `place` token of the previous answer. If existing items are requested, they come first, followed
+/// by all changes since the start. So changes that were made while the items were read may already be in the items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watch {
     /// The table's name. It needs a stream.
     pub table_name: String,
-    /// Where to start, if there is no place.
+    /// Where to start, if `place` is `None`.
     pub from: WatchFrom,
-    /// Where to continue: the place in the previous answer.
+    /// Where to continue: the `place` token of the previous answer.
     pub place: Option<String>,
 }
 

@@ -7,7 +7,7 @@
 //! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan. `batches`:
 //!   BatchGetItem and BatchWriteItem. `streams`: operations on streams.
 //! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute values.
-//! - `first_error`: invalid expressions come before what is wrong with the table or the keys.
+//! - `first_error`: reports invalid expressions before errors about the table or the keys.
 //!
 //! # Caveats
 //! - The `prepare` methods check what needs the key schema, such as keys and duplicate items in a batch. They also

@@ -204,7 +204,7 @@ fn any_item() -> impl Strategy<Value = Option<Item>> {
 
 proptest! {
     #[test]
-    fn writes_cost_what_the_model_says(old in any_item(), new in any_item()) {
+    fn write_units_match_the_reference_model(old in any_item(), new in any_item()) {
         let (old, new) = (old.as_ref(), new.as_ref());
         let size = |item: Option<&Item>| item.map_or(1, |item| item_size(item) as u64);
         let expected = [

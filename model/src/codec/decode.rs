@@ -111,12 +111,12 @@ pub(super) fn entry(message: &[u8]) -> Result<(&str, &[u8])> {
     let mut reader = Reader::new(message);
     while !reader.is_empty() {
         let (number, wire_type) = reader.tag()?;
-        let place = match (u8::try_from(number), wire_type) {
+        let slot = match (u8::try_from(number), wire_type) {
             (Ok(field::KEY), DELIMITED) => &mut name,
             (Ok(field::VALUE), DELIMITED) => &mut value,
             _ => return Err(malformed("a map entry has an unknown field")),
         };
-        if place.replace(reader.delimited()?).is_some() {
+        if slot.replace(reader.delimited()?).is_some() {
             return Err(malformed("a map entry has a duplicate field"));
         }
     }

@@ -49,19 +49,19 @@ fn arb_item() -> impl Strategy<Value = Item> {
 }
 
 /// Encodes an item in random valid ways that are not canonical.
-struct Sloppy<'a> {
-    dice: &'a [u8],
-    thrown: usize,
+struct NonCanonicalEncoder<'a> {
+    random: &'a [u8],
+    draws: usize,
 }
 
-impl Sloppy<'_> {
-    fn dice(&mut self) -> usize {
-        self.thrown += 1;
-        self.dice.get(self.thrown % self.dice.len().max(1)).copied().unwrap_or(0).into()
+impl NonCanonicalEncoder<'_> {
+    fn random(&mut self) -> usize {
+        self.draws += 1;
+        self.random.get(self.draws % self.random.len().max(1)).copied().unwrap_or(0).into()
     }
 
     fn varint(&mut self, out: &mut Vec<u8>, mut value: usize) {
-        let padding = self.dice() % 3;
+        let padding = self.random() % 3;
         while value >= 0x80 {
             out.push(value as u8 | 0x80);
             value >>= 7;
@@ -83,14 +83,14 @@ impl Sloppy<'_> {
     fn entries(&mut self, entries: &Item) -> Vec<u8> {
         let mut order: Vec<_> = entries.iter().collect();
         if !order.is_empty() {
-            let by = self.dice() % order.len();
+            let by = self.random() % order.len();
             order.rotate_left(by);
         }
         let mut out = Vec::new();
         for (name, value) in order {
             let value = self.value(value);
             let mut entry = Vec::new();
-            if self.dice().is_multiple_of(2) {
+            if self.random().is_multiple_of(2) {
                 self.field(&mut entry, field::KEY, name.as_bytes());
                 self.field(&mut entry, field::VALUE, &value);
             } else {
@@ -104,7 +104,7 @@ impl Sloppy<'_> {
 
     fn members(&mut self, mut members: Vec<Vec<u8>>, ordered: bool) -> Vec<u8> {
         if !ordered && !members.is_empty() {
-            let by = self.dice() % members.len();
+            let by = self.random() % members.len();
             members.rotate_left(by);
         }
         let mut out = Vec::new();
@@ -116,7 +116,7 @@ impl Sloppy<'_> {
 
     fn number(&mut self, number: &Number) -> Vec<u8> {
         let text = number.to_string();
-        match self.dice() % 3 {
+        match self.random() % 3 {
             0 => format!("{text}e0").into_bytes(),
             1 if !text.contains(['.', 'e', 'E']) => format!("{text}.0").into_bytes(),
             _ => text.into_bytes(),
@@ -128,7 +128,7 @@ impl Sloppy<'_> {
         let (number, bytes) = match value {
             AttributeValue::Bool(value) => {
                 self.varint(&mut out, varint_tag(field::BOOL).into());
-                let truth = if *value { 1 + self.dice() } else { 0 };
+                let truth = if *value { 1 + self.random() } else { 0 };
                 self.varint(&mut out, truth);
                 return out;
             }
@@ -173,7 +173,7 @@ fn assert_consistent(bytes: &Bytes) {
     match item.decode() {
         Err(error) => {
             assert_eq!(error.kind(), ErrorKind::Validation);
-            assert_eq!(item.scan(), None, "the scan takes what decode refuses: {bytes:?}");
+            assert_eq!(item.scan(), None, "scan accepts bytes that decode refuses: {bytes:?}");
             assert_eq!(item.check(), Err(error.clone()));
             assert_eq!(item.canonicalize(), Err(error));
         }
@@ -195,7 +195,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]
 
     #[test]
-    fn items_come_back(item in arb_item()) {
+    fn items_survive_a_round_trip(item in arb_item()) {
         let bytes = EncodedItem::encode(&item);
         prop_assert_eq!(bytes.decode().unwrap(), item);
         prop_assert!(bytes.check().unwrap().canonical);
@@ -205,9 +205,9 @@ proptest! {
     #[test]
     fn any_valid_encoding_is_read_and_made_canonical(
         item in arb_item(),
-        dice in prop::collection::vec(any::<u8>(), 1..40),
+        random in prop::collection::vec(any::<u8>(), 1..40),
     ) {
-        let bytes = Sloppy { dice: &dice, thrown: 0 }.entries(&item);
+        let bytes = NonCanonicalEncoder { random: &random, draws: 0 }.entries(&item);
         let sloppy = encoded(bytes);
         prop_assert_eq!(sloppy.clone().canonicalize().unwrap().0, EncodedItem::encode(&item));
         prop_assert_eq!(sloppy.decode().unwrap(), item);
@@ -245,13 +245,13 @@ proptest! {
     }
 
     #[test]
-    fn values_come_back(value in arb_value()) {
+    fn values_survive_a_round_trip(value in arb_value()) {
         prop_assert_eq!(value_from_bytes(&value_to_bytes(&value)).unwrap(), value);
     }
 }
 
 #[test]
-fn the_bytes_are_these() {
+fn golden_bytes() {
     let item = Item::from([
         ("b".to_owned(), AttributeValue::L(vec![true.into(), AttributeValue::Null])),
         ("a".to_owned(), AttributeValue::Ns(BTreeSet::from([10.into(), 9.into()]))),
@@ -280,7 +280,7 @@ fn binaries_are_slices_of_the_message() {
 }
 
 #[test]
-fn sizes_are_dynamodbs() {
+fn sizes_match_dynamodb() {
     let cases: [(AttributeValue, usize); 8] = [
         ("é".into(), 2),
         (AttributeValue::Null, 1),
@@ -434,7 +434,7 @@ fn nested(containers: usize) -> Vec<u8> {
 }
 
 #[test]
-fn thirty_one_containers_are_the_deepest() {
+fn nesting_is_limited_to_31_containers() {
     let deepest = NESTING_LEVELS_MAX - 1;
     assert!(with_value(&nested(deepest)).check().unwrap().canonical);
     for containers in [deepest + 1, 2000] {

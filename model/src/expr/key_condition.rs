@@ -78,7 +78,7 @@ impl KeyCondition {
     /// Checks what does not depend on the key schema: that a Query can use the condition's operators and operands.
     ///
     /// # Errors
-    /// As of [`KeyCondition::parse`].
+    /// The errors of [`KeyCondition::parse`].
     pub(crate) fn check_form(condition: &Condition) -> Result<()> {
         clauses(condition).map(drop)
     }
@@ -277,8 +277,8 @@ fn find_condition<'c>(
     clauses: &'c [Clause],
     attribute: &KeyAttribute,
 ) -> Option<&'c SortCondition> {
-    let of_it = |clause: &&Clause| **clause.attribute.root() == *attribute.name;
-    clauses.iter().find(of_it).map(|clause| &clause.condition)
+    let is_on_attribute = |clause: &&Clause| **clause.attribute.root() == *attribute.name;
+    clauses.iter().find(is_on_attribute).map(|clause| &clause.condition)
 }
 
 /// Returns the condition on a key attribute, and checks the types of its values.

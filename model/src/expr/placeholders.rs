@@ -4,7 +4,7 @@ use crate::api::{Names, Values};
 use crate::error::{Error, Result};
 use crate::value::AttributeValue;
 
-/// Adds placeholders to a request, beside those that it has: `KeyConditions` may stand beside a `FilterExpression`.
+/// Adds placeholders to a request that may already have some, because `KeyConditions` can be combined with a `FilterExpression`.
 pub(crate) struct Placeholders<'a> {
     names: &'a mut Names,
     values: &'a mut Values,

@@ -34,7 +34,7 @@ impl Given {
     }
 
     fn substitutions(&self) -> Substitutions<'_> {
-        Substitutions::new(&self.names, &self.values).expect("these placeholders are right")
+        Substitutions::new(&self.names, &self.values).expect("valid placeholders")
     }
 
     fn filter(&self, text: &str) -> Result<Condition> {
@@ -63,5 +63,5 @@ fn schema(partition: (&str, KeyType), sort: Option<(&str, KeyType)>) -> KeySchem
 /// The text of the error that a function returns.
 fn error_of<T>(outcome: Result<T>) -> String {
     // Not `expect_err`, which would print the value. It can be large.
-    outcome.err().expect("this is not right, and was taken for it").message().to_owned()
+    outcome.err().expect("invalid input was accepted").message().to_owned()
 }

@@ -40,7 +40,7 @@ fn key(schema: &KeySchema, partition: &AttributeValue, sort: &AttributeValue) ->
 
 #[track_caller]
 fn refused<T: std::fmt::Debug>(result: Result<T>) -> String {
-    let error = result.expect_err("this is to be refused");
+    let error = result.expect_err("expected an error");
     assert_eq!((error.kind(), error.applied()), (ErrorKind::Validation, Applied::No));
     error.message().to_owned()
 }
@@ -169,7 +169,7 @@ fn key_of_an_item() {
 }
 
 #[test]
-fn key_as_such() {
+fn key_from_key_attributes() {
     const MISMATCH: &str = "The provided key element does not match the schema";
     let both = schema(KeyType::S, Some(KeyType::B));
     for attributes in [
@@ -321,7 +321,7 @@ fn meets(sort: &AttributeValue, condition: Option<&SortCondition>) -> bool {
         Some(SortCondition::BeginsWith(prefix)) => match (sort, prefix) {
             (AttributeValue::S(text), AttributeValue::S(prefix)) => text.starts_with(prefix),
             (AttributeValue::B(bytes), AttributeValue::B(prefix)) => bytes.starts_with(prefix),
-            _ => panic!("{prefix:?} begins nothing"),
+            _ => panic!("{prefix:?} is not a valid prefix"),
         },
     }
 }
@@ -423,7 +423,7 @@ proptest! {
     }
 
     #[test]
-    fn keys_come_back((schema, [(partition, sort), _]) in two_keys()) {
+    fn keys_survive_a_round_trip((schema, [(partition, sort), _]) in two_keys()) {
         let written = key(&schema, &partition, &sort);
         prop_assert_eq!(Key::from_encoded(&schema, written.bytes().clone()), Some(written.clone()));
         prop_assert_eq!(written.to_attributes(&schema), item(&[("pk", partition), ("sk", sort)]));
@@ -440,8 +440,8 @@ proptest! {
         let mut bytes = random.unwrap_or_else(|| key(&schema, &partition, &sort).bytes().to_vec());
         for (index, byte) in noise {
             if !bytes.is_empty() {
-                let place = index.index(bytes.len());
-                bytes[place] = byte;
+                let offset = index.index(bytes.len());
+                bytes[offset] = byte;
             }
         }
         bytes.truncate(bytes.len() - cut.min(bytes.len()));

@@ -92,7 +92,7 @@ impl LegacyParameters {
         *self == Self::default()
     }
 
-    /// Gives an error of the converted request DynamoDB's words for legacy parameters, where they differ.
+    /// Rewrites an error of the converted request with DynamoDB's message for legacy parameters, if that differs.
     #[must_use]
     pub fn reword(&self, error: Error) -> Error {
         const WORDS: [(&str, &str); 3] = [
@@ -139,7 +139,7 @@ impl LegacyParameters {
 /// Parameters by DynamoDB's names, and whether the request has them.
 type Given<'a> = [(&'a str, bool)];
 
-/// Refuses legacy parameters beside expressions. `convert_legacy` does so too; call this earlier to report it before invalid values.
+/// Refuses legacy parameters combined with expressions. `convert_legacy` does so too; call this earlier to report it before invalid values.
 ///
 /// ```
 /// use stator_model::legacy::refuse_mixing;

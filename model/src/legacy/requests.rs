@@ -106,7 +106,7 @@ reads_by_key! { GetItem KeysAndAttributes }
 
 impl Query {
     /// Converts the legacy parameters `KeyConditions`, `QueryFilter`, `ConditionalOperator` and `AttributesToGet` to this request's
-    /// expressions. `KeyConditions` may stand beside a filter or projection expression.
+    /// expressions. `KeyConditions` can be combined with a filter or projection expression.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.
@@ -160,7 +160,8 @@ impl Scan {
     }
 }
 
-/// Checks the placeholders that the request has, and lets more be added. `expression` says whether it has one that takes values.
+/// Checks the request's placeholders, and returns a builder that adds more. `expression` is true if the request has an expression that can
+/// use values.
 fn placeholders<'a>(
     expression: bool,
     projection: bool,

@@ -106,7 +106,7 @@ fn canonical_form() {
 }
 
 #[test]
-fn display_heeds_width() {
+fn display_respects_width() {
     assert_eq!(
         format!("{:>6}|{:<6}|{:06}", number("-1.5"), number("2"), number("-3")),
         "  -1.5|2     |-00003"
@@ -409,7 +409,7 @@ proptest! {
     }
 
     #[test]
-    fn keys_come_back((number, _) in any_number(), behind in any::<Vec<u8>>()) {
+    fn keys_survive_a_round_trip((number, _) in any_number(), behind in any::<Vec<u8>>()) {
         let mut bytes = encoded(&number);
         prop_assert!(bytes.len() <= 21);
         prop_assert_eq!(bytes.len(), number.size().max(2) - usize::from(number.is_negative()));

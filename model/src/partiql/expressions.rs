@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use crate::expr::path::{Element, Path};
 use crate::expr::placeholders::Placeholders;
 
-/// How tightly a condition binds: what binds less than its surroundings needs parentheses.
+/// Operator precedence. A condition needs parentheses inside an operator with higher precedence.
 fn binding(condition: &Condition) -> u8 {
     match condition {
         Condition::Any(_) => 0,

@@ -111,7 +111,7 @@ impl<'a> Parser<'a> {
                 let clause = token.text.to_ascii_uppercase();
                 Err(Error::validation(format!(
                     "Unsupported clause: {clause} at {}",
-                    self.place(token)
+                    self.location(token)
                 )))
             }
             _ => Err(malformed("Unexpected token after expression")),
@@ -169,7 +169,7 @@ impl<'a> Parser<'a> {
         if path.levels() > 1 {
             return Err(Error::validation(format!(
                 "Argument to ORDER BY must be of type VariableReference. Type: PATH at {}",
-                self.place(first)
+                self.location(first)
             )));
         }
         let descending = self.take_word("DESC");
@@ -195,7 +195,7 @@ impl<'a> Parser<'a> {
             _ => Err(Error::validation(format!(
                 "Unsupported format in item expression. Please use struct format {{...}} to express item values for \
                  insert statement. at {}",
-                self.place(first)
+                self.location(first)
             ))),
         }
     }
@@ -241,7 +241,7 @@ impl<'a> Parser<'a> {
             return Err(Error::validation(format!(
                 "The first argument to {} must equal the assignment value at {}",
                 name.to_ascii_uppercase(),
-                self.place(start)
+                self.location(start)
             )));
         }
         let sign = ['+', '-'].into_iter().find(|sign| self.take(&sign.to_string()));
@@ -312,13 +312,12 @@ impl<'a> Parser<'a> {
             Error::validation(format!(
                 "List index is not within the allowable range; index: [{}] at {}",
                 token.text,
-                self.place(token)
+                self.location(token)
             ))
         })
     }
 
-    /// Reads the name of a table, index or attribute.
-    /// The table of an `UPDATE` or `DELETE`, which cannot name an index.
+    /// Reads the table of an `UPDATE` or `DELETE`, which cannot name an index.
     fn table_to_change(&mut self) -> Result<String> {
         let table = self.name()?;
         if self.peek().is_symbol(".") {
@@ -327,6 +326,7 @@ impl<'a> Parser<'a> {
         Ok(table)
     }
 
+    /// Reads the name of a table, index or attribute.
     fn name(&mut self) -> Result<String> {
         let token = self.next();
         match token.kind {
@@ -380,7 +380,7 @@ impl<'a> Parser<'a> {
     }
 
     /// The position of a token in error texts: line, column and length.
-    fn place(&self, token: Token<'_>) -> String {
+    fn location(&self, token: Token<'_>) -> String {
         let before = self.text.get(..token.start).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
@@ -388,11 +388,11 @@ impl<'a> Parser<'a> {
     }
 
     fn unexpected_component(&self, token: Token<'_>) -> Error {
-        Error::validation(format!("Unexpected path component at {}", self.place(token)))
+        Error::validation(format!("Unexpected path component at {}", self.location(token)))
     }
 }
 
-/// One level deeper in parentheses or calls.
+/// Returns the next nesting level of parentheses or calls.
 fn deeper(level: usize) -> Result<usize> {
     crate::limits::deeper(level).map_err(|_| malformed("The statement is nested too deeply"))
 }
@@ -404,7 +404,7 @@ impl Parser<'_> {
             let token = self.peek();
             let name = self.name()?.to_ascii_lowercase();
             if !FUNCTIONS.contains(&name.as_str()) {
-                let what = format!("Unrecognized function: {name} at {}", self.place(token));
+                let what = format!("Unrecognized function: {name} at {}", self.location(token));
                 return Err(Error::validation(what));
             }
             self.next();

@@ -1,4 +1,4 @@
-//! Statements to requests.
+//! Converts statements to requests.
 //!
 //! - `reads`: `SELECT`. `keys`: its parts, if it has several partition keys. `overlap`: those that are refused. `writes`: `INSERT`, `UPDATE` and `DELETE`.
 

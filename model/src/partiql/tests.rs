@@ -336,7 +336,7 @@ fn conditions_keep_their_meaning() {
 }
 
 #[test]
-fn parameters_stand_in_the_order_of_the_text() {
+fn parameters_are_bound_in_text_order() {
     let text = "UPDATE tracks SET notes = ? WHERE album = ? AND track = ?";
     let parameters = [value("{by: 1}"), "Tides".into(), 3.into()];
     assert_eq!(

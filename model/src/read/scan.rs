@@ -160,7 +160,7 @@ fn invalid_start(error: &Error) -> Error {
     Error::validation(format!("The provided starting key is invalid: {}", error.message()))
 }
 
-/// The service reads the key of the index first, and says less of it.
+/// Creates the error for an invalid start key of an index scan. DynamoDB checks the index key first, with a shorter message.
 fn invalid_index_start(schema: &KeySchema, order: &KeySchema, start: &Item, error: Error) -> Error {
     let keys = schema.own_keys().chain(&schema.behind).chain(order.own_keys());
     let names: BTreeSet<&String> = keys.map(|key| &key.name).collect();

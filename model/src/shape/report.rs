@@ -1,7 +1,7 @@
-//! Words the violations of a request's shape.
+//! Formats the error message for the violations of a request's shape.
 //!
-//! The service has two forms. The older one lists all violations, each with the value that is wrong. The operations on items, Query and
-//! Scan check some members in a newer way, which applies if nothing else is wrong with the shape: it names members as requests do, and
+//! DynamoDB has two message formats. The older one lists all violations, each with the value that is wrong. The operations on items, Query
+//! and Scan check some members in a newer way, which applies if nothing else is wrong with the shape: it names members as requests do, and
 //! leaves values out. Two enums are checked later, when the request is converted: `ConditionalOperator` and `Select`.
 
 use super::check::REPORTED_MAX;
@@ -23,7 +23,7 @@ impl Violation {
         self.member == Some(member)
     }
 
-    /// Whether the operation finds it in the newer way.
+    /// Whether the operation reports this violation in the newer format.
     fn is_newer(&self, operation: &str) -> bool {
         let Some(member) = self.member else { return false };
         let is_checked = match member {
@@ -52,7 +52,7 @@ impl Violation {
 pub(super) const MISSING: &str = "Member must not be null";
 const CAPACITY: &str = "ReturnConsumedCapacity";
 const METRICS: &str = "ReturnItemCollectionMetrics";
-/// The misspelt value is the service's.
+/// DynamoDB's message has the same typo, `UPDATE_NEW`.
 const RETURN_VALUES: &str = "Failed to satisfy constraint: Member must satisfy enum value set: \
                              [ALL_OLD, UPDATED_OLD, ALL_NEW, UPDATE_NEW, NONE]";
 /// The enums that are checked later.

@@ -1,15 +1,15 @@
-//! Words the errors of attributes that cannot be the keys of their indexes.
+//! Error messages for attributes that are invalid as index keys.
 
 use super::{Action, PreparedWrite};
 use crate::error::Error;
 use crate::expr::Update;
 
-/// The beginning of DynamoDB's texts about what an update makes of an index key.
+/// The prefix of DynamoDB's messages for an update that makes an index key invalid.
 const ATTEMPTED: &str = "The update expression attempted to update";
 
 impl PreparedWrite {
-    /// Words the error of an attribute that cannot be the key of an index. For an update, DynamoDB has other texts than for a whole item,
-    /// except for a value of the request that has the wrong type.
+    /// Creates the error for an attribute that cannot be the key of an index. For an update, DynamoDB has other texts than for a whole
+    /// item, except for a value of the request that has the wrong type.
     #[must_use]
     pub fn word_index_error(&self, error: Error) -> Error {
         let Action::Update(Some(update)) = &self.action else { return error };

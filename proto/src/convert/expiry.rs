@@ -6,7 +6,7 @@ use stator_model::error::{Error, Result};
 use super::broken_answer;
 use crate::v1;
 
-alike! {
+convert_same_fields! {
     UpdateTimeToLive <-> UpdateTimeToLiveRequest { table_name, attribute_name, enabled, hide_expired }
     UpdateTimeToLiveAnswer <-> UpdateTimeToLiveResponse { attribute_name, enabled }
     DescribeTimeToLive <-> DescribeTimeToLiveRequest { table_name }

@@ -8,7 +8,7 @@ use super::table::stream_view;
 use super::{broken_answer, item_from_wire, item_to_wire, unknown_value};
 use crate::v1;
 
-alike! {
+convert_same_fields! {
     ListStreams <-> ListStreamsRequest { table_name, limit, exclusive_start_stream_arn }
     StreamSummary <-> StreamSummary { stream_arn, table_name, stream_label }
     DescribeStream <-> DescribeStreamRequest { stream_arn, limit, exclusive_start_shard_id }

@@ -81,7 +81,7 @@ fn generated_value(value: &AttributeValue) -> v1::AttributeValue {
             Wire::L(v1::List { values: list.iter().map(generated_value).collect() })
         }
         AttributeValue::M(map) => Wire::M(v1::Map { entries: generated(&map) }),
-        other => panic!("{other:?} is not on the wire"),
+        other => panic!("{other:?} has no wire format"),
     };
     v1::AttributeValue { value: Some(value) }
 }
@@ -99,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(bytes in any_bytes(), operation in -1..16) {
+    fn random_bytes_do_not_panic(bytes in any_bytes(), operation in -1..16) {
         let operation = Operation::try_from(operation).unwrap_or_default();
         let _ = decode_request(operation, bytes.clone());
         let _ = decode_answer(operation, bytes);
@@ -107,7 +107,7 @@ proptest! {
 
     /// Requests with one changed byte, which decoding reads further than random bytes.
     #[test]
-    fn no_damage_panics(which in 0..32usize, at in any::<prop::sample::Index>(), byte: u8) {
+    fn damaged_messages_do_not_panic(which in 0..32usize, at in any::<prop::sample::Index>(), byte: u8) {
         let requests = requests();
         let (operation, bytes) = encode_request(requests[which % requests.len()].clone()).unwrap();
         let mut bytes = bytes.to_vec();

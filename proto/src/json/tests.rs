@@ -128,8 +128,8 @@ fn duplicate_keys_are_refused_with_their_name() {
         (r#"{"a":1,"\u0061":2}"#, "a"),
     ] {
         let error = parse(text.as_bytes()).unwrap_err();
-        let told = format!("duplicate key {key:?}");
-        assert!(error.message().contains(&told), "{error}");
+        let expected = format!("duplicate key {key:?}");
+        assert!(error.message().contains(&expected), "{error}");
     }
     for text in [r#"{"a":{"a":1},"b":{"a":1e+100}}"#, "[]", "-1.50", "[true,null,\"x\"]"] {
         assert_eq!(parse(text.as_bytes()).unwrap().to_string(), text);

@@ -43,7 +43,7 @@ fn calls_survive_a_round_trip() {
 fn large_messages_use_grpc() {
     let mut out = BytesMut::from(&b"before"[..]);
     assert_eq!(put_call(&mut out, 1, 1, "", put(FRAME_BYTES_MAX)), Ok(false));
-    assert_eq!(&*out, b"before", "nothing is left of it");
+    assert_eq!(&*out, b"before", "the buffer is unchanged");
     out.clear();
     let answer = GetItemAnswer { item: Some(item(FRAME_BYTES_MAX)) };
     put_reply(&mut out, 1, false, Ok(Answer::GetItem(answer)));

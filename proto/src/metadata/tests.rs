@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn saying(key: &'static str, value: &str) -> MetadataMap {
+fn metadata_with(key: &'static str, value: &str) -> MetadataMap {
     let mut metadata = MetadataMap::new();
     metadata.insert(key, value.parse().unwrap());
     metadata
@@ -10,35 +10,43 @@ fn saying(key: &'static str, value: &str) -> MetadataMap {
 
 #[test]
 fn client_limits_are_bounded() {
-    for (said, expected) in [
+    for (requested, expected) in [
         ("0", 0),
         ("100000", 100_000),
         ("99999999999", DETAIL_BYTES_LIMIT),
         ("-1", DETAIL_BYTES_DEFAULT),
         ("many", DETAIL_BYTES_DEFAULT),
     ] {
-        assert_eq!(detail_bytes_max(&saying(DETAIL_BYTES_MAX, said)), expected, "{said}");
+        assert_eq!(
+            detail_bytes_max(&metadata_with(DETAIL_BYTES_MAX, requested)),
+            expected,
+            "{requested}"
+        );
     }
     assert_eq!(detail_bytes_max(&MetadataMap::new()), DETAIL_BYTES_DEFAULT);
 }
 
 #[test]
 fn answers_have_the_length_that_callers_accept() {
-    for (said, expected) in [
+    for (requested, expected) in [
         ("0", ANSWER_BYTES_DEFAULT),
         ("10000000", 10_000_000),
         ("99999999999", MESSAGE_BYTES_MAX),
         ("many", ANSWER_BYTES_DEFAULT),
     ] {
-        assert_eq!(answer_bytes_max(&saying(ANSWER_BYTES_MAX, said)), expected, "{said}");
+        assert_eq!(
+            answer_bytes_max(&metadata_with(ANSWER_BYTES_MAX, requested)),
+            expected,
+            "{requested}"
+        );
     }
     assert_eq!(answer_bytes_max(&MetadataMap::new()), ANSWER_BYTES_DEFAULT);
-    assert_eq!(answer_bytes_max(&saying(DETAIL_BYTES_MAX, "8192")), ANSWER_BYTES_DEFAULT);
-    assert_eq!(answer_bytes_max(&saying(DETAIL_BYTES_MAX, "1048576")), MESSAGE_BYTES_MAX);
+    assert_eq!(answer_bytes_max(&metadata_with(DETAIL_BYTES_MAX, "8192")), ANSWER_BYTES_DEFAULT);
+    assert_eq!(answer_bytes_max(&metadata_with(DETAIL_BYTES_MAX, "1048576")), MESSAGE_BYTES_MAX);
 }
 
 #[test]
-fn a_request_may_have_a_name() {
-    assert_eq!(request_id(&saying(REQUEST_ID, "a")), Some("a"));
+fn the_request_id_is_optional() {
+    assert_eq!(request_id(&metadata_with(REQUEST_ID, "a")), Some("a"));
     assert_eq!(request_id(&MetadataMap::new()), None);
 }

@@ -20,14 +20,14 @@ async fn one_unknown_value_makes_the_sum_unknown() {
     let cost = ResourceUsage::until_now(&measured).await.unwrap();
     assert_eq!(cost.parts, None);
     assert!(cost.cpu().is_some() && cost.since(&cost).cpu() == Some(Duration::ZERO));
-    let nobody = ResourceUsage::until_now(&MeasuredProcesses::default()).await.unwrap();
-    assert_eq!((nobody.cpu(), nobody.written_bytes()), (None, None));
+    let empty = ResourceUsage::until_now(&MeasuredProcesses::default()).await.unwrap();
+    assert_eq!((empty.cpu(), empty.written_bytes()), (None, None));
     let mut two = cost.clone();
     two.processes = vec![
         (1, ProcessUsage { written_bytes: Some(1), ..ProcessUsage::default() }),
         (2, ProcessUsage { written_bytes: None, ..ProcessUsage::default() }),
     ];
     assert_eq!(two.written_bytes(), None);
-    let gone = MeasuredProcesses { pids: vec![u32::MAX], admin: Vec::new() };
-    assert!(ResourceUsage::until_now(&gone).await.is_err());
+    let exited = MeasuredProcesses { pids: vec![u32::MAX], admin: Vec::new() };
+    assert!(ResourceUsage::until_now(&exited).await.is_err());
 }

@@ -24,7 +24,7 @@ fn uniform_chooses_all_records_equally_often() {
 }
 
 #[test]
-fn the_newest_is_the_most_popular_and_shares_fall_as_zipf_says() {
+fn latest_follows_a_zipf_distribution_by_age() {
     let records = 1000;
     let shares = shares(Distribution::Latest, records);
     let zeta: f64 = (1..=records).map(|i| (i as f64).powf(-0.99)).sum();
@@ -55,9 +55,9 @@ fn a_grown_zipf_equals_a_new_one() {
     let mut grown = Zipf::new(10);
     grown.grow(500);
     grown.grow(400);
-    let made = Zipf::new(500);
+    let fresh = Zipf::new(500);
     assert_eq!(grown.items, 500);
-    assert!((grown.zeta - made.zeta).abs() < 1e-9 && (grown.eta - made.eta).abs() < 1e-9);
+    assert!((grown.zeta - fresh.zeta).abs() < 1e-9 && (grown.eta - fresh.eta).abs() < 1e-9);
 }
 
 #[test]

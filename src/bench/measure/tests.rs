@@ -20,8 +20,8 @@ fn failed() -> OperationError {
 fn the_rate_counts_ends_and_latencies_count_starts_in_the_window() {
     let window = window();
     let mut tally = Tally::new(window);
-    let mut run = |begun, ended| {
-        tally.ended(Kind::Read, after(window, begun), after(window, ended), Ok(Success::Done));
+    let mut run = |started, ended| {
+        tally.ended(Kind::Read, after(window, started), after(window, ended), Ok(Success::Done));
     };
     run(-2.0, -1.0);
     run(-1.0, 1.0);
@@ -53,7 +53,7 @@ fn failures_and_misses_are_counted() {
 }
 
 #[test]
-fn operations_that_never_started_have_waited() {
+fn operations_that_never_started_count_towards_latency() {
     let window = window();
     let mut tally = Tally::new(window);
     tally.ended(Kind::Put, after(window, 1.0), after(window, 1.001), Ok(Success::Done));
@@ -72,11 +72,11 @@ fn merged_tallies_equal_a_single_one() {
     let window = window();
     let (mut one, mut two) = (Tally::new(window), Tally::new(window));
     for n in 0..1000 {
-        let begun = after(window, 1.0);
-        let ended = begun + Duration::from_micros(n + 1);
+        let started = after(window, 1.0);
+        let ended = started + Duration::from_micros(n + 1);
         let tally = if n % 3 == 0 { &mut one } else { &mut two };
         let kind = if n % 2 == 0 { Kind::Read } else { Kind::Update };
-        tally.ended(kind, begun, ended, Ok(Success::Done));
+        tally.ended(kind, started, ended, Ok(Success::Done));
     }
     one.merge(two);
     assert_eq!((one.done, one.all().count()), (1000, 1000));

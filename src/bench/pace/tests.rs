@@ -37,17 +37,17 @@ fn late_clients_receive_the_due_times() {
     let start = Instant::now();
     let after = |millis| start + Duration::from_millis(millis);
     let open = Open::new(Schedule::new(start, 100.0), after(200));
-    let mut told = 0;
-    assert_eq!(open.release_due(&mut told, start), Some(Duration::from_millis(10)));
+    let mut released = 0;
+    assert_eq!(open.release_due(&mut released, start), Some(Duration::from_millis(10)));
     assert_eq!(open.next().now_or_never(), Some(Some(start)));
     assert_eq!(open.next().now_or_never(), None, "nothing else is due");
     // All clients are busy for some time. The operations of that time are late, not omitted.
-    assert_eq!(open.release_due(&mut told, after(65)), Some(Duration::from_millis(5)));
+    assert_eq!(open.release_due(&mut released, after(65)), Some(Duration::from_millis(5)));
     for number in 1..6 {
         assert_eq!(open.next().now_or_never(), Some(Some(after(10 * number))));
     }
-    assert_eq!(open.release_due(&mut told, after(350)), None);
-    assert_eq!(open.next().now_or_never(), Some(None), "it is over");
+    assert_eq!(open.release_due(&mut released, after(350)), None);
+    assert_eq!(open.next().now_or_never(), Some(None), "the run has ended");
     let backlog = open.backlog();
     assert_eq!(backlog.first(), Some(&after(60)));
     assert_eq!(backlog.len(), 15, "due at 60, 70 ... 200 ms");
@@ -70,7 +70,7 @@ async fn due_operations_are_released_until_the_end() {
 async fn a_closed_loop_starts_operations_at_once_until_the_end() {
     let start = Instant::now();
     let pace = Pace::start(start, start + FAR, None);
-    assert!(pace.next().await.is_some_and(|begun| begun >= start));
+    assert!(pace.next().await.is_some_and(|started| started >= start));
     let pace = Pace::start(start, start, None);
     assert_eq!(pace.next().await, None);
     assert!(pace.backlog().is_empty());

@@ -3,7 +3,7 @@ use crate::bench::report::tests::{report, settings};
 use super::*;
 
 #[test]
-fn the_page_has_the_figures_and_needs_nothing_else() {
+fn the_page_has_the_results_and_is_self_contained() {
     let settings = settings(&["--workload", "a"]);
     let mut report = report(&settings);
     report.target_version = "<stator> & 1".to_owned();

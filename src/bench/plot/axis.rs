@@ -36,10 +36,11 @@ pub(super) struct Span {
 impl Span {
     /// Creates an axis that contains all of these values.
     pub(super) fn around(scale: Scale, values: impl Iterator<Item = f64>) -> Self {
-        let places = values.filter_map(|value| place(scale, value));
-        let (low, high) = places.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), place| {
-            (low.min(place), high.max(place))
-        });
+        let coordinates = values.filter_map(|value| coordinate(scale, value));
+        let (low, high) = coordinates
+            .fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), coordinate| {
+                (low.min(coordinate), high.max(coordinate))
+            });
         let (low, high) = if low > high { (0.0, 1.0) } else { (low, high) };
         match scale {
             Scale::Linear => {
@@ -64,7 +65,8 @@ impl Span {
 
     /// The position of a value on the axis, from 0 to 1. `None` if the scale does not contain the value.
     pub(super) fn at(&self, value: f64) -> Option<f64> {
-        place(self.scale, value).map(|place| (place - self.low) / (self.high - self.low))
+        coordinate(self.scale, value)
+            .map(|coordinate| (coordinate - self.low) / (self.high - self.low))
     }
 
     /// The values to label, and their labels.
@@ -100,8 +102,8 @@ impl Span {
     }
 }
 
-/// Converts a value so that equal distances on the axis are equal differences.
-fn place(scale: Scale, value: f64) -> Option<f64> {
+/// Maps a value to a linear coordinate on this scale.
+fn coordinate(scale: Scale, value: f64) -> Option<f64> {
     match scale {
         _ if !value.is_finite() => None,
         Scale::Linear => Some(value),

@@ -18,8 +18,8 @@ fn axes_label_round_values_and_contain_all_values() {
     for (span, value) in [(linear, 9_814.0), (log, 0.2), (log, 300.0), (shares, 0.9995)] {
         assert!(span.at(value).is_some_and(|at| (0.0..=1.0).contains(&at)), "{value}");
     }
-    // The nines have equal distances, and not all of them fit.
-    let at = |share| shares.at(share).expect("a place");
+    // 90%, 99%, 99.9% and so on are evenly spaced, and not all of them fit.
+    let at = |share| shares.at(share).expect("a coordinate");
     assert!((at(0.99) - at(0.9) - (at(0.999) - at(0.99))).abs() < 1e-9);
     assert_eq!((shares.at(1.0), log.at(0.0), linear.at(f64::NAN)), (None, None, None));
 }
@@ -50,7 +50,7 @@ fn lines_follow_the_values() {
 }
 
 #[test]
-fn figures_have_three_digits_and_their_thousands_apart() {
+fn numbers_have_three_digits_and_thousands_separators() {
     for (value, text) in [
         (0.0, "0"),
         (0.0421, "0.042"),

@@ -17,10 +17,10 @@ fn cancelled_writes_are_ignored() {
 }
 
 #[test]
-fn work_is_seen() {
-    let begun = own_cpu();
+fn cpu_time_is_measured() {
+    let started = own_cpu();
     let mut sum = 0u64;
-    while own_cpu() - begun < Duration::from_millis(60) {
+    while own_cpu() - started < Duration::from_millis(60) {
         sum = std::hint::black_box(sum + 1);
     }
     if cfg!(target_os = "linux") {

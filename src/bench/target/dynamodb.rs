@@ -26,7 +26,7 @@ use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
 const TARGET: &str = "DynamoDB_20120810";
-/// Emulators refuse requests without it.
+/// A dummy authorization header. Emulators refuse requests without one.
 const CREDENTIALS: &str = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, \
     SignedHeaders=host, Signature=0";
 /// How long a new table may take to accept requests.
@@ -141,7 +141,7 @@ impl Clone for DynamodbCaller {
     }
 }
 
-/// The members of all requests about one item or a range.
+/// The JSON fields shared by all requests about one item or a range.
 #[derive(Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Body<'a> {
@@ -303,7 +303,7 @@ impl DynamodbCaller {
                 let stream = TcpStream::connect(endpoint.as_str()).await?;
                 stream.set_nodelay(true)?;
                 let (sender, driver) = handshake(TokioIo::new(stream)).await?;
-                // Ends with the sender.
+                // The task ends when the sender is dropped.
                 tokio::spawn(driver);
                 connection.insert(sender)
             }

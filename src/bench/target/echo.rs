@@ -32,7 +32,7 @@ use crate::bench::records::{Layout, Values};
 use crate::bench::rng::Rng;
 use crate::bench::workload::Operation;
 use crate::cli::number;
-use crate::cli::output::{Failure, say};
+use crate::cli::output::{Failure, print_status};
 use crate::cli::stop::Stop;
 
 /// The maximum number of concurrent requests per connection, and the sizes of the flow control windows. Nodes have
@@ -64,8 +64,8 @@ impl Echo {
         let mut endpoint = String::new();
         if let Some(out) = process.stdout.take() {
             let mut out = BufReader::new(out);
-            let told = tokio::time::timeout(TIMEOUT, out.read_line(&mut endpoint)).await;
-            told.map_err(Failure::refused)?.map_err(Failure::refused)?;
+            let read = tokio::time::timeout(TIMEOUT, out.read_line(&mut endpoint)).await;
+            read.map_err(Failure::refused)?.map_err(Failure::refused)?;
         }
         let endpoint = endpoint.trim().to_owned();
         if endpoint.is_empty() {
@@ -156,10 +156,10 @@ pub(crate) async fn serve(echo: EchoServer) -> Result<(), Failure> {
         .http2_keepalive_interval(Some(Duration::from_secs(20)))
         .add_service(EchoService { item })
         .serve_with_incoming(incoming);
-    say(format_args!("http://{listening}"));
+    print_status(format_args!("http://{listening}"));
     tokio::select! {
         served = served => served.map_err(Failure::refused),
-        _ = stop.asked() => Ok(()),
+        _ = stop.requested() => Ok(()),
     }
 }
 

@@ -68,9 +68,13 @@ impl Stator {
             (options.in_memory().await.map_err(Failure::refused)?, None)
         } else {
             options = options.engine(&settings.engine).map_err(Failure::usage)?;
-            let made = || tempfile::Builder::new().prefix("stator-bench-").tempdir();
-            let scratch =
-                settings.dir.is_none().then(made).transpose().map_err(Failure::refused)?;
+            let create_temp_dir = || tempfile::Builder::new().prefix("stator-bench-").tempdir();
+            let scratch = settings
+                .dir
+                .is_none()
+                .then(create_temp_dir)
+                .transpose()
+                .map_err(Failure::refused)?;
             let dir = match (&settings.dir, &scratch) {
                 (Some(dir), _) => dir.as_path(),
                 (None, Some(scratch)) => scratch.path(),
@@ -107,8 +111,8 @@ impl Stator {
             Err(error) => return Err(Failure::refused(error)),
         }
         client.wait_until_active(&table_name).await.map_err(Failure::refused)?;
-        let told = client.describe_table().table_name(&table_name).send().await;
-        let table = told.map_err(Failure::refused)?.table;
+        let described = client.describe_table().table_name(&table_name).send().await;
+        let table = described.map_err(Failure::refused)?.table;
         if table.key_schema != key_schema(layout) {
             let text = format!(
                 "the table {table_name} exists with another key; give another name with --table"
@@ -157,8 +161,8 @@ fn key_schema(layout: Layout) -> KeySchema {
 
 /// Enables the expiry of items, unless it is already enabled.
 async fn enable_expiry(client: &Client, table: &str) -> stator::Result<()> {
-    let told = client.describe_time_to_live().table_name(table).send().await?;
-    if told.attribute_name.as_deref() == Some(EXPIRES) {
+    let described = client.describe_time_to_live().table_name(table).send().await?;
+    if described.attribute_name.as_deref() == Some(EXPIRES) {
         return Ok(());
     }
     let expire = client.update_time_to_live().table_name(table).attribute_name(EXPIRES);

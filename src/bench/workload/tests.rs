@@ -44,16 +44,16 @@ fn names_are_those_of_the_command_line() {
 #[test]
 fn only_settled_records_are_read_and_the_newest_most_often() {
     let (mut generator, frontier) = generator(Workload::D);
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     for _ in 0..10_000 {
         match generator.next() {
-            Operation::Insert { record, .. } => under_way.push(record),
+            Operation::Insert { record, .. } => in_flight.push(record),
             Operation::Read { record } => assert!(record < RECORDS, "{record} is being inserted"),
             other => panic!("{other:?}"),
         }
     }
-    let last = *under_way.last().unwrap();
-    under_way.into_iter().for_each(|record| frontier.end(record));
+    let last = *in_flight.last().unwrap();
+    in_flight.into_iter().for_each(|record| frontier.end(record));
     let newest = |_: &usize| generator.next() == Operation::Read { record: last };
     let found = (0..1000).filter(newest).count();
     assert!(found > 80, "the newest was read {found} times");

@@ -19,9 +19,9 @@ const NOT_PASSED_ON: [&str; 4] =
     ["STATOR_CONFIG", "STATOR_ADVERTISE", "STATOR_JOIN", "STATOR_ZONE"];
 
 /// Variables with an address, which only one node can have.
-pub(super) const ONE_NODES: [&str; 1] = ["STATOR_HTTP_LISTEN"];
+pub(super) const SINGLE_NODE_VARIABLES: [&str; 1] = ["STATOR_HTTP_LISTEN"];
 
-/// Keeps variables from a process. Nodes accept their names in any case.
+/// Removes variables from a command's environment. Ignores the case of names, as nodes do.
 pub(super) fn remove_variables(command: &mut Command, names: &[&str]) {
     for (variable, _) in std::env::vars_os() {
         let is_named =
@@ -87,7 +87,7 @@ impl Child {
         }
         remove_variables(&mut command, &NOT_PASSED_ON);
         if plan.index > 0 {
-            remove_variables(&mut command, &ONE_NODES);
+            remove_variables(&mut command, &SINGLE_NODE_VARIABLES);
         }
         let mut process = command.spawn()?;
         let missing = || io::Error::other("the process has no pipes");

@@ -1,4 +1,4 @@
-//! What `stator serve` says about the directory of a local cluster.
+//! Checks whether the data directory of `stator serve` belongs to a local cluster.
 
 use std::path::Path;
 

@@ -38,7 +38,7 @@ pub(super) use self::plan::remove_temporary;
 use self::rebuild::RebuildTarget;
 pub(crate) use self::record::Record;
 use super::number;
-use super::output::{Failure, say};
+use super::output::{Failure, print_status};
 use super::stop::Stop;
 
 /// Run a cluster of several nodes on this machine, until Ctrl-C
@@ -126,8 +126,8 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;
     let scratch = if cluster.temp {
-        let made = tempfile::Builder::new().prefix("stator-cluster-").tempdir();
-        Some(made.map_err(|error| {
+        let created = tempfile::Builder::new().prefix("stator-cluster-").tempdir();
+        Some(created.map_err(|error| {
             Failure::refused(format!("cannot create a temporary directory: {error}"))
         })?)
     } else {
@@ -142,7 +142,7 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     }
     let plan = Plan::new(&cluster, dir)?;
     if !cluster.json {
-        say(format_args!("directory: {}", plan.dir.display()));
+        print_status(format_args!("directory: {}", plan.dir.display()));
     }
     supervise::run(plan, &cluster, stop).await
     // The temporary directory is deleted here, after the nodes have ended.

@@ -22,7 +22,7 @@ pub(super) struct Plan {
     pub(super) dir: PathBuf,
     pub(super) record: Record,
     pub(super) memory: Option<ByteSize>,
-    /// Whether the cluster starts for the first time, which takes all of its nodes.
+    /// Whether the cluster starts for the first time, which requires all of its nodes.
     pub(super) is_new: bool,
     /// Whether the directory is deleted at the end.
     temporary: bool,
@@ -130,28 +130,30 @@ fn new_record(options: &Cluster) -> Result<Record, Failure> {
 /// Returns the record of the existing cluster, if the options do not differ from it.
 fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Record, Failure> {
     let nodes = record.endpoints.len();
-    let disagrees = |option: &str, asked: &dyn std::fmt::Display, made: &dyn std::fmt::Display| {
+    let disagrees = |option: &str,
+                     requested: &dyn std::fmt::Display,
+                     existing: &dyn std::fmt::Display| {
         Failure::usage(format!(
-            "invalid {option} {asked}: the cluster in {} was created with {made}, which cannot change. Leave {option} out to run \
+            "invalid {option} {requested}: the cluster in {} was created with {existing}, which cannot change. Leave {option} out to run \
              that cluster, or give another --dir to create a new one",
             dir.display()
         ))
     };
-    if let Some(asked) = options.nodes
-        && usize::from(asked) != nodes
+    if let Some(requested) = options.nodes
+        && usize::from(requested) != nodes
     {
-        return Err(disagrees("--nodes", &asked, &nodes));
+        return Err(disagrees("--nodes", &requested, &nodes));
     }
-    if let Some(asked) = options.engine
-        && asked != record.engine
+    if let Some(requested) = options.engine
+        && requested != record.engine
     {
-        return Err(disagrees("--engine", &asked, &record.engine));
+        return Err(disagrees("--engine", &requested, &record.engine));
     }
     match options.base_port {
         // 0 asks for free ports, and the cluster has picked its own.
         None | Some(0) => {}
-        Some(asked) if asked == record.base_port => {}
-        Some(asked) => return Err(disagrees("--base-port", &asked, &record.base_port)),
+        Some(requested) if requested == record.base_port => {}
+        Some(requested) => return Err(disagrees("--base-port", &requested, &record.base_port)),
     }
     Ok(record)
 }
@@ -204,10 +206,10 @@ fn lock(dir: &Path) -> Result<File, Failure> {
         open.create(true).truncate(false).write(true).open(dir.join(LOCK)).map_err(refused)?;
     if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
         let supervisor = Record::read(dir).ok().flatten().and_then(|record| record.supervisor);
-        let who =
+        let holder =
             supervisor.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"));
         return Err(Failure::refused(format!(
-            "the cluster in {} is running already, in {who}. Use it, stop it, or give another --dir",
+            "the cluster in {} is running already, in {holder}. Use it, stop it, or give another --dir",
             dir.display()
         )));
     }

@@ -12,7 +12,7 @@ const FLAG: &str = "--rebuild-engine";
 /// A node whose engine is rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RebuildTarget {
-    /// Its region, where a command runs several.
+    /// The node's region, if the command runs several regions.
     pub(super) region: Option<String>,
     /// Its number, from 1.
     pub(super) node: usize,
@@ -60,7 +60,7 @@ pub(super) fn advice(log: &str, dir: &Path, node: usize) -> Option<String> {
     if !log.contains(FLAG) {
         return None;
     }
-    // The supervisor of a region is started by that of all regions, which is the one to restart.
+    // With `--regions`, the user must restart the parent command, not the supervisor of this region.
     let region = std::env::var("STATOR_REGION").ok().filter(|region| dir.ends_with(region));
     let command = match (region, dir.parent()) {
         (Some(region), Some(all)) => format!("{} {FLAG} {region}/{node}", regions_command(all)),
@@ -93,7 +93,7 @@ mod tests {
     fn the_command_for_regions_names_all() {
         let dir = tempfile::tempdir().expect("a directory");
         for name in ["us", "eu", "logs"] {
-            fs::create_dir(dir.path().join(name)).expect("made");
+            fs::create_dir(dir.path().join(name)).expect("created");
         }
         for name in ["us", "eu"] {
             fs::write(dir.path().join(name).join(record::FILE), "{}").expect("written");

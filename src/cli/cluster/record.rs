@@ -11,7 +11,7 @@ use stator_server::config::{EngineKind, engine_name};
 pub(crate) const FILE: &str = "cluster.json";
 /// The only format so far.
 const FORMAT: u32 = 1;
-/// The file has a few lines; a longer one is something else.
+/// The size limit of the file. A valid one has only a few lines.
 const BYTES_MAX: u64 = 1 << 20;
 
 /// The record of a cluster. All lists are in the order of the nodes.

@@ -18,10 +18,10 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
 use super::Cluster;
-use super::child::{ONE_NODES, remove_variables};
+use super::child::{SINGLE_NODE_VARIABLES, remove_variables};
 use super::plan::BASE_PORT_DEFAULT;
 use super::record::{Record, replace};
-use crate::cli::output::{Failure, complain, say};
+use crate::cli::output::{Failure, print_error, print_status};
 use crate::cli::stop::Stop;
 
 /// The distance between the first ports of two regions: a cluster has at most fifteen nodes.
@@ -75,7 +75,7 @@ impl Running {
         ];
         command.args(options.into_iter().flatten());
         if at > 0 {
-            remove_variables(&mut command, &ONE_NODES);
+            remove_variables(&mut command, &SINGLE_NODE_VARIABLES);
         }
         command.env("STATOR_REGION", name).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.process_group(0).spawn().map_err(refused)?;
@@ -83,8 +83,8 @@ impl Running {
         let mut line = String::new();
         if let Some(stdout) = process.stdout.take() {
             let mut stdout = BufReader::new(stdout);
-            let told = tokio::time::timeout(READY_TIMEOUT, stdout.read_line(&mut line)).await;
-            if told.is_err() {
+            let read = tokio::time::timeout(READY_TIMEOUT, stdout.read_line(&mut line)).await;
+            if read.is_err() {
                 return Err(Failure::refused(format!(
                     "region {name} was not ready in {} seconds",
                     READY_TIMEOUT.as_secs()
@@ -104,7 +104,7 @@ impl Running {
     async fn stop(mut self) {
         drop(self.pipe.take());
         if tokio::time::timeout(STOP_TIMEOUT, self.process.wait()).await.is_err() {
-            complain(&format!("region {} does not stop in time and is killed", self.name));
+            print_error(&format!("region {} does not stop in time and is killed", self.name));
             let _ = self.process.kill().await;
         }
     }
@@ -129,7 +129,7 @@ pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result
     let mut regions = Vec::new();
     let started = tokio::select! {
         started = start(dir, options, &mut regions) => started.map(|()| true),
-        _ = stop.asked() => Ok(false),
+        _ = stop.requested() => Ok(false),
     };
     let mut result = started.map(drop);
     if result.is_ok() && regions.len() == options.regions.len() {
@@ -139,7 +139,7 @@ pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result
             (_, which, _) = futures::future::select_all(ended) => {
                 Err(Failure::refused(format!("region {} has ended", options.regions[which])))
             }
-            _ = stop.asked() => Ok(()),
+            _ = stop.requested() => Ok(()),
         };
     }
     stop.no_later_than(STOP_TIMEOUT + Duration::from_secs(5));
@@ -208,18 +208,21 @@ impl ConnectedPairs {
 /// Prints that all regions are ready, and their addresses.
 fn announce(dir: &Path, regions: &[Running], is_json: bool) {
     if is_json {
-        let told = regions.iter().map(|region| {
-            let mut told = region.ready.clone();
-            told["region"] = region.name.as_str().into();
-            told
+        let entry = regions.iter().map(|region| {
+            let mut entry = region.ready.clone();
+            entry["region"] = region.name.as_str().into();
+            entry
         });
-        return say(json!({ "ready": true, "regions": told.collect::<Vec<_>>() }));
+        return print_status(json!({ "ready": true, "regions": entry.collect::<Vec<_>>() }));
     }
-    say(format_args!("directory: {}\nready", dir.display()));
+    print_status(format_args!("directory: {}\nready", dir.display()));
     for region in regions {
-        say(format_args!("{}: --endpoints {}", region.name, region.endpoints().join(",")));
+        print_status(format_args!("{}: --endpoints {}", region.name, region.endpoints().join(",")));
     }
-    say(format_args!("Stop the regions with Ctrl-C, or with `kill {}`", std::process::id()));
+    print_status(format_args!(
+        "Stop the regions with Ctrl-C, or with `kill {}`",
+        std::process::id()
+    ));
 }
 
 /// Parses the name of a region.

@@ -1,4 +1,4 @@
-//! The start of a cluster: waits for its nodes, and decides whether enough of them are there.
+//! The start of a cluster: waits for its nodes, and decides whether enough of them are ready.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const OTHERS_TIMEOUT: Duration = Duration::from_secs(20);
 /// The state of the nodes while the cluster starts.
 pub(super) struct Start {
     ready: Vec<bool>,
-    /// Why a node ended that is not restarted.
+    /// The exit reasons of the nodes that are not restarted.
     ended: Vec<Option<String>>,
     /// How many nodes must be ready: all of a new cluster, a majority of an existing one.
     needed: usize,

@@ -15,7 +15,7 @@ use super::plan::{NodePlan, Plan};
 use super::record::Record;
 use super::start::{Start, advice};
 use crate::cli::endpoints::CLUSTER_DIR;
-use crate::cli::output::{Failure, complain, note, say};
+use crate::cli::output::{Failure, note, print_error, print_status};
 use crate::cli::stop::Stop;
 use crate::cli::{aws, serve};
 
@@ -24,8 +24,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 /// The first and the longest pause before a node is restarted.
 const PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A node that ran for this long starts again with the first pause.
-const STEADY: Duration = Duration::from_secs(10);
+/// The restart backoff is reset if a node ran for this long.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
 /// The exit code of a node with an invalid setting. It is not restarted, because that would fail again. After any other exit code a restart
 /// may succeed, for example once a port is free.
@@ -59,7 +59,7 @@ pub(super) struct Shared {
     events: mpsc::UnboundedSender<Event>,
     stop: watch::Receiver<bool>,
     /// Whether the cluster has started. From then on nodes are restarted.
-    begun: watch::Receiver<bool>,
+    started: watch::Receiver<bool>,
 }
 
 /// Runs the nodes until the supervisor is asked to stop.
@@ -68,7 +68,7 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
     let count = nodes.len();
     let (events, mut reported) = mpsc::unbounded_channel();
     let (stopping, stopped) = watch::channel(false);
-    let (begin, begun) = watch::channel(false);
+    let (begin, started) = watch::channel(false);
     let record = Record { supervisor: Some(std::process::id()), ..plan.record.clone() };
     let shared = Arc::new(Shared {
         restart: !options.no_restart,
@@ -77,22 +77,22 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
         record: Mutex::new(record),
         events,
         stop: stopped,
-        begun,
+        started,
     });
     shared.update(|_| {})?;
     let tasks: Vec<_> =
         nodes.into_iter().map(|node| tokio::spawn(keep_running(shared.clone(), node))).collect();
 
     let mut result = tokio::select! {
-        begun = Start::new(&shared.plan, count).wait(&shared, &mut reported) => begun.map(Some),
-        _ = stop.asked() => Ok(None),
+        started = Start::new(&shared.plan, count).wait(&shared, &mut reported) => started.map(Some),
+        _ = stop.requested() => Ok(None),
     };
     if let Ok(Some(ended)) = result {
         begin.send_replace(true);
         shared.announce();
         result = tokio::select! {
             ended = wait_until_all_ended(&shared, &mut reported, count - ended) => Err(ended),
-            _ = stop.asked() => Ok(None),
+            _ = stop.requested() => Ok(None),
         };
     }
     stop.no_later_than(STOP_TIMEOUT);
@@ -152,10 +152,10 @@ async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
             },
             Err(error) => (format!("could not be started: {error}"), None),
         };
-        let has_begun = *shared.begun.borrow();
+        let has_started = *shared.started.borrow();
         // A node that is rebuilt needs the others, which may take longer to start.
-        if !(has_begun || rebuild) || !shared.restart {
-            if has_begun {
+        if !(has_started || rebuild) || !shared.restart {
+            if has_started {
                 shared.report(&format!("node {} {why}", node.index + 1));
             }
             let _ = shared.events.send(Event::Ended(node.index, explain(why)));
@@ -189,7 +189,7 @@ async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
 /// Returns the pause before a restart, given the pause before the last one and how long the node ran since then.
 fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
     match former {
-        Some(former) if ran < STEADY => (former * 2).min(PAUSE_MAX),
+        Some(former) if ran < BACKOFF_RESET_AFTER => (former * 2).min(PAUSE_MAX),
         _ => PAUSE,
     }
 }
@@ -201,7 +201,7 @@ struct End {
 }
 
 impl End {
-    /// Returns the exit code of a node that could not start and said why. A crash has a signal or another code.
+    /// Returns the exit code of a node that could not start and reported why. A crash has a signal or another code.
     fn refusal(&self) -> Option<i32> {
         let code = self.status.code().filter(|code| matches!(code, 1 | 2))?;
         (!self.was_ready).then_some(code)
@@ -227,10 +227,10 @@ impl Shared {
             _ = stop.wait_for(|stop| *stop) => None,
         };
         if ready == Some(true) {
-            // Read before the event is sent, which may start the cluster: that announces all nodes at once.
-            let begun = *self.begun.borrow();
+            // Read this before sending the event. The event may complete the cluster's start, which announces all nodes together.
+            let started = *self.started.borrow();
             let _ = self.events.send(Event::Ready(index));
-            if !first || begun {
+            if !first || started {
                 self.report(&format!("node {} is ready", index + 1));
             }
         }
@@ -242,7 +242,7 @@ impl Shared {
             Some(status) => status.ok(),
             None => {
                 if let Err(error) = child.stop().await {
-                    complain(&format!("cannot stop node {}: {error}", index + 1));
+                    print_error(&format!("cannot stop node {}: {error}", index + 1));
                 }
                 None
             }
@@ -264,24 +264,27 @@ impl Shared {
                 dir: &std::path::absolute(&self.plan.dir).unwrap_or(self.plan.dir.clone()),
             };
             // This fails only for a directory whose name is not UTF-8.
-            return say(serde_json::to_string(&line).unwrap_or_default());
+            return print_status(serde_json::to_string(&line).unwrap_or_default());
         }
-        say("ready");
+        print_status("ready");
         for (n, (endpoint, pid)) in (1..).zip(record.endpoints.iter().zip(&record.pids)) {
             match pid {
-                Some(pid) => say(format_args!("node {n}: {endpoint} (process {pid})")),
-                None => say(format_args!("node {n}: not running")),
+                Some(pid) => print_status(format_args!("node {n}: {endpoint} (process {pid})")),
+                None => print_status(format_args!("node {n}: not running")),
             }
         }
         // Commands find the cluster in the default directory by themselves.
         if self.plan.dir != Path::new(CLUSTER_DIR) {
-            say(format_args!("export STATOR_ENDPOINTS={}", record.endpoints.join(",")));
+            print_status(format_args!("export STATOR_ENDPOINTS={}", record.endpoints.join(",")));
         }
-        say(format_args!("Stop the cluster with Ctrl-C, or with `kill {}`", std::process::id()));
+        print_status(format_args!(
+            "Stop the cluster with Ctrl-C, or with `kill {}`",
+            std::process::id()
+        ));
         if let Some(endpoint) = record.endpoints.first() {
-            // The nodes have the variables of this process.
+            // The nodes inherit the environment of this process.
             let has_keys = aws::has_keys(serve::variables());
-            say(format_args!(
+            print_status(format_args!(
                 "To list tables with the AWS CLI, run: {}",
                 aws::list_tables(endpoint, has_keys)
             ));
@@ -293,7 +296,7 @@ impl Shared {
         if self.json {
             note(text);
         } else {
-            say(text);
+            print_status(text);
         }
     }
 
@@ -308,7 +311,7 @@ impl Shared {
         })
     }
 
-    /// The same, but a file that cannot be written does not stop the cluster.
+    /// Changes the record and its file. A failed write does not stop the cluster.
     fn try_update(&self, change: impl FnOnce(&mut Record)) {
         if let Err(failure) = self.update(change) {
             let _ = failure.report();

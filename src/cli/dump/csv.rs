@@ -14,7 +14,7 @@ use super::write::{Dump, Lines};
 use crate::cli::endpoints::Connection;
 use crate::cli::output::Failure;
 
-/// The most columns that spreadsheets read.
+/// The maximum number of columns that spreadsheets read.
 const COLUMNS_MAX: usize = 16_384;
 
 /// Writes the header, with the key first, and the items.
@@ -27,7 +27,7 @@ pub(super) async fn write_table(
 ) -> Result<(), Failure> {
     let temporary =
         |error: io::Error| Failure::refused(format!("cannot use a temporary file: {error}"));
-    // Beside the dump, where there is space for the items.
+    // Create the temporary file next to the dump, where there is space for the items.
     let file = match dump.out.as_deref().map(|out| out.parent()) {
         Some(Some(dir)) if !dir.as_os_str().is_empty() => tempfile::tempfile_in(dir),
         Some(_) => tempfile::tempfile_in("."),

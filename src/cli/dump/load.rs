@@ -108,8 +108,8 @@ pub(crate) async fn load(load: Load) -> Result<(), Failure> {
         let columns = columns(&load.table, schema, &[], &types)?;
         let record = first.source.first(&columns).map_err(|why| first.refused(why))?;
         let Some(record) = record else { return Ok(()) };
-        let place = format!("{}: {record}", first.name);
-        rounds::check(&load.table, schema, &place, &record).map(drop)
+        let location = format!("{}: {record}", first.name);
+        rounds::check(&load.table, schema, &location, &record).map(drop)
     };
     let (table, is_new) = table_for(&connection, &load.table, &plan, check).await?;
     let file = match &load.files[..] {
@@ -157,7 +157,7 @@ impl LoadProgress {
     /// Continues an earlier load.
     ///
     /// # Errors
-    /// If that had another table or other files.
+    /// If the earlier load had another table or other files.
     fn resume(&mut self, before: Self) -> Result<(), Failure> {
         if before.table_id != self.table_id {
             return Err(Failure::refused(format!(
@@ -188,7 +188,7 @@ async fn write_all(
     let bytes = files.bytes.clone();
     let (mut changes, reader) = files.read(first, columns);
     let mut rounds = Rounds::new(connection, name, &table.key_schema);
-    // Both count the files that are skipped, too.
+    // Both counters include the files that a resumed load skips.
     let mut read = progress.current.items_before;
     let mut deleted = progress.current.deletions_before;
     let mut saved = progress.items;
@@ -205,7 +205,7 @@ async fn write_all(
             read += 1;
             deleted += u64::from(matches!(change.record.change, Change::Delete(_)));
         }
-        // An earlier run may have written the first ones.
+        // An earlier run may have written the first changes of this round.
         let new = usize::try_from(read.saturating_sub(progress.items)).unwrap_or(usize::MAX);
         let written = round.len().saturating_sub(new);
         rounds.write(round.drain(..).skip(written)).await?;

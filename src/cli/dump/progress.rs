@@ -19,7 +19,7 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 /// The state of a dump or a load that `--resume` needs.
 pub(super) trait Progress: DeserializeOwned + Serialize + Send + 'static {
-    /// What to do about a run that was interrupted and has no progress file.
+    /// Advice for a run that was interrupted and has no progress file.
     const WITHOUT_FILE: &str;
 
     /// How many items are done.
@@ -203,9 +203,9 @@ impl<T: Progress> Tracker<T> {
         let tracker = Self { state, bar: bar(bytes), reports };
         let (state, bar) = (tracker.state.clone(), tracker.bar.clone());
         let mut stop = Stop::listen(false).map_err(Failure::refused)?;
-        // A task of its own, because the work may be waiting for a file or a pipe, where it cannot be interrupted.
+        // Handle signals in a separate task, because the work may be waiting for a file or a pipe, where it cannot be interrupted.
         tokio::spawn(async move {
-            let signal = stop.asked().await;
+            let signal = stop.requested().await;
             // The lock is held until the process ends, so that the progress stays as it is reported.
             let state = lock(&state);
             bar.finish_and_clear();
@@ -217,7 +217,7 @@ impl<T: Progress> Tracker<T> {
         Ok(tracker)
     }
 
-    /// Notes the progress; with `write`, also in the progress file.
+    /// Records the progress; with `write`, also in the progress file.
     pub(super) fn advance(&self, progress: T, write: bool) -> Result<(), Failure> {
         let mut state = lock(&self.state);
         state.progress = progress;
@@ -238,7 +238,7 @@ impl<T: Progress> Tracker<T> {
         }
     }
 
-    /// Removes the progress bar: the rest reports in words.
+    /// Removes the progress bar. Later steps print plain messages.
     pub(super) fn clear_bar(&self) {
         self.bar.finish_and_clear();
     }
@@ -288,7 +288,7 @@ struct Reports {
 }
 
 impl Reports {
-    /// The text of the next report, if it is due. `all` is the number of bytes that there are, if it is known.
+    /// The text of the next report, if it is due. `all` is the total number of bytes, if it is known.
     fn next(&mut self, now: Instant, items: u64, bytes: u64, all: Option<u64>) -> Option<String> {
         if now.duration_since(self.last) < REPORT_EVERY {
             return None;

@@ -17,11 +17,11 @@ use crate::cli::endpoints::Connection;
 use crate::cli::key_advice;
 use crate::cli::output::{Failure, note};
 
-/// The most items that the database takes in one batch.
+/// The maximum number of items in one batch.
 const BATCH: usize = stator_model::limits::BATCH_WRITE_REQUESTS_MAX;
 /// Batches that are in flight at once.
 const BATCHES: usize = 8;
-/// The most changes of a round.
+/// The maximum number of changes in a round.
 pub(super) const CHANGES: usize = BATCH * BATCHES;
 
 /// Writes changes to a table.
@@ -30,13 +30,13 @@ pub(super) struct Rounds<'a> {
     table: &'a str,
     /// The primary key.
     schema: KeySchema,
-    /// Whether the user knows that several items have the same key.
-    is_duplicate_noted: bool,
+    /// Whether the user was already warned that several items have the same key.
+    is_duplicate_reported: bool,
 }
 
 impl<'a> Rounds<'a> {
     pub(super) fn new(connection: &'a Connection, table: &'a str, schema: &KeySchema) -> Self {
-        Self { connection, table, schema: schema.ordered_by(None), is_duplicate_noted: false }
+        Self { connection, table, schema: schema.ordered_by(None), is_duplicate_reported: false }
     }
 
     /// Writes these changes. If one is invalid, those before it are written.
@@ -48,11 +48,11 @@ impl<'a> Rounds<'a> {
         let mut invalid = Ok(());
         for change in changes {
             match self.request(change) {
-                Ok((key, request, place)) => {
-                    if round.insert(key, request).is_some() && !self.is_duplicate_noted {
-                        self.is_duplicate_noted = true;
+                Ok((key, request, location)) => {
+                    if round.insert(key, request).is_some() && !self.is_duplicate_reported {
+                        self.is_duplicate_reported = true;
                         note(format_args!(
-                            "{place} has the same key as an earlier one and replaces it. There may be more of them"
+                            "{location} has the same key as an earlier one and replaces it. There may be more of them"
                         ));
                     }
                 }
@@ -73,15 +73,15 @@ impl<'a> Rounds<'a> {
         invalid
     }
 
-    /// Converts a change. Also returns its key and its place in the files.
+    /// Converts a change. Also returns its key and its location in the files.
     fn request(&self, change: Change) -> Result<(Key, WriteRequest, String), Failure> {
-        let place = format!("{}: {}", change.file, change.record);
-        let key = check(self.table, &self.schema, &place, &change.record)?;
+        let location = format!("{}: {}", change.file, change.record);
+        let key = check(self.table, &self.schema, &location, &change.record)?;
         let request = match change.record.change {
             Kind::Put(item) => put(item),
             Kind::Delete(key) => delete(key),
         };
-        Ok((key, request, place))
+        Ok((key, request, location))
     }
 
     async fn send(&self, batch: Vec<WriteRequest>) -> Result<(), Failure> {
@@ -98,14 +98,14 @@ impl<'a> Rounds<'a> {
 pub(super) fn check(
     table: &str,
     schema: &KeySchema,
-    place: &str,
+    location: &str,
     record: &Record,
 ) -> Result<Key, Failure> {
     let (item, key) = match &record.change {
         Kind::Put(item) => (item, Key::of_item(schema, item)),
         Kind::Delete(key) => (key, Key::of_key_attributes(schema, key)),
     };
-    let why = key_advice::explain(table, schema, place, item);
+    let why = key_advice::explain(table, schema, location, item);
     why.map_or(Ok(()), |why| Err(Failure::refused(why)))?;
-    key.map_err(|why| Failure::refused(format!("{place}: {}", why.message())))
+    key.map_err(|why| Failure::refused(format!("{location}: {}", why.message())))
 }

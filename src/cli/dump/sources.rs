@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 
 use crate::cli::output::{Failure, note};
 
-/// Changes that were read and not written yet.
-const AHEAD: usize = super::rounds::CHANGES;
+/// How many changes the reader may be ahead of the writer.
+const READ_AHEAD: usize = super::rounds::CHANGES;
 
 /// The files that are not opened yet.
 pub(super) struct Files {
@@ -109,7 +109,7 @@ impl Files {
         first: Opened,
         columns: Columns,
     ) -> (mpsc::Receiver<Change>, JoinHandle<Result<Vec<String>, Failure>>) {
-        let (changes, read) = mpsc::channel(AHEAD);
+        let (changes, read) = mpsc::channel(READ_AHEAD);
         let reader = tokio::task::spawn_blocking(move || {
             let (mut next, mut notes) = (Some(first), Vec::new());
             while let Some(opened) = next {

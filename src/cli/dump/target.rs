@@ -47,7 +47,7 @@ pub(super) async fn table_for(
             "there is no table {name}. To create it, give its primary key, as in --key artist:S,song:S"
         )));
     };
-    // Otherwise a table with a misspelt key would be in the way of the next attempt.
+    // Otherwise a table with a misspelt key would block the next attempt.
     if plan.partitions.is_none() {
         check(&schema)?;
     }
@@ -96,7 +96,7 @@ impl Plan {
     }
 }
 
-/// The types of columns in tables of text.
+/// The types of columns in CSV and TSV files.
 pub(super) fn columns(
     table: &str,
     schema: &KeySchema,

@@ -29,17 +29,19 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
     let indexes: Vec<_> = indexes
         .map(|index| format!("{}={}{}", index.name, key(&index.sort), has(&index.projection)))
         .collect();
-    let global = table.global_indexes.iter().map(|told| {
-        let partition: Vec<_> = told.index.partition_keys().map(key).collect();
-        let sorts = told.index.sort_keys().map(|sort| format!(",{}", key(sort)));
-        let status = match told.status {
+    let global = table.global_indexes.iter().map(|described| {
+        let partition: Vec<_> = described.index.partition_keys().map(key).collect();
+        let sorts = described.index.sort_keys().map(|sort| format!(",{}", key(sort)));
+        let status = match described.status {
             IndexStatus::Active => String::new(),
             // The count shows the progress.
-            IndexStatus::Creating => format!(" (CREATING, {} entries so far)", told.item_count),
+            IndexStatus::Creating => {
+                format!(" (CREATING, {} entries so far)", described.item_count)
+            }
             other => format!(" ({})", other.name()),
         };
-        let (name, sorts) = (&told.index.name, sorts.collect::<String>());
-        format!("{name}={}{sorts}{}{status}", partition.join("+"), has(&told.index.projection))
+        let (name, sorts) = (&described.index.name, sorts.collect::<String>());
+        format!("{name}={}{sorts}{}{status}", partition.join("+"), has(&described.index.projection))
     });
     let region = |replica: &ReplicaDescription| match replica.status {
         ReplicaStatus::Active => replica.region_name.clone(),

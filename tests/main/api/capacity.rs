@@ -9,14 +9,14 @@ use stator::{
     Select,
 };
 
+use super::deployments::{Deployment, table_name};
 use super::items::item;
-use super::places::{Place, table_name};
 
 const INDEXES: ReturnConsumedCapacity = ReturnConsumedCapacity::Indexes;
 
 /// A table of songs, with a local index by year and a global one by label. Both contain only the keys.
-async fn songs(place: Place) -> (Client, String) {
-    let (client, name) = (place.client().await, table_name());
+async fn songs(deployment: Deployment) -> (Client, String) {
+    let (client, name) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&name);
     let create = create.partition_key("artist", KeyType::S).sort_key("song", KeyType::N);
     let create = create.local_index("by-year", "year", KeyType::N, IndexProjection::KeysOnly);
@@ -45,7 +45,7 @@ fn song(artist: &str, song: i64, bytes: usize) -> Item {
 fn units(consumed: Option<ConsumedCapacity>) -> [f64; 3] {
     let consumed = consumed.expect("the consumed capacity");
     let units = [
-        consumed.table.expect("that of the table"),
+        consumed.table.expect("the table's capacity"),
         consumed.local_secondary_indexes.get("by-year").copied().unwrap_or(0.0),
         consumed.global_secondary_indexes.get("by-label").copied().unwrap_or(0.0),
     ];
@@ -67,8 +67,8 @@ async fn wait_for_units(query: QueryBuilder, expected: [f64; 3]) {
     panic!("it consumes {consumed:?}, not {expected:?}");
 }
 
-pub(crate) async fn writes_report_their_capacity(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn writes_report_their_capacity(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let write = |bytes| {
         let put = client.put_item().table_name(&table).set_item(song("Acme", 1, bytes));
         put.return_consumed_capacity(INDEXES)
@@ -92,8 +92,8 @@ pub(crate) async fn writes_report_their_capacity(place: Place) {
     assert_eq!(delete.send().await.expect("deleted").consumed_capacity, None);
 }
 
-pub(crate) async fn reads_report_their_capacity(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn reads_report_their_capacity(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     for number in 0..6 {
         let put = client.put_item().table_name(&table).set_item(song("Acme", number, 3000));
         put.send().await.expect("put");
@@ -128,14 +128,14 @@ pub(crate) async fn reads_report_their_capacity(place: Place) {
     let by_label = client.query().table_name(&table).index_name("by-label");
     let by_label = by_label.key_condition_expression("label = :l");
     let by_label = by_label.expression_attribute_values(":l", "Road");
-    // Six entries of some 30 bytes.
+    // Six entries of about 30 bytes.
     wait_for_units(by_label.return_consumed_capacity(INDEXES), [0.0, 0.0, 0.5]).await;
 }
 
-pub(crate) async fn scans_and_batches_report_their_capacity(place: Place) {
-    let (client, table) = songs(place).await;
-    let (_, other) = songs(place).await;
-    // Of different artists, so that they are in all partitions.
+pub(crate) async fn scans_and_batches_report_their_capacity(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
+    let (_, other) = songs(deployment).await;
+    // The artists differ, so that the songs are spread over all partitions.
     let all = (0..12).map(|number| song(&format!("artist {number}"), 1, 1000));
     let mut batch = client.batch_write_item();
     for song in all.clone() {
@@ -144,8 +144,10 @@ pub(crate) async fn scans_and_batches_report_their_capacity(place: Place) {
     batch = batch.put(&other, song("Acme", 1, 10));
     let (written, consumed) = batch.send_with_capacity(INDEXES).await.expect("written");
     assert!(written.unprocessed_items.is_empty());
-    let mut consumed: Vec<_> =
-        consumed.into_iter().map(|of| (of.table_name.clone(), units(Some(of)))).collect();
+    let mut consumed: Vec<_> = consumed
+        .into_iter()
+        .map(|capacity| (capacity.table_name.clone(), units(Some(capacity))))
+        .collect();
     consumed.sort_by(|a, b| a.0.cmp(&b.0));
     assert_eq!(consumed, [(table.clone(), [24.0, 12.0, 12.0]), (other, [1.0, 1.0, 1.0])]);
 

@@ -11,10 +11,10 @@ use stator::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::places::{PATIENCE, Place, table_name};
-use super::tables::refused;
+use super::deployments::{Deployment, TIMEOUT, table_name};
+use super::tables::assert_refused;
 
-async fn streamed(client: &Client, view: StreamView) -> String {
+async fn create_table_with_stream(client: &Client, view: StreamView) -> String {
     let name = table_name();
     let create = client.create_table().table_name(&name).partition_key("id", KeyType::N);
     create.partitions(3).stream(view).send().await.expect("created");
@@ -32,7 +32,7 @@ async fn next(
     changes: &mut (impl futures::Stream<Item = stator::Result<ItemChange>> + Unpin),
     count: usize,
 ) -> BTreeMap<i64, Vec<ItemChange>> {
-    let taken = timeout(PATIENCE, changes.take(count).try_collect::<Vec<_>>()).await;
+    let taken = timeout(TIMEOUT, changes.take(count).try_collect::<Vec<_>>()).await;
     let mut by_item: BTreeMap<i64, Vec<ItemChange>> = BTreeMap::new();
     for change in taken.expect("in time").expect("changes") {
         let id = change.keys["id"].as_n().and_then(|id| id.to_i64()).expect("a number");
@@ -41,9 +41,9 @@ async fn next(
     by_item
 }
 
-pub(crate) async fn a_stream_has_all_changes_of_items(place: Place) {
-    let client = place.client().await;
-    let name = streamed(&client, StreamView::NewAndOldImages).await;
+pub(crate) async fn a_stream_has_all_changes_of_items(deployment: Deployment) {
+    let client = deployment.client().await;
+    let name = create_table_with_stream(&client, StreamView::NewAndOldImages).await;
     for id in 0..5 {
         put(&client, &name, id, 1).await;
         put(&client, &name, id, 1).await;
@@ -58,9 +58,9 @@ pub(crate) async fn a_stream_has_all_changes_of_items(place: Place) {
     }
     let events =
         |changes: &[ItemChange]| changes.iter().map(|it| it.event_name).collect::<Vec<_>>();
-    let told = next(&mut all, 15).await;
-    assert_eq!(told.len(), 5);
-    for changes in told.values() {
+    let by_item = next(&mut all, 15).await;
+    assert_eq!(by_item.len(), 5);
+    for changes in by_item.values() {
         assert_eq!(events(changes), [EventName::Insert, EventName::Modify, EventName::Remove]);
         let n = |image: &Option<stator::Item>| image.as_ref().map(|image| image["n"].clone());
         let images: Vec<_> =
@@ -84,13 +84,13 @@ pub(crate) async fn a_stream_has_all_changes_of_items(place: Place) {
     }
     // The consumer ends when the stream is disabled.
     client.update_table().table_name(&name).stop_stream().send().await.expect("stopped");
-    let end = timeout(PATIENCE, all.try_next()).await.expect("in time").expect("no error");
+    let end = timeout(TIMEOUT, all.try_next()).await.expect("in time").expect("no error");
     assert_eq!(end, None);
 }
 
-pub(crate) async fn streams_are_found_and_read_by_request(place: Place) {
-    let client = place.client().await;
-    let name = streamed(&client, StreamView::KeysOnly).await;
+pub(crate) async fn streams_are_listed_described_and_read(deployment: Deployment) {
+    let client = deployment.client().await;
+    let name = create_table_with_stream(&client, StreamView::KeysOnly).await;
     put(&client, &name, 7, 1).await;
     let listed = client.list_streams().table_name(&name).send().await.expect("listed").streams;
     let arn = listed[0].stream_arn.clone();
@@ -106,9 +106,11 @@ pub(crate) async fn streams_are_found_and_read_by_request(place: Place) {
         let stream = describe.send().await.expect("described").stream;
         assert_eq!((stream.view, stream.shards.len()), (StreamView::KeysOnly, 1));
         for shard in stream.shards {
-            let place = client.get_shard_iterator().stream_arn(&arn).shard_id(&shard.shard_id);
-            let place = place.shard_iterator_type(ShardIteratorType::TrimHorizon).send().await;
-            let read = client.get_records().shard_iterator(place.expect("a place").shard_iterator);
+            let iterator = client.get_shard_iterator().stream_arn(&arn).shard_id(&shard.shard_id);
+            let iterator =
+                iterator.shard_iterator_type(ShardIteratorType::TrimHorizon).send().await;
+            let read =
+                client.get_records().shard_iterator(iterator.expect("an iterator").shard_iterator);
             let read = read.send().await.expect("read");
             assert!(read.next_shard_iterator.is_some());
             found.extend(read.records);
@@ -120,22 +122,22 @@ pub(crate) async fn streams_are_found_and_read_by_request(place: Place) {
     }
     assert_eq!(found.len(), 1);
     assert_eq!((&found[0].old_image, &found[0].new_image), (&None, &None));
-    let place =
+    let iterator =
         client.get_shard_iterator().stream_arn(&arn).shard_id("shardId-00000000000000000001");
     let text = "Requested resource not found: Shard does not exist";
-    refused(place.send().await, ErrorKind::ResourceNotFound, text);
+    assert_refused(iterator.send().await, ErrorKind::ResourceNotFound, text);
 }
 
-pub(crate) async fn expired_items_are_deleted(place: Place) {
-    let client = place.client().await;
-    let name = streamed(&client, StreamView::OldImage).await;
+pub(crate) async fn expired_items_are_deleted(deployment: Deployment) {
+    let client = deployment.client().await;
+    let name = create_table_with_stream(&client, StreamView::OldImage).await;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs() as i64;
     put(&client, &name, 1, now - 5).await;
     put(&client, &name, 2, now + 3600).await;
     let ttl = client.update_time_to_live().table_name(&name).attribute_name("n");
-    ttl.clone().send().await.expect("they expire");
+    ttl.clone().send().await.expect("expiry enabled");
     put(&client, &name, 3, now + 1).await;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let left = client.scan().table_name(&name).send().await.expect("a page").items;
         if left.len() == 1 {
@@ -145,26 +147,27 @@ pub(crate) async fn expired_items_are_deleted(place: Place) {
         assert!(Instant::now() < deadline, "{left:?}");
         sleep(Duration::from_millis(50)).await;
     }
-    let told = client.describe_time_to_live().table_name(&name).send().await.expect("described");
+    let response =
+        client.describe_time_to_live().table_name(&name).send().await.expect("described");
     assert_eq!(
-        (told.status, told.attribute_name.as_deref()),
+        (response.status, response.attribute_name.as_deref()),
         (TimeToLiveStatus::Enabled, Some("n"))
     );
     let mut changes = client.follow(&name, Since::Oldest).await.expect("followed");
-    let told = next(&mut changes, 5).await;
-    assert!(told[&1][1].by_expiry && told[&3][1].by_expiry && !told[&1][0].by_expiry);
+    let response = next(&mut changes, 5).await;
+    assert!(response[&1][1].by_expiry && response[&3][1].by_expiry && !response[&1][0].by_expiry);
     let again = ttl.send().await.expect_err("already enabled");
     assert_eq!(again.code(), Some(ErrorCode::TimeToLiveAlreadyEnabled));
-    refused::<()>(Err(again), ErrorKind::Validation, "TimeToLive is already enabled");
+    assert_refused::<()>(Err(again), ErrorKind::Validation, "TimeToLive is already enabled");
 }
 
-pub(crate) async fn expired_items_can_be_hidden_at_once(place: Place) {
-    let client = place.client().await;
-    let name = streamed(&client, StreamView::KeysOnly).await;
+pub(crate) async fn expired_items_can_be_hidden_at_once(deployment: Deployment) {
+    let client = deployment.client().await;
+    let name = create_table_with_stream(&client, StreamView::KeysOnly).await;
     let ttl = client.update_time_to_live().table_name(&name).attribute_name("n");
-    ttl.clone().send().await.expect("they expire");
+    ttl.clone().send().await.expect("expiry enabled");
     // Changing the expiry settings must not block other requests.
-    ttl.clone().hide_expired(true).send().await.expect("they are hidden");
+    ttl.clone().hide_expired(true).send().await.expect("hiding enabled");
     // Nodes apply the setting within one or two seconds.
     let seconds = || SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
     let ends = seconds() + 4;
@@ -180,14 +183,15 @@ pub(crate) async fn expired_items_can_be_hidden_at_once(place: Place) {
     assert_eq!((page.items.len(), page.count), (0, 0));
     let get = client.get_item().table_name(&name).key("id", 1).send().await.expect("read");
     assert_eq!(get.item, None);
-    let told = client.describe_time_to_live().table_name(&name).send().await.expect("described");
-    assert!(told.hides_expired);
+    let response =
+        client.describe_time_to_live().table_name(&name).send().await.expect("described");
+    assert!(response.hides_expired);
 }
 
 /// Applies the next answer to a copy of the table.
-async fn take(watching: &mut Watching, copy: &mut BTreeMap<String, Item>) -> Watched {
-    let next = timeout(PATIENCE, watching.next()).await.expect("in time").expect("told");
-    let next = next.expect("it goes on");
+async fn apply_next(watching: &mut Watching, copy: &mut BTreeMap<String, Item>) -> Watched {
+    let next = timeout(TIMEOUT, watching.next()).await.expect("in time").expect("no error");
+    let next = next.expect("the stream continues");
     for item in &next.items {
         copy.insert(format!("{:?}", item["id"]), item.clone());
     }
@@ -201,10 +205,10 @@ async fn take(watching: &mut Watching, copy: &mut BTreeMap<String, Item>) -> Wat
     next
 }
 
-pub(crate) async fn a_watcher_has_an_exact_copy_of_the_table(place: Place) {
+pub(crate) async fn a_watcher_has_an_exact_copy_of_the_table(deployment: Deployment) {
     const ITEMS: i64 = 60;
-    let client = place.client().await;
-    let name = streamed(&client, StreamView::NewAndOldImages).await;
+    let client = deployment.client().await;
+    let name = create_table_with_stream(&client, StreamView::NewAndOldImages).await;
     // Enough for several pages.
     let long = "x".repeat(40_000);
     let put_long = async |id: i64, n: i64| {
@@ -217,23 +221,29 @@ pub(crate) async fn a_watcher_has_an_exact_copy_of_the_table(place: Place) {
     let (mut copy, mut watching) = (BTreeMap::new(), client.watch(&name, WatchFrom::Items));
     let (mut answers, mut items) = (0, 0);
     loop {
-        let next = take(&mut watching, &mut copy).await;
+        let next = apply_next(&mut watching, &mut copy).await;
         items += next.items.len();
         answers += 1;
         // These items are written while the items are read, before and after the current position.
         for id in [answers, ITEMS - answers, ITEMS + answers] {
             put_long(id, 2).await;
         }
-        client.delete_item().table_name(&name).key("id", 30 + answers).send().await.expect("gone");
+        client
+            .delete_item()
+            .table_name(&name)
+            .key("id", 30 + answers)
+            .send()
+            .await
+            .expect("deleted");
         // Another watcher continues from the same position.
-        let at = watching.place().expect("a place").to_owned();
+        let at = watching.place().expect("a position").to_owned();
         watching = client.watch(&name, WatchFrom::Now).from_place(at);
         if next.has_all_items {
             break;
         }
     }
     assert!(answers > 1 && items >= 50, "{items} items in {answers} answers");
-    let there = client
+    let scanned = client
         .scan()
         .table_name(&name)
         .into_paginator()
@@ -241,35 +251,35 @@ pub(crate) async fn a_watcher_has_an_exact_copy_of_the_table(place: Place) {
         .send()
         .try_collect::<Vec<_>>()
         .await;
-    let there = there.expect("read").into_iter().map(|it| (format!("{:?}", it["id"]), it));
-    let there: BTreeMap<_, _> = there.collect();
-    while copy != there {
-        take(&mut watching, &mut copy).await;
+    let scanned = scanned.expect("read").into_iter().map(|it| (format!("{:?}", it["id"]), it));
+    let scanned: BTreeMap<_, _> = scanned.collect();
+    while copy != scanned {
+        apply_next(&mut watching, &mut copy).await;
     }
 
     // Watch from now, and from the oldest change.
     let mut now = client.watch(&name, WatchFrom::Now);
     let mut oldest = client.watch(&name, WatchFrom::Oldest);
     let mut all = BTreeMap::new();
-    while all != there {
-        let told = take(&mut oldest, &mut all).await;
-        assert!(told.items.is_empty() && told.has_all_items);
+    while all != scanned {
+        let response = apply_next(&mut oldest, &mut all).await;
+        assert!(response.items.is_empty() && response.has_all_items);
     }
-    let begun = timeout(Duration::from_millis(300), now.next()).await;
-    assert!(begun.is_err(), "nothing has happened since: {begun:?}");
+    let polled = timeout(Duration::from_millis(300), now.next()).await;
+    assert!(polled.is_err(), "no change is expected yet: {polled:?}");
     put(&client, &name, 1000, 1).await;
-    let told = take(&mut now, &mut BTreeMap::new()).await;
-    assert_eq!(told.changes.len(), 1);
+    let response = apply_next(&mut now, &mut BTreeMap::new()).await;
+    assert_eq!(response.changes.len(), 1);
 
     // Errors are reported, and a disabled stream can be read to its end.
-    let at = now.place().expect("a place");
+    let at = now.place().expect("a position");
     let mut other = client.watch("another", WatchFrom::Items).from_place(at);
     let why = "Invalid position in this table's changes";
-    refused(other.next().await, ErrorKind::Validation, why);
+    assert_refused(other.next().await, ErrorKind::Validation, why);
     let update = client.update_table().table_name(&name).stop_stream();
-    update.send().await.expect("switched off");
-    while timeout(PATIENCE, now.next()).await.expect("in time").expect("told").is_some() {}
+    update.send().await.expect("stream disabled");
+    while timeout(TIMEOUT, now.next()).await.expect("in time").expect("no error").is_some() {}
     let mut late = client.watch(&name, WatchFrom::Items);
     let why = format!("The table {name} has no stream");
-    refused(late.next().await, ErrorKind::ResourceNotFound, &why);
+    assert_refused(late.next().await, ErrorKind::ResourceNotFound, &why);
 }

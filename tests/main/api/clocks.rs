@@ -7,8 +7,8 @@ use stator::{Client, GrpcTransport, KeyType, Number};
 use stator_server::config::EngineKind;
 use tokio::time::sleep;
 
+use super::deployments::{self, Nodes, TIMEOUT};
 use super::items::get;
-use super::places::{self, Nodes, PATIENCE};
 
 const HOURS_MS: i64 = 3600 * 1000;
 
@@ -25,11 +25,11 @@ fn seconds() -> u64 {
 
 async fn put(client: &Client, id: &str, ends: u64) {
     let put = client.put_item().table_name("music").item("id", id);
-    put.item("ends", Number::from(ends)).timeout(PATIENCE).send().await.expect("put");
+    put.item("ends", Number::from(ends)).timeout(TIMEOUT).send().await.expect("put");
 }
 
 async fn wait_deleted(client: &Client, id: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while get(client, "music", id).await.is_some() {
         assert!(Instant::now() < deadline, "{id} does not expire");
         sleep(Duration::from_millis(50)).await;
@@ -38,19 +38,19 @@ async fn wait_deleted(client: &Client, id: &str) {
 
 #[test]
 fn the_wrong_clock_of_a_leader_deletes_nothing() {
-    places::run(async {
+    deployments::run(async {
         let dir = tempfile::tempdir().expect("a directory");
         (0..3).for_each(|node| set_clock(dir.path(), node, 0));
-        let nodes = Nodes::start_set_up(EngineKind::Fjall, "clocks", 3, |node, config| {
+        let nodes = Nodes::start_with_config(EngineKind::Fjall, "clocks", 3, |node, config| {
             config.faults = Some(dir.path().join(node.to_string()));
         });
         let nodes = nodes.await;
         let client = nodes.client();
         let create = client.create_table().table_name("music").partition_key("id", KeyType::S);
-        create.partitions(1).timeout(PATIENCE).send().await.expect("created");
+        create.partitions(1).timeout(TIMEOUT).send().await.expect("created");
         client.wait_until_active("music").await.expect("active");
         let ttl = client.update_time_to_live().table_name("music").attribute_name("ends");
-        ttl.send().await.expect("they expire");
+        ttl.send().await.expect("expiry enabled");
         put(&client, "in an hour", seconds() + 3600).await;
 
         let transport = GrpcTransport::builder().endpoint(nodes.endpoint(0)).build();
@@ -62,7 +62,7 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
             let leader = partition.and_then(|it| it.leader_node_id).expect("a leader");
             let number = usize::try_from(leader).expect("a number") - 1;
             set_clock(dir.path(), number, ahead_ms);
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + TIMEOUT;
             loop {
                 let cluster = described().await;
                 assert!(!cluster.clocks_disagree, "two clocks agree");

@@ -8,29 +8,29 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use stator::{Client, KeyType, Number, TableStatus};
 
+use super::deployments::{self, Nodes, TIMEOUT, wait_until_deleted};
 use super::items::get;
-use super::places::{self, Nodes, PATIENCE, wait_until_deleted};
 
 async fn create(client: &Client, table: &str) {
     let create = client.create_table().table_name(table).partition_key("id", KeyType::S);
-    create.partitions(4).timeout(PATIENCE).send().await.expect("created");
+    create.partitions(4).timeout(TIMEOUT).send().await.expect("created");
     client.wait_until_active(table).await.expect("active");
 }
 
 /// The shared state of writers.
 #[derive(Default)]
-struct Writing {
+struct WriterState {
     stop: AtomicBool,
     /// The number of acknowledged writes, of all writers.
     acknowledged: AtomicUsize,
 }
 
-impl Writing {
+impl WriterState {
     /// Waits for this many more acknowledged writes.
     async fn wait_for_writes(&self, more: usize) {
-        let wanted = self.acknowledged.load(Ordering::Relaxed) + more;
-        let deadline = Instant::now() + PATIENCE;
-        while self.acknowledged.load(Ordering::Relaxed) < wanted {
+        let expected = self.acknowledged.load(Ordering::Relaxed) + more;
+        let deadline = Instant::now() + TIMEOUT;
+        while self.acknowledged.load(Ordering::Relaxed) < expected {
             assert!(Instant::now() < deadline, "fewer than {more} writes were acknowledged");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -42,7 +42,7 @@ async fn write_until_stopped(
     client: Client,
     table: &str,
     writer: usize,
-    writing: Arc<Writing>,
+    writing: Arc<WriterState>,
 ) -> BTreeSet<String> {
     let mut acknowledged = BTreeSet::new();
     for n in 0.. {
@@ -51,7 +51,7 @@ async fn write_until_stopped(
         }
         let id = format!("{writer}-{n}");
         let put = client.put_item().table_name(table).item("id", id.clone());
-        match put.timeout(PATIENCE).send().await {
+        match put.timeout(TIMEOUT).send().await {
             Ok(_) => {
                 acknowledged.insert(id);
                 writing.acknowledged.fetch_add(1, Ordering::Relaxed);
@@ -66,7 +66,7 @@ async fn all_ids(client: &Client, table: &str) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     let mut start = None;
     loop {
-        let page = client.scan().table_name(table).set_exclusive_start_key(start).timeout(PATIENCE);
+        let page = client.scan().table_name(table).set_exclusive_start_key(start).timeout(TIMEOUT);
         let page = page.send().await.expect("scanned");
         found.extend(page.items.iter().filter_map(|item| item["id"].as_s().map(str::to_owned)));
         start = page.last_evaluated_key;
@@ -78,12 +78,12 @@ async fn all_ids(client: &Client, table: &str) -> BTreeSet<String> {
 
 #[test]
 fn a_cluster_survives_a_crashed_node() {
-    places::run(async {
+    deployments::run(async {
         let mut nodes = Nodes::start("crash", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
         for number in 0..3 {
-            let writing = Arc::new(Writing::default());
+            let writing = Arc::new(WriterState::default());
             let writers: Vec<_> = (0..4)
                 .map(|writer| {
                     let (client, writing) = (client.clone(), writing.clone());
@@ -119,7 +119,7 @@ fn a_cluster_survives_a_crashed_node() {
 
 #[test]
 fn tables_are_created_and_deleted_while_a_node_is_down() {
-    places::run(async {
+    deployments::run(async {
         let mut nodes = Nodes::start("away", 3).await;
         let client = nodes.client();
         create(&client, "before").await;
@@ -128,7 +128,7 @@ fn tables_are_created_and_deleted_while_a_node_is_down() {
         create(&client, "during").await;
         client.put_item().table_name("during").item("id", "a").send().await.expect("put");
         // A table is deleted, and its name is free, although a stopped node still has replicas.
-        client.delete_table().table_name("before").timeout(PATIENCE).send().await.expect("deleted");
+        client.delete_table().table_name("before").timeout(TIMEOUT).send().await.expect("deleted");
         wait_until_deleted(&client, "before").await;
         create(&client, "before").await;
         let put = client.put_item().table_name("before").item("id", "new").send().await;
@@ -142,7 +142,7 @@ fn tables_are_created_and_deleted_while_a_node_is_down() {
         assert_eq!(get(&direct, "before", "a").await, None);
         // With this node back, another one can stop.
         nodes.crash(0).await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for id in 0.. {
             let put = direct.put_item().table_name("during").item("id", format!("{id}"));
             match put.send().await {
@@ -151,15 +151,16 @@ fn tables_are_created_and_deleted_while_a_node_is_down() {
                 Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }
         }
-        let told = direct.describe_table().table_name("during").send().await.expect("told");
-        assert_eq!(told.table.status, TableStatus::Active);
+        let described =
+            direct.describe_table().table_name("during").send().await.expect("described");
+        assert_eq!(described.table.status, TableStatus::Active);
         nodes.stop().await;
     });
 }
 
 #[test]
 fn a_graceful_stop_fails_no_request() {
-    places::run(async {
+    deployments::run(async {
         let mut nodes = Nodes::start("orderly", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
@@ -169,9 +170,9 @@ fn a_graceful_stop_fails_no_request() {
                 let add = client.update_item().table_name("music").key("id", "count");
                 let add =
                     add.update_expression("ADD n :one").expression_attribute_values(":one", 1);
-                match add.timeout(PATIENCE).send().await {
+                match add.timeout(TIMEOUT).send().await {
                     Ok(_) => counted += 1,
-                    Err(error) => panic!("nothing is lost in good order: {error}"),
+                    Err(error) => panic!("a request failed during a graceful stop: {error}"),
                 }
             }
             counted
@@ -180,7 +181,7 @@ fn a_graceful_stop_fails_no_request() {
         let callers: Vec<_> = callers.collect();
         nodes.shut_down(0).await;
         let counted: u64 =
-            join_all(callers).await.into_iter().map(|made| made.expect("made")).sum();
+            join_all(callers).await.into_iter().map(|count| count.expect("no panic")).sum();
         let found = get(&nodes.client_of(2), "music", "count").await.expect("an item");
         assert_eq!(found["n"].as_n().and_then(Number::to_u64), Some(counted));
         nodes.stop().await;
@@ -189,7 +190,7 @@ fn a_graceful_stop_fails_no_request() {
 
 #[test]
 fn without_a_majority_nothing_is_acknowledged() {
-    places::run(async {
+    deployments::run(async {
         let mut nodes = Nodes::start("minority", 3).await;
         let client = nodes.client();
         create(&client, "music").await;
@@ -197,9 +198,9 @@ fn without_a_majority_nothing_is_acknowledged() {
         let alone = nodes.client_of(2);
         let eventual = alone.get_item().table_name("music").key("id", "a").consistent_read(false);
         // A follower receives committed entries a little later.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while eventual.clone().send().await.expect("read").item.is_none() {
-            assert!(Instant::now() < deadline, "the follower never shows it");
+            assert!(Instant::now() < deadline, "the follower never returns the item");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         nodes.crash(0).await;
@@ -213,10 +214,10 @@ fn without_a_majority_nothing_is_acknowledged() {
         let strong =
             alone.get_item().table_name("music").key("id", "a").timeout(brief).send().await;
         assert!(strong.expect_err("there is no majority").is_unavailable());
-        assert!(eventual.send().await.expect("any replica will do").item.is_some());
+        assert!(eventual.send().await.expect("an eventual read needs no majority").item.is_some());
         nodes.restart_without_waiting(0).await;
-        let put = alone.put_item().table_name("music").item("id", "b").timeout(PATIENCE);
-        let deadline = Instant::now() + PATIENCE;
+        let put = alone.put_item().table_name("music").item("id", "b").timeout(TIMEOUT);
+        let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = put.clone().send().await {
             assert!(Instant::now() < deadline, "{error}");
         }

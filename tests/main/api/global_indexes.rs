@@ -9,8 +9,8 @@ use stator::{
     Select,
 };
 
-use super::places::{Place, table_name};
-use super::tables::refused;
+use super::deployments::{Deployment, table_name};
+use super::tables::assert_refused;
 
 async fn put(client: &Client, table: &str, song: &str, label: Option<&str>, year: i64) {
     let put = client.put_item().table_name(table).item("song", song).item("year", year);
@@ -26,8 +26,8 @@ fn by_label() -> GlobalIndex {
 }
 
 /// Creates a table of songs with an index by label and year.
-async fn songs(place: Place) -> (Client, String) {
-    let (client, name) = (place.client().await, table_name());
+async fn songs(deployment: Deployment) -> (Client, String) {
+    let (client, name) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&name).partition_key("song", KeyType::S);
     create.partitions(3).global_index(by_label()).send().await.expect("created");
     client.wait_until_active(&name).await.expect("active");
@@ -39,22 +39,22 @@ fn names(items: &[Item]) -> Vec<&str> {
 }
 
 /// Waits until the index returns these songs for a label, because it lags a little.
-async fn expect(client: &Client, table: &str, label: &str, wanted: &[&str]) {
+async fn wait_for_songs(client: &Client, table: &str, label: &str, expected: &[&str]) {
     let mut found = Vec::new();
     for _ in 0..500 {
         let query = client.query().table_name(table).index_name("by-label");
         let query = query.key_condition_expression("label = :l");
         found = query.expression_attribute_values(":l", label).send().await.expect("read").items;
-        if names(&found) == wanted {
+        if names(&found) == expected {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("{label} has {:?}, not {wanted:?}", names(&found));
+    panic!("{label} has {:?}, not {expected:?}", names(&found));
 }
 
-pub(crate) async fn a_global_index_finds_items_by_other_keys(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn a_global_index_finds_items_by_other_keys(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     for (song, label, year) in [
         ("Anvil", "Road", 1987),
         ("Beep", "Road", 1952),
@@ -64,18 +64,18 @@ pub(crate) async fn a_global_index_finds_items_by_other_keys(place: Place) {
         put(&client, &table, song, Some(label), year).await;
     }
     put(&client, &table, "Dynamite", None, 1999).await;
-    expect(&client, &table, "Road", &["Beep", "Anvil", "Echo"]).await;
-    expect(&client, &table, "Sky", &["Cliff"]).await;
+    wait_for_songs(&client, &table, "Road", &["Beep", "Anvil", "Echo"]).await;
+    wait_for_songs(&client, &table, "Sky", &["Cliff"]).await;
     // Entries move, are added and are removed.
     put(&client, &table, "Beep", Some("Sky"), 2020).await;
     put(&client, &table, "Dynamite", Some("Road"), 1999).await;
     let delete = client.delete_item().table_name(&table).key("song", "Anvil");
     delete.send().await.expect("deleted");
-    expect(&client, &table, "Road", &["Echo", "Dynamite"]).await;
-    expect(&client, &table, "Sky", &["Cliff", "Beep"]).await;
+    wait_for_songs(&client, &table, "Road", &["Echo", "Dynamite"]).await;
+    wait_for_songs(&client, &table, "Sky", &["Cliff", "Beep"]).await;
     // Read the index in pages, although some keys are equal, and then all entries across partitions.
     put(&client, &table, "Fire", Some("Road"), 1987).await;
-    expect(&client, &table, "Road", &["Echo", "Fire", "Dynamite"]).await;
+    wait_for_songs(&client, &table, "Road", &["Echo", "Fire", "Dynamite"]).await;
     let query = || {
         let query = client.query().table_name(&table).index_name("by-label").consistent_read(false);
         query.key_condition_expression("label = :l").expression_attribute_values(":l", "Road")
@@ -93,13 +93,13 @@ pub(crate) async fn a_global_index_finds_items_by_other_keys(place: Place) {
         let pages = scan.into_paginator().page_size(size).items().send();
         let items: Vec<Item> = pages.try_collect().await.expect("read");
         let found: BTreeSet<_> = names(&items).into_iter().collect();
-        let wanted = ["Beep", "Cliff", "Dynamite", "Echo", "Fire"];
-        assert_eq!((items.len(), found), (5, wanted.into()), "pages of {size}");
+        let expected = ["Beep", "Cliff", "Dynamite", "Echo", "Fire"];
+        assert_eq!((items.len(), found), (5, expected.into()), "pages of {size}");
     }
 }
 
-pub(crate) async fn an_index_is_added_and_removed_while_the_table_is_used(place: Place) {
-    let (client, table) = (place.client().await, table_name());
+pub(crate) async fn an_index_is_added_and_removed_while_the_table_is_used(deployment: Deployment) {
+    let (client, table) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&table).partition_key("song", KeyType::S);
     create.partitions(2).send().await.expect("created");
     client.wait_until_active(&table).await.expect("active");
@@ -115,12 +115,13 @@ pub(crate) async fn an_index_is_added_and_removed_while_the_table_is_used(place:
     client.wait_until_indexed(&table, "by-label").await.expect("indexed");
     let songs: Vec<String> = (0..50).map(|n| format!("song-{n:02}")).collect();
     let songs: Vec<&str> = songs.iter().map(String::as_str).collect();
-    expect(&client, &table, "Sky", &songs[..25]).await;
-    expect(&client, &table, "Road", &songs[25..]).await;
+    wait_for_songs(&client, &table, "Sky", &songs[..25]).await;
+    wait_for_songs(&client, &table, "Road", &songs[25..]).await;
     let mut entries = 0;
     for _ in 0..500 {
-        let told = client.describe_table().table_name(&table).send().await.expect("told").table;
-        entries = told.global_indexes[0].item_count;
+        let described =
+            client.describe_table().table_name(&table).send().await.expect("described").table;
+        entries = described.global_indexes[0].item_count;
         if entries == 50 {
             break;
         }
@@ -128,27 +129,28 @@ pub(crate) async fn an_index_is_added_and_removed_while_the_table_is_used(place:
     }
     assert_eq!(entries, 50);
     let rebuild = client.update_table().table_name(&table).rebuild_global_index("by-label");
-    let told = rebuild.send().await.expect("it is rebuilt").table;
-    assert_eq!(told.global_indexes[0].status, IndexStatus::Creating);
+    let described = rebuild.send().await.expect("rebuild started").table;
+    assert_eq!(described.global_indexes[0].status, IndexStatus::Creating);
     client.wait_until_indexed(&table, "by-label").await.expect("indexed");
-    expect(&client, &table, "Sky", &songs[..25]).await;
-    expect(&client, &table, "Road", &songs[25..]).await;
+    wait_for_songs(&client, &table, "Sky", &songs[..25]).await;
+    wait_for_songs(&client, &table, "Road", &songs[25..]).await;
     let tables = client.list_tables().send().await.expect("listed").table_names;
     assert!(tables.iter().all(|name| !name.contains(':')), "{tables:?}");
     let remove = client.update_table().table_name(&table).remove_global_index("by-label");
     remove.send().await.expect("removed");
     for _ in 0..500 {
-        let told = client.describe_table().table_name(&table).send().await.expect("told").table;
-        if told.global_indexes.is_empty() {
+        let described =
+            client.describe_table().table_name(&table).send().await.expect("described").table;
+        if described.global_indexes.is_empty() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("the index does not go");
+    panic!("the index was not deleted");
 }
 
-pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(place: Place) {
-    let (client, table) = (place.client().await, table_name());
+pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(deployment: Deployment) {
+    let (client, table) = (deployment.client().await, table_name());
     let by_place = GlobalIndex::new("by-place", "country", KeyType::S)
         .and_by("city", KeyType::S)
         .sorted_by("street", KeyType::S)
@@ -156,8 +158,9 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(place: Plac
     let create = client.create_table().table_name(&table).partition_key("song", KeyType::S);
     create.partitions(3).global_index(by_place.clone()).send().await.expect("created");
     client.wait_until_active(&table).await.expect("active");
-    let told = client.describe_table().table_name(&table).send().await.expect("told").table;
-    assert_eq!(told.global_indexes[0].index, by_place);
+    let described =
+        client.describe_table().table_name(&table).send().await.expect("described").table;
+    assert_eq!(described.global_indexes[0].index, by_place);
     let put = async |song: &str, city: &str, street: &str, house: Option<i64>| {
         let put = client.put_item().table_name(&table).item("song", song).item("country", "CH");
         let put = put.item("city", city).item("street", street);
@@ -197,7 +200,7 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(place: Plac
         }
         assert_eq!(names(&items), ["Beep", "Anvil"]);
     }
-    refused(
+    assert_refused(
         query(" AND house > :h").expression_attribute_values(":h", 0).send().await,
         ErrorKind::Validation,
         "RANGE key attributes street must have equality conditions specified in the query because a condition is present on key \
@@ -208,33 +211,33 @@ pub(crate) async fn the_keys_of_an_index_may_have_several_attributes(place: Plac
         five.iter().fold(GlobalIndex::new("by-five", "country", KeyType::S), |index, key| {
             index.and_by(*key, KeyType::S)
         });
-    refused(
+    assert_refused(
         client.update_table().table_name(&table).add_global_index(five).send().await,
         ErrorKind::Validation,
         "One or more parameter values were invalid: The keys of an index have up to 4 HASH and 4 RANGE attributes: by-five",
     );
 }
 
-pub(crate) async fn invalid_global_indexes_are_refused(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn invalid_global_indexes_are_refused(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let query = || {
         let query = client.query().table_name(&table).index_name("by-label");
         query.key_condition_expression("label = :l").expression_attribute_values(":l", "Road")
     };
     let strongly = query().consistent_read(true).send().await;
-    refused(
+    assert_refused(
         strongly,
         ErrorKind::Validation,
         "Consistent reads are not supported on global secondary indexes",
     );
-    let strange = query().index_name("by-labour").consistent_read(false).send().await;
-    refused(
-        strange,
+    let unknown_index = query().index_name("by-labour").consistent_read(false).send().await;
+    assert_refused(
+        unknown_index,
         ErrorKind::Validation,
         "The table does not have the specified index: by-labour",
     );
     let put = client.put_item().table_name(&table).item("song", "Anvil").item("label", 7);
-    refused(
+    assert_refused(
         put.send().await,
         ErrorKind::Validation,
         "One or more parameter values were invalid: Type mismatch for Index Key label Expected: S Actual: N IndexName: by-label",
@@ -248,22 +251,22 @@ pub(crate) async fn invalid_global_indexes_are_refused(place: Place) {
     };
     let item = || client.put_item().table_name(&table).item("song", "Beep");
     let texts = item().item("year", "1952").send().await;
-    refused(texts, ErrorKind::Validation, &mismatch("S"));
+    assert_refused(texts, ErrorKind::Validation, &mismatch("S"));
     let nulls = item().item("year", AttributeValue::Null).send().await;
-    refused(nulls, ErrorKind::Validation, &mismatch("NULL"));
+    assert_refused(nulls, ErrorKind::Validation, &mismatch("NULL"));
     let update = client.update_item().table_name(&table).key("song", "Beep");
     let update = update.update_expression("SET #y = :y").expression_attribute_names("#y", "year");
     let lists = update.expression_attribute_values(":y", AttributeValue::L(vec![])).send().await;
-    refused(lists, ErrorKind::Validation, &mismatch("L"));
+    assert_refused(lists, ErrorKind::Validation, &mismatch("L"));
     let update = client.update_item().table_name(&table).key("song", "Anvil");
-    refused(
+    assert_refused(
         update.update_expression("REMOVE label.part").send().await,
         ErrorKind::Validation,
         "Key attributes must be scalars; list random access '[]' and map lookup '.' are not allowed: IndexKey: label",
     );
     let batch = Item::from([("song".to_owned(), "Beep".into()), ("year".to_owned(), "".into())]);
     let batch = client.batch_write_item().put(&table, batch);
-    refused(batch.send().await, ErrorKind::Validation, &mismatch("S"));
+    assert_refused(batch.send().await, ErrorKind::Validation, &mismatch("S"));
     // One invalid item prevents all writes of the batch, whatever their partitions are.
     let named = |song: String| Item::from([("song".to_owned(), song.into())]);
     let mut batch = client.batch_write_item();
@@ -272,12 +275,16 @@ pub(crate) async fn invalid_global_indexes_are_refused(place: Place) {
     }
     let mut bad = named("bad".to_owned());
     bad.insert("year".to_owned(), "1952".into());
-    refused(batch.put(&table, bad).send().await, ErrorKind::Validation, &mismatch("S"));
+    assert_refused(batch.put(&table, bad).send().await, ErrorKind::Validation, &mismatch("S"));
     let written = client.scan().table_name(&table).filter_expression("begins_with(song, :g)");
     let written = written.expression_attribute_values(":g", "good").consistent_read(true);
     assert_eq!(written.send().await.expect("read").items, []);
     let again = client.update_table().table_name(&table).add_global_index(by_label()).send().await;
-    refused(again, ErrorKind::Validation, "Attempting to create an index which already exists");
+    assert_refused(
+        again,
+        ErrorKind::Validation,
+        "Attempting to create an index which already exists",
+    );
     let keys = GlobalIndex::new("by-year", "year", KeyType::N);
     let keys = keys.with_projection(IndexProjection::KeysOnly);
     client.update_table().table_name(&table).add_global_index(keys).send().await.expect("added");
@@ -285,7 +292,7 @@ pub(crate) async fn invalid_global_indexes_are_refused(place: Place) {
     let all = query().index_name("by-year").key_condition_expression("#y = :l");
     let all = all.expression_attribute_names("#y", "year").expression_attribute_values(":l", 7);
     let all = all.consistent_read(false).select(Select::AllAttributes).send().await;
-    refused(
+    assert_refused(
         all,
         ErrorKind::Validation,
         "One or more parameter values were invalid: Select type ALL_ATTRIBUTES is not supported for global secondary index by-year \
@@ -293,12 +300,12 @@ pub(crate) async fn invalid_global_indexes_are_refused(place: Place) {
     );
     let more = client.scan().table_name(&table).index_name("by-year").consistent_read(false);
     let more = more.projection_expression("label, #y, rating.best, song");
-    refused(
+    assert_refused(
         more.expression_attribute_names("#y", "year").send().await,
         ErrorKind::Validation,
         "One or more parameter values were invalid: Global secondary index by-year does not project [label, rating]",
     );
     let unknown =
         client.update_table().table_name(&table).remove_global_index("by-song").send().await;
-    refused(unknown, ErrorKind::ResourceNotFound, "Requested resource not found");
+    assert_refused(unknown, ErrorKind::ResourceNotFound, "Requested resource not found");
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use futures::TryStreamExt as _;
 use stator::{AttributeValue, Client, ErrorKind, IndexProjection, Item, KeyType, Select};
 
+use super::deployments::{Deployment, table_name};
 use super::items::{item, number};
-use super::places::{Place, table_name};
-use super::tables::refused;
+use super::tables::assert_refused;
 
 /// Creates a table of songs by artist and name, with indexes by year and by label.
-async fn songs(place: Place) -> (Client, String) {
-    let (client, name) = (place.client().await, table_name());
+async fn songs(deployment: Deployment) -> (Client, String) {
+    let (client, name) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&name);
     let create = create.partition_key("artist", KeyType::S).sort_key("song", KeyType::S);
     let create = create
@@ -26,9 +26,10 @@ async fn songs(place: Place) -> (Client, String) {
     create.partitions(3).send().await.expect("created");
     client.wait_until_active(&name).await.expect("active");
     let song = |artist: &str, song: &str, year: Option<i64>| {
-        let mut of = item([("artist", artist.into()), ("song", song.into()), ("x", "x".into())]);
-        of.extend(year.map(|year| ("year".to_owned(), year.into())));
-        of
+        let mut attributes =
+            item([("artist", artist.into()), ("song", song.into()), ("x", "x".into())]);
+        attributes.extend(year.map(|year| ("year".to_owned(), year.into())));
+        attributes
     };
     let all = [
         song("Acme", "Anvil", Some(1987)),
@@ -49,8 +50,8 @@ fn names(items: &[Item]) -> Vec<&str> {
     items.iter().filter_map(|item| item["song"].as_s()).collect()
 }
 
-pub(crate) async fn an_index_orders_items_by_another_key(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn an_index_orders_items_by_another_key(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let by_year = |condition: &str| {
         let query = client.query().table_name(&table).index_name("by-year");
         query
@@ -92,10 +93,10 @@ pub(crate) async fn an_index_orders_items_by_another_key(place: Place) {
     assert_eq!(names(&page.items), ["Dynamite", "Echo", "Beep"]);
 }
 
-pub(crate) async fn an_index_is_scanned_across_partitions(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn an_index_is_scanned_across_partitions(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let scan = || client.scan().table_name(&table).index_name("by-year");
-    let wanted = ["Acme Anvil", "Acme Beep", "Acme Cliff", "Acme Echo", "Bolt Anvil"];
+    let expected = ["Acme Anvil", "Acme Beep", "Acme Cliff", "Acme Echo", "Bolt Anvil"];
     for size in [1, 2, 100] {
         let pages = scan().into_paginator().page_size(size).items().send();
         let items: Vec<Item> = pages.try_collect().await.expect("read");
@@ -107,7 +108,11 @@ pub(crate) async fn an_index_is_scanned_across_partitions(place: Place) {
             )
         };
         let found: BTreeSet<_> = items.iter().map(name).collect();
-        assert_eq!((items.len(), found), (5, wanted.map(str::to_owned).into()), "pages of {size}");
+        assert_eq!(
+            (items.len(), found),
+            (5, expected.map(str::to_owned).into()),
+            "pages of {size}"
+        );
     }
     let mut count = 0;
     for segment in 0..4 {
@@ -117,8 +122,8 @@ pub(crate) async fn an_index_is_scanned_across_partitions(place: Place) {
     assert_eq!(count, 5);
 }
 
-pub(crate) async fn an_index_returns_its_attributes(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn an_index_returns_its_attributes(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let query = |index: &str| {
         let query = client.query().table_name(&table).index_name(index).limit(1);
         query
@@ -143,25 +148,25 @@ pub(crate) async fn an_index_returns_its_attributes(place: Place) {
     assert_eq!(page.items, [item([("x", "x".into())])]);
 }
 
-pub(crate) async fn invalid_indexes_are_refused(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn invalid_indexes_are_refused(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let kind = ErrorKind::Validation;
     let query = |index: &str, condition: &str| {
         let query = client.query().table_name(&table).index_name(index);
         query.key_condition_expression(condition).expression_attribute_values(":a", "Acme")
     };
-    refused(
+    assert_refused(
         query("by-nothing", "artist = :a").send().await,
         kind,
         "The table does not have the specified index: by-nothing",
     );
-    refused(
+    assert_refused(
         query("by-year", "artist = :a AND song = :a").send().await,
         kind,
         "Query condition missed key schema element: year",
     );
     let put = client.put_item().table_name(&table).item("artist", "Acme").item("song", "Flop");
-    refused(
+    assert_refused(
         put.item("year", "none").send().await,
         kind,
         "One or more parameter values were invalid: Type mismatch for Index Key year Expected: N Actual: S IndexName: \
@@ -169,7 +174,7 @@ pub(crate) async fn invalid_indexes_are_refused(place: Place) {
     );
     let create = client.create_table().table_name("unsorted").partition_key("id", KeyType::S);
     let create = create.local_index("by-year", "year", KeyType::N, IndexProjection::All);
-    refused(
+    assert_refused(
         create.send().await,
         kind,
         "One or more parameter values were invalid: Table KeySchema does not have a range key, which is required when \
@@ -177,8 +182,8 @@ pub(crate) async fn invalid_indexes_are_refused(place: Place) {
     );
 }
 
-pub(crate) async fn invalid_updates_of_index_keys_are_refused(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn invalid_updates_of_index_keys_are_refused(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let attempted = "The update expression attempted to update";
     for (expression, value, text) in [
         (
@@ -214,12 +219,12 @@ pub(crate) async fn invalid_updates_of_index_keys_are_refused(place: Place) {
         let update = names.into_iter().fold(update, |update, (key, name)| {
             update.expression_attribute_names(key, name)
         });
-        refused(update.send().await, ErrorKind::Validation, &text);
+        assert_refused(update.send().await, ErrorKind::Validation, &text);
     }
 }
 
-pub(crate) async fn keys_have_no_parts(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn nested_paths_into_key_attributes_are_refused(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let text = |key: &str| {
         format!(
             "Key attributes must be scalars; list random access '[]' and map lookup '.' are not allowed: {key}"
@@ -230,43 +235,50 @@ pub(crate) async fn keys_have_no_parts(place: Place) {
         get.projection_expression(projection).send()
     };
     let kind = ErrorKind::Validation;
-    refused(get("label.a, song.a").await, kind, &text("Key: song"));
-    refused(get("label[0]").await, kind, &text("IndexKey: label"));
+    assert_refused(get("label.a, song.a").await, kind, &text("Key: song"));
+    assert_refused(get("label[0]").await, kind, &text("IndexKey: label"));
     let scan = client.scan().table_name(&table).filter_expression("attribute_exists(artist.a)");
-    refused(scan.send().await, kind, &text("Key: artist"));
+    assert_refused(scan.send().await, kind, &text("Key: artist"));
     let query = client.query().table_name(&table).key_condition_expression("artist = :a");
     let query = query.expression_attribute_values(":a", "Acme");
-    refused(query.filter_expression("label[1] = :a").send().await, kind, &text("IndexKey: label"));
+    assert_refused(
+        query.filter_expression("label[1] = :a").send().await,
+        kind,
+        &text("IndexKey: label"),
+    );
     let update = client.update_item().table_name(&table).key("artist", "Acme").key("song", "Beep");
     let update = update.update_expression("SET x = song.a");
-    refused(update.send().await, kind, &text("Key: song"));
+    assert_refused(update.send().await, kind, &text("Key: song"));
 }
 
-pub(crate) async fn writes_return_the_size_of_item_collections(place: Place) {
-    let (client, table) = songs(place).await;
+pub(crate) async fn writes_return_the_size_of_item_collections(deployment: Deployment) {
+    let (client, table) = songs(deployment).await;
     let put = |song: &str| {
         let put = client.put_item().table_name(&table).item("artist", "Acme").item("song", song);
         put.item("text", "x".repeat(1_000))
     };
     assert_eq!(put("Fire").send().await.expect("put").item_collection_metrics, None);
-    let tell = put("Gong").return_item_collection_metrics(true).send().await.expect("put");
-    let before = tell.item_collection_metrics.expect("it was asked for");
+    let response = put("Gong").return_item_collection_metrics(true).send().await.expect("put");
+    let before = response.item_collection_metrics.expect("metrics were requested");
     assert_eq!(before.item_collection_key, item([("artist", "Acme".into())]));
     assert_eq!(before.size_estimate_range_gb(), [0.0, 1.0]);
     let key = |song: &str| item([("artist", "Acme".into()), ("song", song.into())]);
     let other = item([("artist", "Zinc".into()), ("song", "Anvil".into()), ("year", 1960.into())]);
     let batch = client.batch_write_item().delete(&table, key("Fire")).delete(&table, key("Gong"));
     let batch = batch.put(&table, other).return_item_collection_metrics(true);
-    let mut told = batch.send().await.expect("written").item_collection_metrics;
-    let mut told = told.remove(&table).expect("it was asked for");
-    told.sort_by_key(|metrics| metrics.size_bytes);
-    let [zinc, acme] = &told[..] else { panic!("two collections: {told:?}") };
+    let mut collections = batch.send().await.expect("written").item_collection_metrics;
+    let mut collections = collections.remove(&table).expect("metrics were requested");
+    collections.sort_by_key(|metrics| metrics.size_bytes);
+    let [zinc, acme] = &collections[..] else { panic!("two collections: {collections:?}") };
     // The names and values count for the item and for its entry in the index by year.
     let bytes = "artistZincsongAnvilyear".len() as u64 + 3;
     assert_eq!(
         (zinc.item_collection_key.clone(), zinc.size_bytes),
         (item([("artist", "Zinc".into())]), 2 * bytes)
     );
-    let gone = |song: &str| "artistAcmetextsong".len() + song.len() + 1_000;
-    assert_eq!(before.size_bytes - acme.size_bytes, (gone("Fire") + gone("Gong")) as u64);
+    let deleted_bytes = |song: &str| "artistAcmetextsong".len() + song.len() + 1_000;
+    assert_eq!(
+        before.size_bytes - acme.size_bytes,
+        (deleted_bytes("Fire") + deleted_bytes("Gong")) as u64
+    );
 }

@@ -1,14 +1,14 @@
 //! The database as clients see it: the same tests on every engine and every transport.
 //!
-//! A test is an async function with a [`Place`](places::Place), which is a database and a way to connect to it. It uses
-//! tables of its own, so that the tests of one place run concurrently. All tests run in memory and on a cluster. On the
-//! other engines and transports, a selection of them uses every operation once. Tests that stop nodes have clusters of
-//! their own: `failover`.
+//! A test is an async function that takes a [`Deployment`](deployments::Deployment), which is a database and a way to connect to it. It
+//! uses tables of its own, so that the tests of one deployment run concurrently. All tests run in memory and on a cluster. On the other
+//! engines and transports, a selection of them uses every operation once. Tests that stop nodes have clusters of their own: `failover`.
 
 mod batches;
 mod capacity;
 mod changes;
 mod clocks;
+mod deployments;
 mod errors;
 mod failover;
 mod global_indexes;
@@ -16,32 +16,31 @@ mod indexes;
 mod items;
 mod keys;
 mod limits;
-mod places;
 mod queries;
 mod races;
 mod scans;
 mod tables;
 mod updates;
 
+use deployments::Deployment;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use places::Place;
 use stator_proto::peer::v1::Operation;
 
 /// Runs every test in memory and on a cluster.
-macro_rules! stories {
-    ($($module:ident: $($story:ident)*;)*) => {
-        stories! { @place memory Memory $($module: $($story)*;)* }
-        stories! { @place cluster Cluster $($module: $($story)*;)* }
+macro_rules! api_tests {
+    ($($module:ident: $($test_name:ident)*;)*) => {
+        api_tests! { @deployment memory Memory $($module: $($test_name)*;)* }
+        api_tests! { @deployment cluster Cluster $($module: $($test_name)*;)* }
     };
-    (@place $place:ident $kind:ident $($module:ident: $($story:ident)*;)*) => {
-        mod $place {
+    (@deployment $deployment:ident $kind:ident $($module:ident: $($test_name:ident)*;)*) => {
+        mod $deployment {
             $(mod $module {
-                use crate::api::{Place, places, $module};
+                use crate::api::{Deployment, deployments, $module};
                 $(
                     #[test]
-                    fn $story() {
-                        places::run(async { $module::$story(Place::$kind).await });
+                    fn $test_name() {
+                        deployments::run(async { $module::$test_name(Deployment::$kind).await });
                     }
                 )*
             })*
@@ -49,14 +48,14 @@ macro_rules! stories {
     };
 }
 
-stories! {
+api_tests! {
     tables:
-        a_table_lives_from_creation_to_deletion
+        a_table_is_created_described_and_deleted
         tables_are_listed_in_pages
         a_protected_table_is_not_deleted
         a_table_that_is_created_again_is_empty
         invalid_tables_are_refused
-        one_of_many_creators_wins
+        only_one_concurrent_create_table_succeeds
         a_table_is_deleted_and_created_again_under_load;
     items:
         every_type_is_stored_exactly
@@ -64,10 +63,10 @@ stories! {
         empty_values_are_kept
         puts_return_the_requested_values
         deletes_return_the_requested_values
-        conditions_decide
+        writes_apply_only_if_their_condition_holds
         a_failed_condition_returns_the_item
-        projections_cut_items
-        reads_of_both_strengths;
+        projections_return_only_the_selected_paths
+        strong_reads_are_current_and_eventual_reads_converge;
     updates:
         nested_attributes_change
         updates_return_the_requested_values
@@ -78,15 +77,15 @@ stories! {
         equal_numbers_are_one_key
         invalid_keys_are_refused;
     limits:
-        items_up_to_their_limit
-        keys_up_to_their_limit
-        nesting_up_to_its_limit;
+        the_item_size_limit_is_enforced
+        the_key_size_limits_are_enforced
+        the_nesting_limit_is_enforced;
     queries:
         sort_keys_are_in_order_both_ways
         key_conditions_of_every_kind
         filters_projections_and_counts
-        pages_by_limit_go_to_the_end
-        pages_by_size_go_to_the_end
+        pagination_by_limit_returns_all_items
+        pagination_by_size_returns_all_items
         invalid_queries_are_refused;
     global_indexes:
         a_global_index_finds_items_by_other_keys
@@ -100,18 +99,18 @@ stories! {
         writes_return_the_size_of_item_collections
         invalid_indexes_are_refused
         invalid_updates_of_index_keys_are_refused
-        keys_have_no_parts;
+        nested_paths_into_key_attributes_are_refused;
     scans:
         a_scan_sees_every_item_once
         segments_cover_every_item_once
         scans_filter_and_count
-        pages_of_a_scan_keep_to_their_size
+        scan_pages_respect_the_size_limit
         invalid_scans_are_refused;
     batches:
         batches_write_and_read_across_tables
-        batches_up_to_their_limits
+        the_batch_size_limits_are_enforced
         invalid_batches_are_refused
-        large_batches_leave_a_remainder
+        large_batch_gets_return_unprocessed_keys
         batches_use_a_table_that_was_created_again;
     capacity:
         writes_report_their_capacity
@@ -123,63 +122,63 @@ stories! {
         optimistic_updates_lose_nothing;
     changes:
         a_stream_has_all_changes_of_items
-        streams_are_found_and_read_by_request
+        streams_are_listed_described_and_read
         a_watcher_has_an_exact_copy_of_the_table
         expired_items_are_deleted
         expired_items_can_be_hidden_at_once;
     errors:
-        a_request_without_time_fails_and_does_nothing
+        a_timeout_reports_whether_the_request_was_applied
         requests_to_unknown_tables_are_refused;
 }
 
 /// Runs tests that together use every operation, a few at a time.
-async fn use_every_operation(place: Place) {
-    let stories: Vec<BoxFuture<'_, ()>> = vec![
-        Box::pin(tables::a_table_lives_from_creation_to_deletion(place)),
-        Box::pin(tables::tables_are_listed_in_pages(place)),
-        Box::pin(items::every_type_is_stored_exactly(place)),
-        Box::pin(items::conditions_decide(place)),
-        Box::pin(items::deletes_return_the_requested_values(place)),
-        Box::pin(items::reads_of_both_strengths(place)),
-        Box::pin(updates::nested_attributes_change(place)),
-        Box::pin(limits::items_up_to_their_limit(place)),
-        Box::pin(queries::pages_by_size_go_to_the_end(place)),
-        Box::pin(scans::a_scan_sees_every_item_once(place)),
-        Box::pin(batches::batches_write_and_read_across_tables(place)),
-        Box::pin(capacity::scans_and_batches_report_their_capacity(place)),
-        Box::pin(capacity::writes_report_their_capacity(place)),
-        Box::pin(indexes::an_index_orders_items_by_another_key(place)),
-        Box::pin(global_indexes::a_global_index_finds_items_by_other_keys(place)),
-        Box::pin(changes::streams_are_found_and_read_by_request(place)),
-        Box::pin(changes::a_watcher_has_an_exact_copy_of_the_table(place)),
-        Box::pin(changes::expired_items_are_deleted(place)),
+async fn use_every_operation(deployment: Deployment) {
+    let api_tests: Vec<BoxFuture<'_, ()>> = vec![
+        Box::pin(tables::a_table_is_created_described_and_deleted(deployment)),
+        Box::pin(tables::tables_are_listed_in_pages(deployment)),
+        Box::pin(items::every_type_is_stored_exactly(deployment)),
+        Box::pin(items::writes_apply_only_if_their_condition_holds(deployment)),
+        Box::pin(items::deletes_return_the_requested_values(deployment)),
+        Box::pin(items::strong_reads_are_current_and_eventual_reads_converge(deployment)),
+        Box::pin(updates::nested_attributes_change(deployment)),
+        Box::pin(limits::the_item_size_limit_is_enforced(deployment)),
+        Box::pin(queries::pagination_by_size_returns_all_items(deployment)),
+        Box::pin(scans::a_scan_sees_every_item_once(deployment)),
+        Box::pin(batches::batches_write_and_read_across_tables(deployment)),
+        Box::pin(capacity::scans_and_batches_report_their_capacity(deployment)),
+        Box::pin(capacity::writes_report_their_capacity(deployment)),
+        Box::pin(indexes::an_index_orders_items_by_another_key(deployment)),
+        Box::pin(global_indexes::a_global_index_finds_items_by_other_keys(deployment)),
+        Box::pin(changes::streams_are_listed_described_and_read(deployment)),
+        Box::pin(changes::a_watcher_has_an_exact_copy_of_the_table(deployment)),
+        Box::pin(changes::expired_items_are_deleted(deployment)),
     ];
-    futures::stream::iter(stories).buffer_unordered(3).collect::<()>().await;
+    futures::stream::iter(api_tests).buffer_unordered(3).collect::<()>().await;
 }
 
 #[test]
 fn every_operation_on_disk() {
-    places::run(use_every_operation(Place::Disk));
+    deployments::run(use_every_operation(Deployment::Disk));
 }
 
 #[test]
 fn every_operation_on_sled() {
-    places::run(use_every_operation(Place::Sled));
+    deployments::run(use_every_operation(Deployment::Sled));
 }
 
 #[test]
-fn every_operation_by_any_node() {
-    places::run(use_every_operation(Place::AnyNode));
+fn every_operation_through_any_node() {
+    deployments::run(use_every_operation(Deployment::AnyNode));
 }
 
 #[test]
 fn every_operation_over_grpc() {
-    places::run(use_every_operation(Place::Served));
-    // The other places run the same tests.
-    let sent = places::sent_operations();
+    deployments::run(use_every_operation(Deployment::SingleNode));
+    // The other deployments run the same tests.
+    let sent = deployments::sent_operations();
     // Operations between regions are not for clients.
     let is_missing = |kind: &Operation| *kind != Operation::MergeItems && !sent.contains(kind);
     let all = (1..).map_while(|number| Operation::try_from(number).ok());
     let missing: Vec<_> = all.filter(is_missing).collect();
-    assert!(missing.is_empty(), "no story in `use_every_operation` sends {missing:?}");
+    assert!(missing.is_empty(), "no test in `use_every_operation` sends {missing:?}");
 }

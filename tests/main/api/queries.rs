@@ -5,19 +5,19 @@ use futures::future::join_all;
 use stator::{AttributeValue, Client, ErrorKind, Item, KeyType, Select, put};
 use stator_client::request::read::QueryBuilder;
 
+use super::deployments::Deployment;
 use super::items::{item, number};
-use super::places::Place;
-use super::tables::refused;
+use super::tables::assert_refused;
 
 /// Creates a table with `count` items under the partition key `p`, with sort keys from 0, and some items under
 /// neighbouring keys.
-async fn numbered(place: Place, count: i32) -> (Client, String) {
-    let (client, table) = place.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
-    let of = |pk: &str, s: i32| {
+async fn numbered(deployment: Deployment, count: i32) -> (Client, String) {
+    let (client, table) = deployment.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
+    let new_item = |pk: &str, s: i32| {
         item([("pk", pk.into()), ("s", s.into()), ("even", (s % 2 == 0).into()), ("x", "x".into())])
     };
-    let beside = ["o", "p\0", "pp", "q"].map(|pk| of(pk, 1));
-    let items = (0..count).map(|s| of("p", s)).chain(beside);
+    let neighbours = ["o", "p\0", "pp", "q"].map(|pk| new_item(pk, 1));
+    let items = (0..count).map(|s| new_item("p", s)).chain(neighbours);
     let left = client.write_all(&table, items.map(put)).await.expect("written");
     assert!(left.is_empty());
     (client, table)
@@ -36,15 +36,15 @@ fn sort_keys(items: &[Item]) -> Vec<u64> {
     items.iter().map(key).collect()
 }
 
-pub(crate) async fn sort_keys_are_in_order_both_ways(place: Place) {
-    let (client, table) = place.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
+pub(crate) async fn sort_keys_are_in_order_both_ways(deployment: Deployment) {
+    let (client, table) = deployment.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
     let ordered =
         ["-1e100", "-1000", "-2.5", "-2", "-1e-100", "0", "1e-100", "1", "9", "10", "1e100"];
     for at in [5, 0, 10, 3, 8, 1, 9, 2, 7, 4, 6] {
         let put = client.put_item().table_name(&table).item("pk", "p");
         put.item("s", number(ordered[at])).send().await.expect("put");
     }
-    let mut wanted: Vec<AttributeValue> = ordered.map(number).into();
+    let mut expected: Vec<AttributeValue> = ordered.map(number).into();
     for forward in [true, false] {
         let page = query(&client, &table, "").scan_index_forward(forward).send().await;
         let found: Vec<_> = page
@@ -53,10 +53,10 @@ pub(crate) async fn sort_keys_are_in_order_both_ways(place: Place) {
             .into_iter()
             .map(|mut item| item.remove("s").expect("s"))
             .collect();
-        assert_eq!(found, wanted);
-        wanted.reverse();
+        assert_eq!(found, expected);
+        expected.reverse();
     }
-    let (client, table) = place.table(("pk", KeyType::S), Some(("s", KeyType::S))).await;
+    let (client, table) = deployment.table(("pk", KeyType::S), Some(("s", KeyType::S))).await;
     let ordered = ["A", "B", "Z", "a", "a\0", "aa", "b", "é", "🎵"];
     for text in ordered.iter().rev() {
         let put = client.put_item().table_name(&table).item("pk", "p").item("s", *text);
@@ -71,9 +71,9 @@ pub(crate) async fn sort_keys_are_in_order_both_ways(place: Place) {
     assert_eq!(found, ["a", "a\0", "aa"]);
 }
 
-pub(crate) async fn key_conditions_of_every_kind(place: Place) {
-    let (client, table) = numbered(place, 10).await;
-    for (condition, wanted) in [
+pub(crate) async fn key_conditions_of_every_kind(deployment: Deployment) {
+    let (client, table) = numbered(deployment, 10).await;
+    for (condition, expected) in [
         ("s = :a", vec![3]),
         ("s < :a", vec![0, 1, 2]),
         ("s <= :a", vec![0, 1, 2, 3]),
@@ -83,11 +83,11 @@ pub(crate) async fn key_conditions_of_every_kind(place: Place) {
     ] {
         let page = query(&client, &table, condition).expression_attribute_values(":a", 3);
         let forward = page.clone().send().await.expect("read");
-        assert_eq!(sort_keys(&forward.items), wanted, "{condition}");
-        assert_eq!(forward.count as usize, wanted.len());
+        assert_eq!(sort_keys(&forward.items), expected, "{condition}");
+        assert_eq!(forward.count as usize, expected.len());
         assert_eq!(forward.last_evaluated_key, None);
         let backward = page.scan_index_forward(false).send().await.expect("read");
-        let reversed: Vec<_> = wanted.into_iter().rev().collect();
+        let reversed: Vec<_> = expected.into_iter().rev().collect();
         assert_eq!(sort_keys(&backward.items), reversed, "{condition}");
     }
     let between = query(&client, &table, "s BETWEEN :a AND :b")
@@ -99,8 +99,8 @@ pub(crate) async fn key_conditions_of_every_kind(place: Place) {
     assert_eq!((absent.items.len(), absent.count, absent.scanned_count), (0, 0, 0));
 }
 
-pub(crate) async fn filters_projections_and_counts(place: Place) {
-    let (client, table) = numbered(place, 10).await;
+pub(crate) async fn filters_projections_and_counts(deployment: Deployment) {
+    let (client, table) = numbered(deployment, 10).await;
     let evens = || {
         let query = query(&client, &table, "").filter_expression("even = :yes");
         query.expression_attribute_values(":yes", true)
@@ -118,8 +118,8 @@ pub(crate) async fn filters_projections_and_counts(place: Place) {
     assert_eq!((page.items.len(), page.count, page.scanned_count), (0, 5, 10));
 }
 
-pub(crate) async fn pages_by_limit_go_to_the_end(place: Place) {
-    let (client, table) = numbered(place, 10).await;
+pub(crate) async fn pagination_by_limit_returns_all_items(deployment: Deployment) {
+    let (client, table) = numbered(deployment, 10).await;
     for (forward, size) in [(true, 3), (false, 4), (true, 5), (false, 10), (true, 11)] {
         let mut found = Vec::new();
         let mut start = None;
@@ -130,17 +130,17 @@ pub(crate) async fn pages_by_limit_go_to_the_end(place: Place) {
             assert!(page.items.len() <= size as usize);
             found.extend(sort_keys(&page.items));
             pages += 1;
-            assert!(pages <= 5, "there is no end: {found:?}");
+            assert!(pages <= 5, "pagination does not end: {found:?}");
             start = page.last_evaluated_key;
             if start.is_none() {
                 break;
             }
         }
-        let mut wanted: Vec<_> = (0..10).collect();
+        let mut expected: Vec<_> = (0..10).collect();
         if !forward {
-            wanted.reverse();
+            expected.reverse();
         }
-        assert_eq!(found, wanted, "pages of {size}");
+        assert_eq!(found, expected, "pages of {size}");
         // A page that is exactly full does not know that it is the last one.
         assert_eq!(pages, 10 / size + 1);
     }
@@ -149,8 +149,8 @@ pub(crate) async fn pages_by_limit_go_to_the_end(place: Place) {
     assert_eq!(sort_keys(&items), (0..10).collect::<Vec<_>>());
 }
 
-pub(crate) async fn pages_by_size_go_to_the_end(place: Place) {
-    let (client, table) = place.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
+pub(crate) async fn pagination_by_size_returns_all_items(deployment: Deployment) {
+    let (client, table) = deployment.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
     let text = "x".repeat(150_000);
     let puts = (0..10).map(|s: i32| {
         let put = client.put_item().table_name(&table).item("pk", "p").item("s", s);
@@ -180,42 +180,42 @@ pub(crate) async fn pages_by_size_go_to_the_end(place: Place) {
     assert!(filtered.scanned_count <= 7 && filtered.last_evaluated_key.is_some());
 }
 
-pub(crate) async fn invalid_queries_are_refused(place: Place) {
-    let (client, table) = numbered(place, 2).await;
+pub(crate) async fn invalid_queries_are_refused(deployment: Deployment) {
+    let (client, table) = numbered(deployment, 2).await;
     let kind = ErrorKind::Validation;
-    refused(
+    assert_refused(
         query(&client, &table, "x = :x").expression_attribute_values(":x", 1).send().await,
         kind,
         "Query condition missed key schema element: s",
     );
-    refused(
+    assert_refused(
         query(&client, &table, "s <> :x").expression_attribute_values(":x", 1).send().await,
         kind,
         "Invalid operator used in KeyConditionExpression: <>",
     );
-    refused(
+    assert_refused(
         query(&client, &table, "s = :x").expression_attribute_values(":x", "text").send().await,
         kind,
         "One or more parameter values were invalid: Condition parameter type does not match schema type",
     );
-    refused(
+    assert_refused(
         query(&client, &table, "").filter_expression("s = :p").send().await,
         kind,
         "Filter Expression can only contain non-primary key attributes: Primary key attribute: s",
     );
-    refused(
+    assert_refused(
         query(&client, &table, "").limit(0).send().await,
         kind,
         "1 validation error detected: Value at 'Limit' failed to satisfy constraint: Member must have value \
          greater than or equal to 1",
     );
     let elsewhere = item([("pk", "q".into()), ("s", 1.into())]);
-    refused(
+    assert_refused(
         query(&client, &table, "").set_exclusive_start_key(Some(elsewhere)).send().await,
         kind,
         "The provided starting key is outside query boundaries based on provided conditions",
     );
-    refused(
+    assert_refused(
         client.query().table_name(&table).send().await,
         kind,
         "Either the KeyConditions or KeyConditionExpression parameter must be specified in the request.",

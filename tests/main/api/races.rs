@@ -3,11 +3,11 @@
 use futures::future::join_all;
 use stator::{KeyType, Number};
 
+use super::deployments::Deployment;
 use super::items::get;
-use super::places::Place;
 
-pub(crate) async fn one_of_many_conditional_puts_wins(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn one_of_many_conditional_puts_wins(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     for round in 0..10 {
         let id = format!("prize-{round}");
         let puts = (0..16).map(|caller| {
@@ -28,8 +28,8 @@ pub(crate) async fn one_of_many_conditional_puts_wins(place: Place) {
     }
 }
 
-pub(crate) async fn counters_count_every_addition(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn counters_count_every_addition(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     let callers = (0..10).map(|caller| {
         let (client, table) = (client.clone(), table.clone());
         async move {
@@ -50,8 +50,8 @@ pub(crate) async fn counters_count_every_addition(place: Place) {
 }
 
 /// Reads an item, then writes it on the condition that it has not changed. Each success counts once.
-pub(crate) async fn optimistic_updates_lose_nothing(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn optimistic_updates_lose_nothing(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     client.put_item().table_name(&table).item("id", "a").item("n", 0).send().await.expect("put");
     let callers = (0..4).map(|_| {
         let (client, table) = (client.clone(), table.clone());

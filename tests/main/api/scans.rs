@@ -6,13 +6,13 @@ use futures::TryStreamExt as _;
 use futures::future::join_all;
 use stator::{Client, ErrorKind, Item, KeyType, Select, put};
 
+use super::deployments::{Deployment, table_name};
 use super::items::item;
-use super::places::{Place, table_name};
-use super::tables::refused;
+use super::tables::assert_refused;
 
 /// Creates a table with the items 0 to `count`.
-async fn filled(place: Place, partitions: u32, count: i32) -> (Client, String) {
-    let (client, table) = (place.client().await, table_name());
+async fn filled(deployment: Deployment, partitions: u32, count: i32) -> (Client, String) {
+    let (client, table) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&table).partition_key("id", KeyType::N);
     create.partitions(partitions).send().await.expect("created");
     client.wait_until_active(&table).await.expect("active");
@@ -32,8 +32,8 @@ fn assert_each_once(mut found: Vec<u64>, count: u64) {
     assert_eq!(found, (0..count).collect::<Vec<_>>());
 }
 
-pub(crate) async fn a_scan_sees_every_item_once(place: Place) {
-    let (client, table) = filled(place, 7, 150).await;
+pub(crate) async fn a_scan_sees_every_item_once(deployment: Deployment) {
+    let (client, table) = filled(deployment, 7, 150).await;
     let whole = client.scan().table_name(&table).send().await.expect("scanned");
     assert_eq!((whole.count, whole.scanned_count), (150, 150));
     assert_eq!(whole.last_evaluated_key, None);
@@ -50,8 +50,8 @@ pub(crate) async fn a_scan_sees_every_item_once(place: Place) {
     assert!(eventual.expect("scanned").count <= 150);
 }
 
-pub(crate) async fn segments_cover_every_item_once(place: Place) {
-    let (client, table) = filled(place, 3, 100).await;
+pub(crate) async fn segments_cover_every_item_once(deployment: Deployment) {
+    let (client, table) = filled(deployment, 3, 100).await;
     for total in [1, 2, 3, 10] {
         let segments = (0..total).map(|segment| {
             let scan = client.scan().table_name(&table).segment(segment).total_segments(total);
@@ -61,15 +61,15 @@ pub(crate) async fn segments_cover_every_item_once(place: Place) {
             join_all(segments).await.into_iter().collect::<Result<_, _>>().expect("scanned");
         assert_each_once(found.iter().flat_map(|items| ids(items)).collect(), 100);
         if total == 3 {
-            assert!(found.iter().all(|items| items.len() > 10), "they share the work");
+            assert!(found.iter().all(|items| items.len() > 10), "the segments are unbalanced");
         }
     }
     let none = client.scan().table_name(&table).segment(999_999).total_segments(1_000_000);
     assert!(none.send().await.expect("scanned").count <= 1);
 }
 
-pub(crate) async fn scans_filter_and_count(place: Place) {
-    let (client, table) = filled(place, 4, 60).await;
+pub(crate) async fn scans_filter_and_count(deployment: Deployment) {
+    let (client, table) = filled(deployment, 4, 60).await;
     let evens = || {
         let scan = client.scan().table_name(&table).filter_expression("even = :yes");
         scan.expression_attribute_values(":yes", true)
@@ -90,8 +90,8 @@ pub(crate) async fn scans_filter_and_count(place: Place) {
     assert_eq!(ids(&found), [7]);
 }
 
-pub(crate) async fn pages_of_a_scan_keep_to_their_size(place: Place) {
-    let (client, table) = place.table(("id", KeyType::N), None).await;
+pub(crate) async fn scan_pages_respect_the_size_limit(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::N), None).await;
     let text = "x".repeat(100_000);
     let puts = (0..24).map(|n: i32| {
         let put = client.put_item().table_name(&table).item("id", n).item("text", text.clone());
@@ -113,7 +113,7 @@ pub(crate) async fn pages_of_a_scan_keep_to_their_size(place: Place) {
             assert!(page.scanned_count <= 11, "{} items in a page", page.scanned_count);
             found.extend(ids(&page.items));
             (pages, scanned) = (pages + 1, scanned + page.scanned_count);
-            assert!(pages < 24, "there is no end");
+            assert!(pages < 24, "pagination does not end");
             start = page.last_evaluated_key;
             if start.is_none() {
                 break;
@@ -124,27 +124,27 @@ pub(crate) async fn pages_of_a_scan_keep_to_their_size(place: Place) {
     }
 }
 
-pub(crate) async fn invalid_scans_are_refused(place: Place) {
-    let (client, table) = filled(place, 2, 3).await;
+pub(crate) async fn invalid_scans_are_refused(deployment: Deployment) {
+    let (client, table) = filled(deployment, 2, 3).await;
     let kind = ErrorKind::Validation;
     let scan = || client.scan().table_name(&table);
-    refused(
+    assert_refused(
         scan().segment(2).total_segments(2).send().await,
         kind,
         "The Segment parameter is zero-based and must be less than parameter TotalSegments: Segment: 2 is not less than \
          TotalSegments: 2",
     );
-    refused(
+    assert_refused(
         scan().segment(2).send().await,
         kind,
         "The TotalSegments parameter is required but was not present in the request when Segment parameter is present",
     );
-    refused(
+    assert_refused(
         scan().set_exclusive_start_key(Some(item([("id", "text".into())]))).send().await,
         kind,
         "The provided starting key is invalid: The provided key element does not match the schema",
     );
-    refused(
+    assert_refused(
         scan().filter_expression("id = :id").send().await,
         kind,
         "Invalid FilterExpression: An expression attribute value used in expression is not defined; attribute value: \

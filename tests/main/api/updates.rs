@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use stator::{AttributeValue, Client, ErrorKind, Item, KeyType, ReturnValues};
 use stator_client::request::item::UpdateItemBuilder;
 
+use super::deployments::Deployment;
 use super::items::{get, item, number};
-use super::places::Place;
-use super::tables::refused;
+use super::tables::assert_refused;
 
 fn update(client: &Client, table: &str, id: &str, expression: &str) -> UpdateItemBuilder {
     let update = client.update_item().table_name(table).key("id", id);
@@ -18,8 +18,8 @@ fn set<const N: usize>(texts: [&str; N]) -> AttributeValue {
     AttributeValue::Ss(texts.into_iter().map(str::to_owned).collect::<BTreeSet<_>>())
 }
 
-pub(crate) async fn nested_attributes_change(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn nested_attributes_change(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     let list = AttributeValue::L(vec![1.into(), 2.into(), 3.into()]);
     let map = item([("list", list), ("gone", "x".into())]);
     let put = client.put_item().table_name(&table).item("id", "a").item("m", map);
@@ -45,26 +45,26 @@ pub(crate) async fn nested_attributes_change(place: Place) {
     let deep = item([("a", true.into()), ("b", 20.into())]);
     let list = AttributeValue::L(vec![20.into(), 3.into(), "end".into()]);
     let map = item([("deep", deep.into()), ("list", list)]);
-    let whole =
+    let full_item =
         item([("id", "a".into()), ("m", map.into()), ("made", "x".into()), ("top", "x".into())]);
-    assert_eq!(get(&client, &table, "a").await, Some(whole));
+    assert_eq!(get(&client, &table, "a").await, Some(full_item));
 }
 
-pub(crate) async fn updates_return_the_requested_values(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn updates_return_the_requested_values(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     let set_to = |n: i32, values| {
         let update = update(&client, &table, "a", "SET n = :n, fresh = if_not_exists(fresh, :n)");
         update.expression_attribute_values(":n", n).return_values(values).send()
     };
-    let whole = |n: i32| item([("id", "a".into()), ("n", n.into()), ("fresh", 1.into())]);
+    let full_item = |n: i32| item([("id", "a".into()), ("n", n.into()), ("fresh", 1.into())]);
     let touched = |n: i32| item([("n", n.into()), ("fresh", 1.into())]);
     // A missing item is created, and had no old attributes.
     let old = set_to(1, ReturnValues::AllOld).await.expect("updated");
     assert_eq!(old.attributes, None);
     let old = set_to(2, ReturnValues::AllOld).await.expect("updated");
-    assert_eq!(old.attributes, Some(whole(1)));
+    assert_eq!(old.attributes, Some(full_item(1)));
     let new = set_to(3, ReturnValues::AllNew).await.expect("updated");
-    assert_eq!(new.attributes, Some(whole(3)));
+    assert_eq!(new.attributes, Some(full_item(3)));
     let old = set_to(4, ReturnValues::UpdatedOld).await.expect("updated");
     assert_eq!(old.attributes, Some(touched(3)));
     let new = set_to(5, ReturnValues::UpdatedNew).await.expect("updated");
@@ -73,16 +73,16 @@ pub(crate) async fn updates_return_the_requested_values(place: Place) {
     assert_eq!(none.attributes, None);
 
     // Without an expression, the item is only created.
-    let made = client.update_item().table_name(&table).key("id", "b");
-    let made = made.return_values(ReturnValues::AllNew).send().await.expect("made");
-    assert_eq!(made.attributes, Some(item([("id", "b".into())])));
+    let created = client.update_item().table_name(&table).key("id", "b");
+    let created = created.return_values(ReturnValues::AllNew).send().await.expect("created");
+    assert_eq!(created.attributes, Some(item([("id", "b".into())])));
     // An update that only removes attributes creates no item.
     update(&client, &table, "c", "REMOVE n").send().await.expect("nothing to do");
     assert_eq!(get(&client, &table, "c").await, None);
 }
 
-pub(crate) async fn sets_and_counters_add_and_delete(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
+pub(crate) async fn sets_and_counters_add_and_delete(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
     let change = |expression: &str, value: AttributeValue| {
         let update = update(&client, &table, "a", expression);
         let update = update.expression_attribute_values(":v", value);
@@ -101,10 +101,10 @@ pub(crate) async fn sets_and_counters_add_and_delete(place: Place) {
     assert_eq!(change("DELETE tags :v", set(["a", "c"])).await, item([("id", "a".into())]));
 }
 
-pub(crate) async fn invalid_updates_are_refused(place: Place) {
-    let (client, table) = place.table(("id", KeyType::S), None).await;
-    let whole = item([("id", "a".into()), ("s", "text".into())]);
-    client.put_item().table_name(&table).set_item(whole.clone()).send().await.expect("put");
+pub(crate) async fn invalid_updates_are_refused(deployment: Deployment) {
+    let (client, table) = deployment.table(("id", KeyType::S), None).await;
+    let full_item = item([("id", "a".into()), ("s", "text".into())]);
+    client.put_item().table_name(&table).set_item(full_item.clone()).send().await.expect("put");
     let kind = ErrorKind::Validation;
     let with_n = |expression: &str| {
         update(&client, &table, "a", expression).expression_attribute_values(":n", 1).send()
@@ -138,18 +138,18 @@ pub(crate) async fn invalid_updates_are_refused(place: Place) {
              value: :m",
         ),
     ] {
-        refused(with_n(expression).await, kind, text);
+        assert_refused(with_n(expression).await, kind, text);
     }
-    refused(
+    assert_refused(
         update(&client, &table, "a", "SET s = ").send().await,
         kind,
         "Invalid UpdateExpression: Syntax error; token: \"<EOF>\", near: \"= \"",
     );
-    refused(
+    assert_refused(
         client.update_item().table_name(&table).key("wrong", "a").send().await,
         kind,
         "The provided key element does not match the schema",
     );
     let nothing_changed: Option<Item> = get(&client, &table, "a").await;
-    assert_eq!(nothing_changed, Some(whole));
+    assert_eq!(nothing_changed, Some(full_item));
 }

@@ -75,16 +75,16 @@ fn an_interrupted_load_is_resumed() {
     fs::write(&file, whole.replacen(r#"{"N":"2400"}"#, r#"{"X":"2400"}"#, 1)).expect("written");
     let refused = database.run(&["load", "loaded", "in.jsonl"]).refused(1);
     assert!(refused.contains("item 2401"), "{refused}");
-    let progress =
-        fs::read_to_string(database.dir().join("in.jsonl.load-loaded.progress")).expect("noted");
+    let progress = fs::read_to_string(database.dir().join("in.jsonl.load-loaded.progress"))
+        .expect("a progress file");
     let progress: Value = serde_json::from_str(&progress).expect("JSON");
     let loaded = progress["items"].as_u64().expect("a count");
     assert_eq!(loaded, 2400, "all that was written before it failed");
     assert!(refused.contains("--resume"), "{refused}");
 
     // Items that were already loaded are not loaded again.
-    let mended = whole.replace("first", "again");
-    fs::write(&file, &mended).expect("written");
+    let corrected = whole.replace("first", "again");
+    fs::write(&file, &corrected).expect("written");
     database.run(&["load", "loaded", "in.jsonl", "--resume"]).ok();
     let count = |from: &str| {
         let values = format!(r#"{{":f":"{from}"}}"#);
@@ -170,8 +170,8 @@ fn an_interrupted_load_says_how_to_continue() {
     let items: String = (0..1000).map(|n| format!("{{\"id\":{{\"N\":\"{n}\"}}}}\n")).collect();
     let whole = format!("{header}\n{items}{{\"stator_dump_end\":1000}}\n");
     // The load waits for the rest of this pipe when it is interrupted.
-    let made = std::process::Command::new("mkfifo").arg(&file).status().expect("mkfifo");
-    assert!(made.success());
+    let mkfifo = std::process::Command::new("mkfifo").arg(&file).status().expect("mkfifo");
+    assert!(mkfifo.success());
     let load = database.start(&["load", "copy", "in.jsonl"]);
     let mut pipe = fs::OpenOptions::new().write(true).open(&file).expect("the load reads it");
     pipe.write_all(format!("{header}\n{items}").as_bytes()).expect("written");
@@ -182,10 +182,10 @@ fn an_interrupted_load_says_how_to_continue() {
     assert!(eventually(|| count().is_some_and(|count| count > 500)));
     signal(load.id().into(), Signal::INT);
     let ended = load.wait_with_output().expect("it ends");
-    let said = String::from_utf8(ended.stderr).expect("text");
-    assert_eq!(ended.status.code(), Some(130), "{said}");
-    assert!(said.starts_with("Interrupted after ") && said.contains("--resume"), "{said}");
-    assert!(!said.contains("after 0 items"), "{said}");
+    let stderr = String::from_utf8(ended.stderr).expect("text");
+    assert_eq!(ended.status.code(), Some(130), "{stderr}");
+    assert!(stderr.starts_with("Interrupted after ") && stderr.contains("--resume"), "{stderr}");
+    assert!(!stderr.contains("after 0 items"), "{stderr}");
 
     drop(pipe);
     fs::remove_file(&file).expect("removed");
@@ -208,9 +208,9 @@ fn an_interrupted_dump_says_that_it_is_incomplete() {
     out.read_exact(&mut [0]).expect("the dump has begun");
     signal(dump.id().into(), Signal::TERM);
     let ended = dump.wait_with_output().expect("it ends");
-    let said = String::from_utf8(ended.stderr).expect("text");
-    assert_eq!(ended.status.code(), Some(143), "{said}");
-    assert!(said.contains("The dump is incomplete") && said.contains("--out"), "{said}");
+    let stderr = String::from_utf8(ended.stderr).expect("text");
+    assert_eq!(ended.status.code(), Some(143), "{stderr}");
+    assert!(stderr.contains("The dump is incomplete") && stderr.contains("--out"), "{stderr}");
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn a_dump_that_an_editor_saved_is_loaded() {
     fs::write(database.dir().join("latin"), latin).expect("written");
     let refused = database.run(&["load", "latin", "latin"]).refused(1);
     assert!(refused.contains("not UTF-8 (byte 0xE9)"), "{refused}");
-    let misfit = dump.replace("\"song\":{\"S\":\"x\"}", "\"song\":{\"N\":\"7\"}");
-    let refused = database.run_with(&["load", "misfit"], &misfit).refused(1);
+    let wrong_key_type = dump.replace("\"song\":{\"S\":\"x\"}", "\"song\":{\"N\":\"7\"}");
+    let refused = database.run_with(&["load", "misfit"], &wrong_key_type).refused(1);
     let number = dump.lines().position(|line| line.contains("\"x\"")).expect("the item");
     assert!(refused.contains(&format!("item {number} has song with type N, not S")), "{refused}");
     fs::write(database.dir().join("packed"), b"\x1f\x8b\x08\0").expect("written");

@@ -28,7 +28,7 @@ fn gzip(text: &str) -> Vec<u8> {
 
 /// Writes an export of DynamoDB to S3 with these data files.
 fn export(dir: &Path, files: &[(&str, &str)]) {
-    fs::create_dir_all(dir.join("data")).expect("made");
+    fs::create_dir_all(dir.join("data")).expect("created");
     let mut manifest = String::new();
     for (name, text) in files {
         let key = format!("AWSDynamoDB/01/data/{name}.json.gz");
@@ -62,9 +62,9 @@ fn files_of_other_programs_are_loaded() {
         let table = file.replace(['/', '.'], "-");
         let loaded =
             database.run(&[&["load", &table, file, "--types", "year:N"][..], &key].concat());
-        // Only tables have columns.
-        let told = format!("2 items loaded into {table}\n");
-        assert_eq!((loaded.code, &*loaded.err), (Some(0), &*told), "{file}");
+        // `--types` only affects the CSV file.
+        let summary = format!("2 items loaded into {table}\n");
+        assert_eq!((loaded.code, &*loaded.err), (Some(0), &*summary), "{file}");
         assert_eq!(items(database, &table), songs, "{file}");
     }
 
@@ -73,7 +73,7 @@ fn files_of_other_programs_are_loaded() {
     assert!(loaded.err.starts_with("page.json: the file is incomplete: "), "{loaded:?}");
     assert!(loaded.err.ends_with("\n2 items loaded into scan-json\n"), "{loaded:?}");
 
-    // Changes follow, from several files.
+    // Load an incremental export and two more files into the existing table.
     let changes = [
         json!({ "Keys": { "artist": { "S": "a" }, "song": { "S": "x" } } }),
         json!({ "Keys": { "artist": { "S": "b" }, "song": { "S": "é" } }, "NewImage": { "artist": { "S": "b" }, "song": { "S": "é" }, "year": { "N": "2" } } }),

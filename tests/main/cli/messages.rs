@@ -7,33 +7,33 @@ use stator_test_support::process::{Database, directory, finish, program};
 
 #[test]
 fn exit_codes_show_what_failed() {
-    let nobody = Database::at("http://127.0.0.1:1");
-    let refused = nobody.run(&["table", "list"]).refused(3);
+    let unreachable = Database::at("http://127.0.0.1:1");
+    let refused = unreachable.run(&["table", "list"]).refused(3);
     assert!(
         refused.contains("http://127.0.0.1:1") && refused.contains("stator serve"),
         "{refused}"
     );
-    nobody.run(&["item", "put", "music", "--item", "{}"]).refused(3);
-    nobody.run(&["status"]).refused(3);
-    assert_eq!(nobody.run(&["query"]).code, Some(2));
-    assert_eq!(nobody.run(&["nonsense"]).code, Some(2));
-    let refused = nobody.run(&["item", "put", "music", "--item", "{"]).refused(2);
+    unreachable.run(&["item", "put", "music", "--item", "{}"]).refused(3);
+    unreachable.run(&["status"]).refused(3);
+    assert_eq!(unreachable.run(&["query"]).code, Some(2));
+    assert_eq!(unreachable.run(&["nonsense"]).code, Some(2));
+    let refused = unreachable.run(&["item", "put", "music", "--item", "{"]).refused(2);
     assert!(refused.contains("--item") && refused.contains("not JSON"), "{refused}");
-    let refused = nobody.run(&["item", "put", "music", "--item", "@nowhere"]).refused(2);
+    let refused = unreachable.run(&["item", "put", "music", "--item", "@nowhere"]).refused(2);
     assert!(refused.contains("@nowhere"), "{refused}");
-    let refused = nobody.run(&["table", "create", "music", "--key", "artist:X"]).refused(2);
+    let refused = unreachable.run(&["table", "create", "music", "--key", "artist:X"]).refused(2);
     assert!(refused.contains("artist:X") && refused.contains("S, N or B"), "{refused}");
-    let refused = nobody.run(&["status", "--endpoints", "127.0.0.1"]).refused(2);
+    let refused = unreachable.run(&["status", "--endpoints", "127.0.0.1"]).refused(2);
     assert!(refused.contains("HOST:PORT"), "{refused}");
-    let refused = nobody.run(&["status", "--endpoints", "ftp://x"]).refused(2);
+    let refused = unreachable.run(&["status", "--endpoints", "ftp://x"]).refused(2);
     assert!(refused.contains("ftp://x"), "{refused}");
     let dir = directory();
     let mut misspelt = program(dir.path());
     misspelt.args(["table", "list"]).env("STATOR_ENDPOINT", "http://127.0.0.1:1");
     let refused = finish(misspelt, "").refused(2);
     assert!(refused.contains("perhaps STATOR_ENDPOINTS"), "{refused}");
-    assert!(nobody.run(&["--help"]).ok().contains("cluster"));
-    let version = nobody.run(&["--version"]).ok();
+    assert!(unreachable.run(&["--help"]).ok().contains("cluster"));
+    let version = unreachable.run(&["--version"]).ok();
     assert_eq!(version, format!("stator {}, made for tests\n", env!("VERSION_AND_COMMIT")));
     let version = format!("stator {}", env!("VERSION_AND_COMMIT"));
     // If the version has a commit, it is in this repository.
@@ -49,13 +49,13 @@ fn exit_codes_show_what_failed() {
         ("elvish", "edit:completion:arg-completer[stator]"),
         ("powershell", "Register-ArgumentCompleter"),
     ] {
-        assert!(nobody.run(&["completions", shell]).ok().contains(word), "{shell}");
+        assert!(unreachable.run(&["completions", shell]).ok().contains(word), "{shell}");
     }
 }
 
 #[test]
 fn an_invalid_command_line_is_explained_in_one_line() {
-    let nobody = Database::at("http://127.0.0.1:1");
+    let unreachable = Database::at("http://127.0.0.1:1");
     for (line, parts) in [
         ("cluster --nodes x", &["'x' for '--nodes <COUNT>'", "a whole number from 1 to 15"][..]),
         ("cluster --nodes 16", &["--nodes", "from 1 to 15"]),
@@ -86,17 +86,17 @@ fn an_invalid_command_line_is_explained_in_one_line() {
         ("scan t --segment 1 --segments 1000001", &["--segments", "from 1 to 1000000"]),
         ("scan t --segment 1", &["--segments <COUNT>"]),
     ] {
-        let told = nobody.run(&line.split(' ').collect::<Vec<_>>()).refused(2);
-        assert!(parts.iter().all(|part| told.contains(part)), "{line}: {told}");
-        assert_eq!(told.lines().count(), 1, "{line}: {told}");
-        assert!(!told.contains("-- -"), "{line}: {told}");
+        let message = unreachable.run(&line.split(' ').collect::<Vec<_>>()).refused(2);
+        assert!(parts.iter().all(|part| message.contains(part)), "{line}: {message}");
+        assert_eq!(message.lines().count(), 1, "{line}: {message}");
+        assert!(!message.contains("-- -"), "{line}: {message}");
     }
     // A command group without a command lists its commands.
-    assert!(nobody.run(&["table"]).err.contains("describe"));
+    assert!(unreachable.run(&["table"]).err.contains("describe"));
 }
 
 /// Starts a server that accepts connections, reads, and never answers.
-pub(crate) fn silent() -> String {
+pub(crate) fn silent_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     std::thread::spawn(move || {
@@ -108,14 +108,17 @@ pub(crate) fn silent() -> String {
 
 #[test]
 fn an_uncertain_write_has_its_own_exit_code() {
-    let database = Database::at(silent());
+    let database = Database::at(silent_server());
     let put = ["item", "put", "music", "--item", "{}", "--timeout", "1"];
-    let told = database.run(&put).refused(4);
-    assert!(told.contains("UncertainException") && told.contains("read the item"), "{told}");
+    let message = database.run(&put).refused(4);
+    assert!(
+        message.contains("UncertainException") && message.contains("read the item"),
+        "{message}"
+    );
     let create = ["table", "create", "music", "--key", "artist:S", "--timeout", "1"];
-    let told = database.run(&create).refused(4);
-    assert!(told.contains("stator table describe music"), "{told}");
-    assert!(!told.contains("read the item"), "{told}");
+    let message = database.run(&create).refused(4);
+    assert!(message.contains("stator table describe music"), "{message}");
+    assert!(!message.contains("read the item"), "{message}");
     assert!(database.run(&["--help"]).ok().contains("4 a write may have been applied"));
 }
 
@@ -125,64 +128,73 @@ fn errors_contain_hints() {
     let database = &node.database;
     let key = r#"{"artist":"a","song":"x"}"#;
     let get = ["item", "get", "music", "--key", key, "--projection", "song, Region"];
-    let told = database.run(&get).refused(1);
-    assert!(told.contains("#Region in") && told.contains(r##"'{"#Region": "Region"}'"##), "{told}");
+    let message = database.run(&get).refused(1);
+    assert!(
+        message.contains("#Region in") && message.contains(r##"'{"#Region": "Region"}'"##),
+        "{message}"
+    );
 
     let query = ["query", "music", "--key-condition", "artist = :a"];
     assert!(database.run(&query).refused(1).contains(r#"--values '{":a": 1}'"#));
     let get = ["item", "get", "music", "--key", key, "--projection", "#s"];
     assert!(database.run(&get).refused(1).contains(r##"--names '{"#s": "year"}'"##));
     let query = ["query", "music", "--key-condition", "artst = :a", "--values", r#"{":a":"a"}"#];
-    let told = database.run(&query).refused(1);
-    assert!(told.contains("'artist = :k'") && told.contains("table describe music"), "{told}");
+    let message = database.run(&query).refused(1);
+    assert!(
+        message.contains("'artist = :k'") && message.contains("table describe music"),
+        "{message}"
+    );
 
     // DynamoDB's JSON instead of plain JSON, and the reverse.
     let typed = r#"{"artist":{"S":"a"},"song":{"S":"x"}}"#;
-    let told = database.run(&["item", "put", "music", "--item", typed]).refused(1);
-    assert!(told.contains("--item") && told.contains("--ddb-json"), "{told}");
-    let told = database.run(&["item", "get", "music", "--ddb-json", "--key", key]).refused(2);
-    assert!(told.contains("--key") && told.contains("without --ddb-json"), "{told}");
-    let told = database.run(&["item", "put", "music", "--item", key]);
-    assert!(told.err.is_empty(), "{told:?}");
+    let message = database.run(&["item", "put", "music", "--item", typed]).refused(1);
+    assert!(message.contains("--item") && message.contains("--ddb-json"), "{message}");
+    let message = database.run(&["item", "get", "music", "--ddb-json", "--key", key]).refused(2);
+    assert!(message.contains("--key") && message.contains("without --ddb-json"), "{message}");
+    let message = database.run(&["item", "put", "music", "--item", key]);
+    assert!(message.err.is_empty(), "{message:?}");
 
     for (text, key) in [
         (r#"{"artist":"a","song":"x","song":"y"}"#, "song"),
         (r#"{"artist":"a","song":"x","m":[{"n":1,"n":1}]}"#, "n"),
     ] {
-        let told = database.run(&["item", "put", "music", "--item", text]).refused(2);
-        assert!(told.contains("duplicate key") && told.contains(&format!("{key:?}")), "{told}");
+        let message = database.run(&["item", "put", "music", "--item", text]).refused(2);
+        assert!(
+            message.contains("duplicate key") && message.contains(&format!("{key:?}")),
+            "{message}"
+        );
     }
     let names = [&get[..], &["--names", r##"{"#r":"a","#r":"b"}"##]].concat();
     assert!(database.run(&names).refused(2).contains("duplicate key"));
 
     // This cluster's node answers, but the other region's does not.
-    let told = database.run(&["region", "add", "us", "http://127.0.0.1:1"]).refused(3);
+    let message = database.run(&["region", "add", "us", "http://127.0.0.1:1"]).refused(3);
     assert!(
-        told.contains("127.0.0.1:1") && told.contains("the nodes of this cluster can"),
-        "{told}"
+        message.contains("127.0.0.1:1") && message.contains("the nodes of this cluster can"),
+        "{message}"
     );
-    assert!(!told.contains("stator status"), "{told}");
+    assert!(!message.contains("stator status"), "{message}");
 
     // Values that only an update can return.
     let put = ["item", "put", "music", "--item", key, "--return", "all-new"];
-    let told = database.run(&put).refused(2);
-    assert!(told.contains("all-old") && !told.contains("updated"), "{told}");
+    let message = database.run(&put).refused(2);
+    assert!(message.contains("all-old") && !message.contains("updated"), "{message}");
 }
 
 #[test]
 fn invalid_json_is_refused_with_its_cause() {
-    let nobody = Database::at("http://127.0.0.1:1");
-    std::fs::write(nobody.dir().join("item.json"), "{}").expect("written");
+    let unreachable = Database::at("http://127.0.0.1:1");
+    std::fs::write(unreachable.dir().join("item.json"), "{}").expect("written");
     for (item, part) in [
         ("item.json", "write --item @item.json"),
         ("{\u{201c}artist\u{201d}: 1}", "typographic quote"),
         ("{'artist': 1}", "double quotes"),
         ("{artist:1}", "put single quotes around all of it"),
     ] {
-        let told = nobody.run(&["item", "put", "music", "--item", item]).refused(2);
-        assert!(told.contains("--item") && told.contains(part), "{item}: {told}");
-        let told = nobody.run(&["scan", "music", "--values", item]).refused(2);
-        assert!(told.contains("--values"), "{item}: {told}");
+        let message = unreachable.run(&["item", "put", "music", "--item", item]).refused(2);
+        assert!(message.contains("--item") && message.contains(part), "{item}: {message}");
+        let message = unreachable.run(&["scan", "music", "--values", item]).refused(2);
+        assert!(message.contains("--values"), "{item}: {message}");
     }
 }
 
@@ -201,9 +213,9 @@ fn a_wrong_key_or_table_is_named() {
         ),
         (&["put", "--item", r#"{"song":"x"}"#], "--item has no attribute artist"),
     ] {
-        let told = database.run(&[&["item", arguments[0], "music"], &arguments[1..]].concat());
-        let told = told.refused(1);
-        assert!(told.contains(part) && told.contains(key), "{arguments:?}: {told}");
+        let message = database.run(&[&["item", arguments[0], "music"], &arguments[1..]].concat());
+        let message = message.refused(1);
+        assert!(message.contains(part) && message.contains(key), "{arguments:?}: {message}");
     }
     for line in [
         "item get musik --key {\"artist\":\"a\"}",
@@ -219,7 +231,7 @@ fn a_wrong_key_or_table_is_named() {
         "table delete musik --yes",
         "admin verify musik",
     ] {
-        let told = database.run(&line.split(' ').collect::<Vec<_>>()).refused(1);
-        assert!(told.contains("There is no table musik."), "{line}: {told}");
+        let message = database.run(&line.split(' ').collect::<Vec<_>>()).refused(1);
+        assert!(message.contains("There is no table musik."), "{line}: {message}");
     }
 }

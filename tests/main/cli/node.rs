@@ -10,15 +10,15 @@ use stator_test_support::process::{
 };
 
 #[test]
-fn an_admin_port_is_recognized_as_one() {
+fn using_the_admin_port_as_endpoint_is_explained() {
     let dir = directory();
     let mut command = serve(dir.path(), "data");
     command.args(["--admin-listen", "127.0.0.1:0"]);
     let node = Running::start(command);
     let admin = node.ready["admin"].as_str().expect("an admin port");
     for arguments in [&["status"][..], &["table", "list"]] {
-        let told = Database::at(admin).run(arguments).refused(1);
-        assert!(told.contains("admin port"), "{told}");
+        let message = Database::at(admin).run(arguments).refused(1);
+        assert!(message.contains("admin port"), "{message}");
     }
 }
 
@@ -39,7 +39,7 @@ fn endpoints_come_from_the_flag_or_the_cluster_in_the_directory() {
         "format": 1, "engine": "fjall", "base_port": 1, "endpoints": [endpoint], "admin": ["x"], "pids": [null],
         "supervisor": null,
     });
-    fs::create_dir(dir.path().join("stator-data")).expect("made");
+    fs::create_dir(dir.path().join("stator-data")).expect("created");
     fs::write(dir.path().join("stator-data/cluster.json"), record.to_string()).expect("written");
     list(&[]).ok();
 }
@@ -59,9 +59,9 @@ fn a_node_refuses_invalid_settings_and_directories() {
         (&["--engine", "rocks"], &["--engine", "rocks", "fjall"]),
         (&["--log-filter", "=="], &["log_filter", "=="]),
     ] {
-        let told = refused(arguments, 2);
-        assert!(parts.iter().all(|part| told.contains(part)), "{told}");
-        assert_eq!(told.lines().count(), 1, "{told}");
+        let message = refused(arguments, 2);
+        assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+        assert_eq!(message.lines().count(), 1, "{message}");
     }
     assert!(!dir.path().join("data").exists(), "nothing was touched");
 
@@ -69,22 +69,25 @@ fn a_node_refuses_invalid_settings_and_directories() {
     let address = taken.local_addr().expect("an address").to_string();
     let mut command = program(dir.path());
     command.args(["serve", "--data-dir", "data", "--admin-listen", "off", "--listen", &address]);
-    let told = finish(command, "").refused(1);
-    assert!(told.contains("listen") && told.contains(&address), "{told}");
+    let message = finish(command, "").refused(1);
+    assert!(message.contains("listen") && message.contains(&address), "{message}");
     assert!(!dir.path().join("data").exists(), "nothing was touched");
 
-    fs::create_dir(dir.path().join("data")).expect("made");
+    fs::create_dir(dir.path().join("data")).expect("created");
     fs::write(dir.path().join("data/letter.txt"), "mine").expect("written");
-    let told = refused(&[], 1);
-    assert!(told.contains("not created by Stator") && told.contains("letter.txt"), "{told}");
+    let message = refused(&[], 1);
+    assert!(
+        message.contains("not created by Stator") && message.contains("letter.txt"),
+        "{message}"
+    );
     fs::remove_dir_all(dir.path().join("data")).expect("removed");
 
     let node = Running::start(serve(dir.path(), "data"));
-    let told = refused(&[], 1);
-    assert!(told.contains("in use by process"), "{told}");
+    let message = refused(&[], 1);
+    assert!(message.contains("in use by process"), "{message}");
     assert_eq!(node.terminate().0, Some(0));
-    let told = refused(&["--engine", "sled"], 1);
-    assert!(told.contains("--engine fjall") && told.contains("--engine sled"), "{told}");
+    let message = refused(&["--engine", "sled"], 1);
+    assert!(message.contains("--engine fjall") && message.contains("--engine sled"), "{message}");
 }
 
 #[test]
@@ -93,13 +96,13 @@ fn a_node_stops_gracefully_with_its_supervisor() {
     let pid = node.process.pid();
     assert!(runs(pid));
     drop(node.process.pipe.take());
-    let (code, said) = node.process.wait();
-    assert_eq!(code, Some(0), "{said}");
+    let (code, stderr) = node.process.wait();
+    assert_eq!(code, Some(0), "{stderr}");
     assert!(!runs(pid));
 }
 
 #[test]
-fn a_node_logs_json_where_programs_read_it() {
+fn a_node_logs_json_on_request() {
     // The format is set by a flag, then by a variable.
     for by_flag in [true, false] {
         let dir = directory();
@@ -118,20 +121,20 @@ fn a_node_logs_json_where_programs_read_it() {
         for _ in 0..20 {
             database.run_with(&["item", "put", "music", "--item", "-"], &item).ok();
         }
-        let (code, said) = node.terminate();
-        assert_eq!(code, Some(0), "{said}");
+        let (code, stderr) = node.terminate();
+        assert_eq!(code, Some(0), "{stderr}");
         let line = |line| -> Value { serde_json::from_str(line).expect("a line of JSON") };
-        let lines: Vec<Value> = said.lines().map(line).collect();
+        let lines: Vec<Value> = stderr.lines().map(line).collect();
         assert!(
             lines.iter().all(|line| line["level"].is_string() && line["timestamp"].is_string())
         );
         let slow = lines.iter().find(|line| line["operation"] == "PutItem");
-        let slow = slow.unwrap_or_else(|| panic!("{said}"));
+        let slow = slow.unwrap_or_else(|| panic!("{stderr}"));
         assert_eq!((&slow["message"], &slow["table"]), (&json!("slow request"), &json!("music")));
         assert!(slow["request_id"].is_string() && slow["took_ms"].is_number(), "{slow}");
         assert!(
             lines.iter().any(|line| line["message"] == "stopping: requested by SIGTERM"),
-            "{said}"
+            "{stderr}"
         );
     }
 }

@@ -33,9 +33,9 @@ struct Node {
 
 impl Node {
     /// Starts a node, and creates a table.
-    fn start(mib: u64, set_up: impl Fn(&mut Command)) -> Option<Self> {
+    fn start(mib: u64, configure: impl Fn(&mut Command)) -> Option<Self> {
         let disk = SmallDisk::mount(mib)?;
-        let process = Running::start(command(&disk, set_up));
+        let process = Running::start(command(&disk, configure));
         let node = Self { database: Database::at(endpoint(&process)), process, disk };
         node.database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
         Some(node)
@@ -60,7 +60,7 @@ impl Node {
     /// Writes until the node refuses because the disk is full. Returns the ids of the acknowledged writes.
     #[track_caller]
     fn await_refusal(&self) -> Vec<String> {
-        let (mut acknowledged, mut told) = (Vec::new(), String::new());
+        let (mut acknowledged, mut message) = (Vec::new(), String::new());
         let refused = eventually(|| {
             let id = format!("late {}", acknowledged.len());
             let ended = self.put(&id);
@@ -70,19 +70,19 @@ impl Node {
             }
             // The outcome of a write that waits for the disk is unknown.
             assert!(matches!(ended.code, Some(1 | 4)), "{ended:?}");
-            told = ended.err;
-            told.contains("disk is nearly full")
+            message = ended.err;
+            message.contains("disk is nearly full")
         });
-        assert!(refused, "{told}");
-        assert!(told.contains("MiB must stay free"), "{told}");
+        assert!(refused, "{message}");
+        assert!(message.contains("MiB must stay free"), "{message}");
         acknowledged
     }
 }
 
-fn command(disk: &SmallDisk, set_up: impl Fn(&mut Command)) -> Command {
+fn command(disk: &SmallDisk, configure: impl Fn(&mut Command)) -> Command {
     let mut command = serve(disk.path(), "data");
     command.env("STATOR_LOG_BUDGET", "32MiB");
-    set_up(&mut command);
+    configure(&mut command);
     command
 }
 
@@ -109,9 +109,9 @@ fn writes_are_refused_at_the_reserve_and_reads_continue() {
     for id in acknowledged.iter().map(String::as_str).chain(["early", "after"]) {
         node.assert_reads(id);
     }
-    let (code, said) = node.process.terminate();
-    assert_eq!(code, Some(0), "{said}");
-    assert!(!said.contains("the engine failed") && !said.contains("panicked"), "{said}");
+    let (code, stderr) = node.process.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(!stderr.contains("the engine failed") && !stderr.contains("panicked"), "{stderr}");
 }
 
 /// Puts items of 64 KB until the disk is nearly full. Returns how many.
@@ -154,16 +154,16 @@ fn deleting_items_and_tables_frees_a_full_disk() {
                 let deleted = runtime.block_on(delete.timeout(PATIENCE).send());
                 if let Err(error) = deleted {
                     let disk = node.disk.describe();
-                    let (_, said) = node.process.terminate();
-                    panic!("{error}; {disk}\n{said}");
+                    let (_, stderr) = node.process.terminate();
+                    panic!("{error}; {disk}\n{stderr}");
                 }
             }
         }
         let resumes = eventually(|| node.put("after").code == Some(0));
         if !resumes {
             let disk = node.disk.describe();
-            let (_, said) = node.process.terminate();
-            panic!("{disk}\n{said}");
+            let (_, stderr) = node.process.terminate();
+            panic!("{disk}\n{stderr}");
         }
     }
 }
@@ -213,7 +213,7 @@ async fn write_until(client: Client, writer: usize, stop: Arc<AtomicBool>) -> BT
 }
 
 /// Checks that all items exist, with strongly consistent reads.
-async fn assert_all_there(client: &Client, ids: &BTreeSet<String>) {
+async fn assert_all_exist(client: &Client, ids: &BTreeSet<String>) {
     for id in ids {
         let get = client.get_item().table_name("music").key("id", id.clone()).timeout(PATIENCE);
         let found = get.consistent_read(true).send().await.expect("answered").item;
@@ -246,19 +246,19 @@ fn metric(node: &Running, name: &str) -> u64 {
     let address = admin.trim_start_matches("http://").to_owned();
     let text = http_get(&address, "/metrics");
     let line = text.lines().find(|line| line.starts_with(&format!("{name} ")));
-    line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).expect("a figure") as u64
+    line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).expect("a number") as u64
 }
 
 /// A node whose engine has failed because the disk was full during writes.
-struct Brim {
+struct FullDiskNode {
     node: Node,
     runtime: Runtime,
     client: Client,
     acknowledged: BTreeSet<String>,
 }
 
-impl Brim {
-    fn reach() -> Option<Self> {
+impl FullDiskNode {
+    fn start_and_fill() -> Option<Self> {
         let node = Node::start(160, |_| {})?;
         let runtime = Runtime::new().expect("a runtime");
         let client = node.client();
@@ -267,7 +267,7 @@ impl Brim {
             let writers = Writers::start(&runtime, &client);
             let syncs = || metric(&node.process, "stator_log_syncs_total");
             let before = syncs();
-            assert!(eventually(|| syncs() > before + 100), "they do not write");
+            assert!(eventually(|| syncs() > before + 100), "the writers make no progress");
             node.disk.fill_at_once(MIN_FREE);
             acknowledged.extend(node.await_refusal());
             assert!(node.disk.free() < MIN_FREE);
@@ -280,29 +280,29 @@ impl Brim {
             }
             has_failed
         });
-        assert!(has_failed, "it has not met the full disk");
+        assert!(has_failed, "the engine did not fail on the full disk");
         Some(Self { node, runtime, client, acknowledged })
     }
 
     fn assert_recovers(&self) {
         self.node.disk.free_space();
         assert!(eventually(|| self.node.put("after").code == Some(0)));
-        self.runtime.block_on(assert_all_there(&self.client, &self.acknowledged));
+        self.runtime.block_on(assert_all_exist(&self.client, &self.acknowledged));
     }
 }
 
 #[test]
 fn a_node_recovers_in_place_from_a_completely_full_disk() {
-    let Some(brim) = Brim::reach() else { return };
-    brim.runtime.block_on(assert_none_missing(&brim.client, &brim.acknowledged));
-    brim.assert_recovers();
-    let Brim { mut node, runtime, acknowledged, .. } = brim;
-    let (code, said) = node.process.terminate();
-    assert_eq!(code, Some(0), "{said}");
-    assert!(!said.contains("panicked"), "{said}");
+    let Some(full) = FullDiskNode::start_and_fill() else { return };
+    full.runtime.block_on(assert_none_missing(&full.client, &full.acknowledged));
+    full.assert_recovers();
+    let FullDiskNode { mut node, runtime, acknowledged, .. } = full;
+    let (code, stderr) = node.process.terminate();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(!stderr.contains("panicked"), "{stderr}");
 
     node.process = Running::start(command(&node.disk, |_| {}));
-    runtime.block_on(assert_all_there(&node.client(), &acknowledged));
+    runtime.block_on(assert_all_exist(&node.client(), &acknowledged));
 }
 
 #[test]
@@ -332,9 +332,9 @@ fn a_node_starts_and_ends_on_a_full_disk() {
 /// Stops a node gracefully.
 fn signal_and_wait(process: &mut Running) {
     stator_test_support::process::signal(process.pid(), rustix::process::Signal::TERM);
-    let (code, said) = process.wait();
-    assert_eq!(code, Some(0), "{said}");
-    assert!(!said.contains("panicked"), "{said}");
+    let (code, stderr) = process.wait();
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(!stderr.contains("panicked"), "{stderr}");
 }
 
 /// A cluster of three nodes that share one small disk.
@@ -384,10 +384,10 @@ impl SharedDisk {
     fn assert_recovers(self, acknowledged: &BTreeSet<String>) {
         self.disk.free_space();
         assert!(eventually(|| self.put("b").code == Some(0)));
-        self.runtime.block_on(assert_all_there(&self.client, acknowledged));
+        self.runtime.block_on(assert_all_exist(&self.client, acknowledged));
         let log_paths: Vec<PathBuf> = (1..=3).map(|node| self.dir(node).join("node.log")).collect();
-        let (code, said) = self.cluster.terminate();
-        assert_eq!(code, Some(0), "{said}");
+        let (code, stderr) = self.cluster.terminate();
+        assert_eq!(code, Some(0), "{stderr}");
         for log in log_paths {
             let text = std::fs::read_to_string(log).expect("a log");
             assert!(!text.contains("panicked") && !text.contains("cannot go on"), "{text}");

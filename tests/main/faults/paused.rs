@@ -10,9 +10,9 @@ use stator_test_support::process::{Node, PATIENCE, signal};
 
 /// The number of cancelled requests, their callers, and their timeout. `h2` would close the connection after 4,000 to
 /// 5,500.
-const GIVEN_UP: usize = 8000;
-const IMPATIENT: usize = 50;
-const IMPATIENCE: Duration = Duration::from_millis(5);
+const CANCELLED_REQUESTS: usize = 8000;
+const CANCELLING_CALLERS: usize = 50;
+const SHORT_TIMEOUT: Duration = Duration::from_millis(5);
 
 async fn put(client: &Client, id: String, timeout: Duration) -> Result<(), stator::Error> {
     let put = client.put_item().table_name("music").item("id", id);
@@ -32,27 +32,27 @@ fn cancelled_requests_do_not_end_those_of_other_callers() {
         client.wait_until_active("music").await.expect("active");
 
         signal(node.process.pid(), Signal::STOP);
-        let patient = |name: &'static str| {
+        let long_timeout_puts = |name: &'static str| {
             let client = &client;
             join_all((0..4).map(move |n| put(client, format!("{name} {n}"), PATIENCE)))
         };
-        let impatient = join_all((0..IMPATIENT).map(|caller| {
+        let short_timeout_puts = join_all((0..CANCELLING_CALLERS).map(|caller| {
             let client = &client;
             async move {
-                for _ in 0..GIVEN_UP / IMPATIENT {
-                    let given_up = put(client, format!("impatient {caller}"), IMPATIENCE).await;
-                    given_up.expect_err("the node is paused");
+                for _ in 0..CANCELLED_REQUESTS / CANCELLING_CALLERS {
+                    let result = put(client, format!("impatient {caller}"), SHORT_TIMEOUT).await;
+                    result.expect_err("the node is paused");
                 }
             }
         }));
         let later = async {
-            impatient.await;
+            short_timeout_puts.await;
             let continued = async { signal(node.process.pid(), Signal::CONT) };
-            tokio::join!(patient("late"), continued).0
+            tokio::join!(long_timeout_puts("late"), continued).0
         };
-        let (early, late) = tokio::join!(patient("early"), later);
+        let (early, late) = tokio::join!(long_timeout_puts("early"), later);
         for written in early.into_iter().chain(late) {
-            written.expect("patient callers get their answers");
+            written.expect("requests with a long timeout succeed");
         }
     });
 }

@@ -28,7 +28,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Creates a data directory with an item, by running a node and stopping it gracefully.
-fn made(dir: &Path) -> PathBuf {
+fn create_data_dir(dir: &Path) -> PathBuf {
     let node = Running::start(serve(dir, "data"));
     let database = Database::at(node.ready["endpoint"].as_str().expect("an endpoint"));
     database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
@@ -40,8 +40,8 @@ fn made(dir: &Path) -> PathBuf {
     dir.join("data")
 }
 
-/// Returns the command for a node that is not stopped by its pipe.
-fn lone(dir: &Path) -> Command {
+/// Returns the command for a node without `--parent-pipe`, so that the end of its input does not stop it.
+fn unsupervised_node(dir: &Path) -> Command {
     let mut command = program(dir);
     command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir", "data"]);
     command
@@ -51,28 +51,28 @@ fn lone(dir: &Path) -> Command {
 #[track_caller]
 fn refused(dir: &Path, parts: &[&str]) {
     let before = contents(&dir.join("data"));
-    let told = finish(lone(dir), "").refused(1);
-    let last = told.lines().last().unwrap_or_default();
-    assert!(parts.iter().all(|part| last.contains(part)), "{told}");
-    assert!(contents(&dir.join("data")) == before, "the directory was changed: {told}");
+    let message = finish(unsupervised_node(dir), "").refused(1);
+    let last = message.lines().last().unwrap_or_default();
+    assert!(parts.iter().all(|part| last.contains(part)), "{message}");
+    assert!(contents(&dir.join("data")) == before, "the directory was changed: {message}");
 }
 
 #[test]
 fn a_corrupt_log_is_refused_by_file_and_offset() {
     let dir = directory();
-    let data = made(dir.path());
-    let mut struck = None;
+    let data = create_data_dir(dir.path());
+    let mut corrupted = None;
     for entry in fs::read_dir(data.join("log")).expect("a log") {
         let path = entry.expect("an entry").path();
         let mut bytes = fs::read(&path).expect("read");
         if let Some(at) = bytes.windows(12).position(|window| window == b"needleneedle") {
             bytes[at] ^= 1;
             fs::write(&path, bytes).expect("written");
-            struck = path.file_name().map(|name| name.to_string_lossy().into_owned());
+            corrupted = path.file_name().map(|name| name.to_string_lossy().into_owned());
         }
     }
-    let struck = struck.expect("the log holds what was put");
-    refused(dir.path(), &["corrupt data in", &struck, "at offset "]);
+    let corrupted = corrupted.expect("the log contains the items");
+    refused(dir.path(), &["corrupt data in", &corrupted, "at offset "]);
     // Reading damaged data must not repair it.
     refused(dir.path(), &["corrupt data in", "at offset "]);
 }
@@ -80,7 +80,7 @@ fn a_corrupt_log_is_refused_by_file_and_offset() {
 #[test]
 fn data_of_newer_versions_is_refused_and_not_changed() {
     let dir = directory();
-    let data = made(dir.path());
+    let data = create_data_dir(dir.path());
     let replace = |file: &Path, from: &str, to: &str| {
         let text = fs::read_to_string(file).expect("read");
         assert!(text.contains(from), "{text}");
@@ -99,8 +99,8 @@ fn data_of_newer_versions_is_refused_and_not_changed() {
     // A segment starts with eight magic bytes and the version.
     let segments = fs::read_dir(data.join("log")).expect("a log");
     let mut segments = segments.map(|entry| entry.expect("an entry").path());
-    let is_one = |path: &PathBuf| fs::read(path).expect("read").starts_with(b"STTRLOG\0");
-    let segment = segments.find(is_one).expect("a segment");
+    let is_segment = |path: &PathBuf| fs::read(path).expect("read").starts_with(b"STTRLOG\0");
+    let segment = segments.find(is_segment).expect("a segment");
     let set_version = |from: u8, to: u8| {
         let mut bytes = fs::read(&segment).expect("read");
         assert_eq!(bytes[8..12], [from, 0, 0, 0], "the version is somewhere else");
@@ -113,17 +113,17 @@ fn data_of_newer_versions_is_refused_and_not_changed() {
     set_version(9, 1);
 
     let node = Running::start(serve(dir.path(), "data"));
-    assert_eq!(node.terminate().0, Some(0), "nothing was spoilt");
+    assert_eq!(node.terminate().0, Some(0), "the directory is still usable");
 }
 
 #[test]
 fn a_directory_that_cannot_be_written_is_refused_by_name() {
     let Some(disk) = SmallDisk::mount(64) else { return };
     disk.set_read_only(true);
-    let told = finish(lone(disk.path()), "").refused(1);
-    assert!(told.contains("data") && told.contains("Read-only file system"), "{told}");
+    let message = finish(unsupervised_node(disk.path()), "").refused(1);
+    assert!(message.contains("data") && message.contains("Read-only file system"), "{message}");
     disk.set_read_only(false);
-    made(disk.path());
+    create_data_dir(disk.path());
     disk.set_read_only(true);
     refused(disk.path(), &["data", "Read-only file system"]);
 }
@@ -137,11 +137,11 @@ fn impossible_settings_are_refused_in_one_line() {
         (["--log-budget", "16MiB"], ["log_budget = 16MiB", "four times log_segment"]),
         (["--min-free", "0B"], ["min_free = 0B", "at least 1MiB"]),
     ] {
-        let mut command = lone(dir.path());
+        let mut command = unsupervised_node(dir.path());
         command.args(arguments);
-        let told = finish(command, "").refused(2);
-        assert!(parts.iter().all(|part| told.contains(part)), "{told}");
-        assert_eq!(told.lines().count(), 1, "{told}");
+        let message = finish(command, "").refused(2);
+        assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+        assert_eq!(message.lines().count(), 1, "{message}");
     }
     assert!(!dir.path().join("data").exists(), "nothing was touched");
 }

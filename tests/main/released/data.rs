@@ -20,7 +20,7 @@ const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/4974
 /// Locked while a cluster uses the recorded ports, 7600 to 7820.
 static PORTS: Mutex<()> = Mutex::new(());
 
-/// The right to use the recorded ports, until this is dropped.
+/// Reserves the recorded ports until it is dropped.
 pub(super) struct RecordedPorts {
     _guard: MutexGuard<'static, ()>,
 }
@@ -60,15 +60,15 @@ impl Cluster {
         Self { supervisor: Running::start(command), dir, _ports: ports }
     }
 
-    /// What the released version answered.
+    /// Reads the recorded output of the released version.
     fn stored(&self, name: &str) -> BTreeSet<String> {
         items(&fs::read_to_string(self.dir.path().join(name)).expect("a file of the archive"))
     }
 
     /// Stops the cluster gracefully, so that the next start also reads its last writes.
     fn end(self) {
-        let (code, said) = self.supervisor.terminate();
-        assert_eq!(code, Some(0), "{said}");
+        let (code, stderr) = self.supervisor.terminate();
+        assert_eq!(code, Some(0), "{stderr}");
     }
 }
 
@@ -88,7 +88,7 @@ fn by_label(database: &Database) -> BTreeSet<String> {
     database.run(&[&query[..], &rest].concat()).ok().lines().map(ToOwned::to_owned).collect()
 }
 
-async fn opens_whole(archive: &str) {
+async fn assert_opens_with_all_data(archive: &str) {
     let cluster = Cluster::start(archive, &[]);
     let endpoints = texts(&cluster.supervisor.ready["endpoints"]);
     let database = Database::at(endpoints.join(","));
@@ -108,10 +108,10 @@ async fn opens_whole(archive: &str) {
     assert_eq!((by_year.len(), &by_year), (6, &sorted(&artist)));
     let changes = cluster.stored("changes.txt");
     let count = changes.len().to_string();
-    let told = database.run(&["changes", "music", "--output", "json", "--limit", &count]).ok();
-    assert_eq!(told.lines().map(ToOwned::to_owned).collect::<BTreeSet<_>>(), changes);
-    let live = database.run(&["table", "ttl", "sessions", "--output", "json"]).json();
-    assert_eq!((&live["status"], &live["attribute"]), (&json!("ENABLED"), &json!("ends")));
+    let output = database.run(&["changes", "music", "--output", "json", "--limit", &count]).ok();
+    assert_eq!(output.lines().map(ToOwned::to_owned).collect::<BTreeSet<_>>(), changes);
+    let ttl = database.run(&["table", "ttl", "sessions", "--output", "json"]).json();
+    assert_eq!((&ttl["status"], &ttl["attribute"]), (&json!("ENABLED"), &json!("ends")));
 
     // The cluster accepts writes, and its indexes are updated.
     let item = r#"{"artist":"artist 3","song":"new","year":1,"label":"label 1"}"#;
@@ -120,25 +120,25 @@ async fn opens_whole(archive: &str) {
     assert!(eventually(|| by_label(&database).len() == stored + 1));
     let client = Client::connect(endpoints).expect("endpoints");
     let rebuild = client.update_table().table_name("music").rebuild_global_index("by-label");
-    rebuild.send().await.expect("it is rebuilt");
-    client.wait_until_indexed("music", "by-label").await.expect("it is whole again");
+    rebuild.send().await.expect("rebuild started");
+    client.wait_until_indexed("music", "by-label").await.expect("rebuild finished");
     assert_eq!(by_label(&database).len(), stored + 1);
     cluster.end();
 }
 
 #[tokio::test]
 async fn a_cluster_on_fjall() {
-    opens_whole("fjall.tar.gz").await;
+    assert_opens_with_all_data("fjall.tar.gz").await;
 }
 
 #[tokio::test]
 async fn a_cluster_that_was_killed() {
-    opens_whole("fjall-killed.tar.gz").await;
+    assert_opens_with_all_data("fjall-killed.tar.gz").await;
 }
 
 #[tokio::test]
 async fn a_cluster_on_sled() {
-    opens_whole("sled.tar.gz").await;
+    assert_opens_with_all_data("sled.tar.gz").await;
 }
 
 #[test]

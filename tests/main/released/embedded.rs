@@ -47,8 +47,8 @@ async fn write(path: &Path) {
     create.global_index(by_label).send().await.expect("created");
     client.wait_until_active("music").await.expect("active");
     client.wait_until_indexed("music", "by-label").await.expect("indexed");
-    let live = client.update_time_to_live().table_name("music").attribute_name("ends");
-    live.hide_expired(true).send().await.expect("set");
+    let ttl = client.update_time_to_live().table_name("music").attribute_name("ends");
+    ttl.hide_expired(true).send().await.expect("set");
     let left = client.write_all("music", (0..=SONGS).map(|n| put(song(n)))).await.expect("written");
     assert!(left.is_empty());
     drop(client);
@@ -82,18 +82,18 @@ async fn an_embedded_database() {
     assert_eq!(by_artist, expected(&|n| n % 7 == 3));
     // The global index was not complete when the directory was written. It continues from there.
     let labelled = expected(&|n| n % 4 != 0 && n % 3 == 1);
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let by_label = years(&client, "by-label", "label = :v", "label 1").await;
         if by_label == labelled {
             break;
         }
-        assert!(begun.elapsed() < PATIENCE, "{by_label:?}");
+        assert!(started.elapsed() < PATIENCE, "{by_label:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let live = client.describe_time_to_live().table_name("music").send().await.expect("told");
-    assert_eq!((live.status, live.hides_expired), (TimeToLiveStatus::Enabled, true));
-    assert_eq!(live.attribute_name.as_deref(), Some("ends"));
+    let ttl = client.describe_time_to_live().table_name("music").send().await.expect("described");
+    assert_eq!((ttl.status, ttl.hides_expired), (TimeToLiveStatus::Enabled, true));
+    assert_eq!(ttl.attribute_name.as_deref(), Some("ends"));
 
     client.put_item().table_name("music").set_item(song(SONGS + 1)).send().await.expect("put");
     let by_artist = years(&client, "by-year", "artist = :v", "artist 5").await;

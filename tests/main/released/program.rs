@@ -6,25 +6,25 @@ use stator_test_support::process::Node;
 
 #[expect(
     clippy::needless_borrows_for_generic_args,
-    reason = "released programs are written as they are"
+    reason = "the released program must not be edited"
 )]
 #[path = "../../released/497485c/program/mod.rs"]
 mod released;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_uses_a_database_in_its_process() {
+async fn the_released_program_runs_embedded() {
     let database = stator::in_memory().await.expect("opens");
     released::run(&database.client()).await.expect("it works");
     released::run_in_process().await.expect("it works");
 }
 
 #[test]
-fn it_uses_a_database_without_a_runtime() {
+fn the_released_program_runs_without_a_runtime() {
     released::run_blocking().expect("it works");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_uses_a_node() {
+async fn the_released_program_runs_against_a_node() {
     let node = Node::start();
     let endpoint = node.database.endpoints();
     released::run(&Client::connect(endpoint).expect("an endpoint")).await.expect("it works");

@@ -1,7 +1,7 @@
 //! The interfaces that scripts, dashboards and clients in other languages use still exist.
 //!
-//! Each file in `tests/released/VERSION/surface` lists one kind of interface, with one promise on each line. The current build may offer more, but
-//! must offer all of them. If `STATOR_RECORD=DIR` is set, the tests write these files to DIR instead.
+//! Each file in `tests/released/VERSION/surface` lists one kind of interface, with one entry on each line. The current build may offer
+//! more, but must offer all of them. If `STATOR_RECORD=DIR` is set, the tests write these files to DIR instead.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 use serde_json::Value;
 
-use crate::cli::messages::silent;
+use crate::cli::messages::silent_server;
 use stator_test_support::process::{
     Database, Node, directory, eventually, finish, http_get, program,
 };
@@ -35,7 +35,7 @@ fn missing(list: &str, offered: &Lines) -> Vec<String> {
 }
 
 #[test]
-fn every_grpc_method_and_field_is_as_it_was() {
+fn grpc_methods_and_fields_are_unchanged() {
     let files = FileDescriptorSet::decode(stator_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
     let mut lines = Lines::new();
     for file in files.file.iter().filter(|file| file.package().starts_with("stator.")) {
@@ -123,7 +123,7 @@ fn every_command_takes_its_flags() {
 }
 
 /// Commands that print JSON, with one space between two arguments.
-const PRINTING: [&str; 16] = [
+const JSON_COMMANDS: [&str; 16] = [
     "table create songs --key id:S --sort n:N --wait --stream NEW_AND_OLD_IMAGES --local-index by-m=m:N --global-index by-o=o:S",
     "table list",
     "table ttl songs --by ends",
@@ -147,7 +147,7 @@ fn json_output_has_every_field() {
     let node = Node::start();
     let mut lines = Lines::new();
     add_shape(&mut lines, "serve --json", &node.process.ready);
-    for command in PRINTING {
+    for command in JSON_COMMANDS {
         let arguments: Vec<&str> = command.split(' ').chain(["--output", "json"]).collect();
         let name = command.split(" songs").next().unwrap_or_default();
         for value in node.database.run(&arguments).lines() {
@@ -184,11 +184,11 @@ fn metrics_keep_their_names_types_and_labels() {
     let admin = admin.trim_start_matches("http://");
     let mut left = Vec::new();
     // Some metrics only appear after the first measurement.
-    let is_whole = eventually(|| {
+    let is_complete = eventually(|| {
         left = missing("metrics.txt", &metrics(&http_get(admin, "/metrics")));
         left.is_empty()
     });
-    assert!(is_whole, "{left:?}");
+    assert!(is_complete, "{left:?}");
 }
 
 fn metrics(page: &str) -> Lines {
@@ -263,21 +263,21 @@ fn nodes_join_by_flag_by_file_and_by_variable() {
 }
 
 #[test]
-fn exit_codes_mean_what_they_did() {
+fn exit_codes_are_unchanged() {
     let node = Node::start();
     let key = r#"{"id":"a"}"#;
     assert_eq!(node.database.run(&["table", "list"]).code, Some(0));
     node.database.run(&["item", "get", "songs", "--key", key]).refused(1);
     node.database.run(&["item", "get", "songs", "--key", "no JSON"]).refused(2);
     assert_eq!(node.database.run(&["table", "list", "--no-such-flag"]).code, Some(2));
-    let nobody = Database::at("http://127.0.0.1:1");
-    nobody.run(&["table", "list", "--timeout", "1"]).refused(3);
-    let silent = Database::at(silent());
-    silent.run(&["item", "put", "songs", "--item", key, "--timeout", "1"]).refused(4);
+    let unreachable = Database::at("http://127.0.0.1:1");
+    unreachable.run(&["table", "list", "--timeout", "1"]).refused(3);
+    let silent_server = Database::at(silent_server());
+    silent_server.run(&["item", "put", "songs", "--item", key, "--timeout", "1"]).refused(4);
 }
 
 #[test]
-fn a_dump_is_loaded_whole() {
+fn a_released_dump_loads_completely() {
     let node = Node::start();
     let file = Path::new(SURFACE).join("music.dump");
     let dump = fs::read_to_string(&file).expect("a released dump");

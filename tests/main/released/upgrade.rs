@@ -21,15 +21,15 @@ use stator_test_support::process::{Database, Running, directory, eventually, pro
 const ADDRESSES: [&str; 3] = ["127.0.0.1:7600", "127.0.0.1:7610", "127.0.0.1:7620"];
 const WRITERS: i64 = 4;
 
-fn start(dir: &Path, place: usize, released: Option<&str>) -> Running {
-    Running::start(serve(dir, place, released))
+fn start(dir: &Path, index: usize, released: Option<&str>) -> Running {
+    Running::start(serve(dir, index, released))
 }
 
-fn serve(dir: &Path, place: usize, released: Option<&str>) -> Command {
+fn serve(dir: &Path, index: usize, released: Option<&str>) -> Command {
     let mut command = released.map_or_else(|| program(dir), |released| program_at(released, dir));
     command.args(["serve", "--json", "--parent-pipe", "--admin-listen", "off"]);
-    command.args(["--initial-nodes", &ADDRESSES.join(","), "--listen", ADDRESSES[place]]);
-    command.args(["--data-dir", &format!("node-{place}")]);
+    command.args(["--initial-nodes", &ADDRESSES.join(","), "--listen", ADDRESSES[index]]);
+    command.args(["--data-dir", &format!("node-{index}")]);
     command
 }
 
@@ -37,7 +37,7 @@ fn serve(dir: &Path, place: usize, released: Option<&str>) -> Command {
 fn start_all(dir: &Path, released: [Option<&str>; 3]) -> Vec<Running> {
     std::thread::scope(|scope| {
         let starting =
-            [0, 1, 2].map(|place| scope.spawn(move || start(dir, place, released[place])));
+            [0, 1, 2].map(|index| scope.spawn(move || start(dir, index, released[index])));
         starting.into_iter().map(|node| node.join().expect("it starts")).collect()
     })
 }
@@ -65,8 +65,8 @@ async fn use_features(client: &Client, name: &str) {
     create.stream(StreamView::NewAndOldImages).partitions(2).send().await.expect("created");
     client.wait_until_active(name).await.expect("active");
     client.wait_until_indexed(name, "by-n").await.expect("indexed");
-    let live = client.update_time_to_live().table_name(name).attribute_name("ends");
-    live.send().await.expect("set");
+    let ttl = client.update_time_to_live().table_name(name).attribute_name("ends");
+    ttl.send().await.expect("set");
     for id in 0..10 {
         let put = client.put_item().table_name(name).item("id", id).item("n", 1);
         put.item("ends", 1).send().await.expect("put");
@@ -80,18 +80,18 @@ async fn check(client: &Client, writers: Vec<JoinHandle<Vec<i64>>>) {
         let query = query.expression_attribute_values(":w", writer).consistent_read(true);
         let items: Vec<Item> =
             query.into_paginator().items().send().try_collect().await.expect("read");
-        let there: BTreeSet<i64> =
+        let stored: BTreeSet<i64> =
             items.iter().filter_map(|item| item["n"].as_n()?.to_i64()).collect();
         let acknowledged = acknowledged.expect("no panic");
         assert!(acknowledged.len() > 50, "{acknowledged:?}");
-        let lost: Vec<_> = acknowledged.iter().filter(|n| !there.contains(n)).collect();
+        let lost: Vec<_> = acknowledged.iter().filter(|n| !stored.contains(n)).collect();
         assert!(lost.is_empty(), "writer {writer}: {lost:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program: run scripts/upgrade.sh"]
-async fn nodes_move_to_this_program_and_back_under_load() {
+async fn rolling_upgrade_and_downgrade_under_load() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let _ports = RecordedPorts::take();
     let dir = directory();
@@ -107,19 +107,19 @@ async fn nodes_move_to_this_program_and_back_under_load() {
     let writers = (0..WRITERS).map(|n| tokio::spawn(write(client.clone(), n, is_over.clone())));
     let writers: Vec<_> = writers.collect();
     for (round, program) in [(1, None), (2, Some(released.as_str()))] {
-        for place in 0..nodes.len() {
-            let (code, said) = nodes.remove(place).terminate();
-            assert_eq!(code, Some(0), "{said}");
-            assert!(!said.contains("ERROR") && !said.contains("newer"), "{said}");
-            nodes.insert(place, start(dir.path(), place, program));
-            use_features(&client, &format!("made-{round}-{place}")).await;
+        for index in 0..nodes.len() {
+            let (code, stderr) = nodes.remove(index).terminate();
+            assert_eq!(code, Some(0), "{stderr}");
+            assert!(!stderr.contains("ERROR") && !stderr.contains("newer"), "{stderr}");
+            nodes.insert(index, start(dir.path(), index, program));
+            use_features(&client, &format!("made-{round}-{index}")).await;
             let mut status = json!(null);
-            let is_whole = eventually(|| {
+            let is_healthy = eventually(|| {
                 status = database.run(&["status", "--output", "json"]).json();
                 let nodes = status["nodes"].as_array().expect("a list");
                 nodes.iter().all(|node| node["liveness"] == "alive" && node["replicas"] != 0)
             });
-            assert!(is_whole, "{status}");
+            assert!(is_healthy, "{status}");
         }
     }
     is_over.store(true, Ordering::Relaxed);
@@ -127,8 +127,8 @@ async fn nodes_move_to_this_program_and_back_under_load() {
     let compared = database.run(&["admin", "verify"]);
     assert_eq!(compared.code, Some(0), "{compared:?}");
     for node in nodes {
-        let (code, said) = node.terminate();
-        assert!(code == Some(0) && !said.contains("ERROR"), "{said}");
+        let (code, stderr) = node.terminate();
+        assert!(code == Some(0) && !stderr.contains("ERROR"), "{stderr}");
     }
 }
 
@@ -136,7 +136,7 @@ async fn nodes_move_to_this_program_and_back_under_load() {
 /// forward requests.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program: run scripts/upgrade.sh"]
-async fn a_released_node_in_between_costs_no_request() {
+async fn no_request_fails_when_the_relay_node_runs_the_released_version() {
     let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
     let _ports = RecordedPorts::take();
     let dir = directory();
@@ -158,9 +158,9 @@ async fn a_released_node_in_between_costs_no_request() {
         let Some(leader) = catalog_leader().filter(|leader| *leader != 2) else {
             return catalog_leader() == Some(2);
         };
-        let place = usize::try_from(leader - 1).expect("a small number");
-        assert_eq!(nodes.remove(place).terminate().0, Some(0));
-        nodes.insert(place, start(dir.path(), place, programs[place]));
+        let index = usize::try_from(leader - 1).expect("a small number");
+        assert_eq!(nodes.remove(index).terminate().0, Some(0));
+        nodes.insert(index, start(dir.path(), index, programs[index]));
         false
     });
     assert!(is_between, "another node leads the catalog");

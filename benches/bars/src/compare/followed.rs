@@ -13,7 +13,7 @@ use stator_test_support::process::PATIENCE;
 pub(super) const CLAIM: &str = "Throughput of puts on a table with a stream of old and new images: at least 75% of that on a plain one; with a global \
     index that has whole items: at least 45%; where items may expire: at least 90%.";
 
-/// The tables, and the part of the plain table's throughput that each must reach.
+/// The tables, and the fraction of the plain table's throughput that each must reach.
 const TABLES: [(&str, f64); 5] = [
     ("plain", 0.0),
     ("streamed", 0.75),

@@ -9,12 +9,12 @@ use crate::report::Outcome;
 pub(super) const CLAIM: &str = "The peak is the highest rate of puts that is held for a whole run, 99% of it done, with a p99 under 10 ms. At half of it the \
     p99 is at most 2x that at a tenth, at 70% at most 4x. etcd's ratios stand beside.";
 
-/// A rate is sustained if this part of the operations is done, with this p99 at most.
+/// A rate is sustained if this fraction of the operations is done, with this p99 at most.
 const DONE: f64 = 0.99;
 const P99_MS: f64 = 10.0;
 /// The number of steps of the binary search for the peak.
 const STEPS: u32 = 5;
-/// The parts of the peak rate at which latency is measured.
+/// The fractions of the peak rate at which latency is measured.
 const SHARES: [f64; 3] = [0.1, 0.5, 0.7];
 
 pub(super) fn run(lab: &mut Lab) -> Outcome {

@@ -41,7 +41,7 @@ use self::lab::{Lab, Lengths};
 use crate::report::{Outcome, Page, Ran};
 use crate::{Scale, root};
 
-/// When a row runs that is not named on the command line.
+/// The modes in which a row runs by default, without being named on the command line.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum When {
     /// Always, also at the small scale.
@@ -123,7 +123,7 @@ pub(crate) fn main(mut arguments: Vec<String>) -> Result<bool, String> {
     Ok(ran.iter().all(|ran| ran.outcome.misses.is_empty()))
 }
 
-/// Runs rows at the small scale: the named ones, or all that have it.
+/// Runs rows at the small scale: the named ones, or all that support this scale.
 pub(crate) fn small(names: &[&String]) -> Vec<Ran> {
     let is_named = |row: &Row| names.is_empty() || names.iter().any(|name| *name == row.name);
     let has_small_scale = |row: &Row| matches!(row.when, When::Always | When::Named);

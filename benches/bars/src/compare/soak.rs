@@ -29,7 +29,7 @@ const LOOK_EVERY_MIN: Duration = Duration::from_millis(250);
 
 const MIB: f64 = (1 << 20) as f64;
 
-/// The part of the due operations that must be done. Some are in flight at the end, or wait for an election.
+/// The fraction of the due operations that must be done. Some are in flight at the end, or wait for an election.
 const DONE: f64 = 0.95;
 
 /// A resource of a node, with its limit in MiB and its allowed growth in percent.
@@ -41,7 +41,7 @@ struct Resource {
 }
 
 const RESOURCES: [Resource; 3] = [
-    // Without freed memory. The program's own size matters more for a node with 128 MiB than for one with 512 MiB.
+    // Freed memory is not counted. The program's own size matters more for a node with 128 MiB than for one with 512 MiB.
     Resource {
         name: "memory",
         bound: 192.0,
@@ -143,7 +143,7 @@ fn report(lab: &Lab, outcome: &mut Outcome, run: &Value, seen: &Samples) {
     let minutes = seen.minutes.last().copied().unwrap_or_default();
     outcome.figure("minutes", figure(minutes));
     outcome.require_in_full(lab.scale, of("errors") == 0.0, "errors");
-    // A run that does too little would use too little, too.
+    // Check the throughput, because low resource usage proves nothing without load.
     let due = f64::from(lab.lengths.soak_rate) * 60.0 * f64::from(lab.lengths.soak_minutes);
     outcome.require_in_full(lab.scale, of("operations") >= DONE * due, "the rate was not kept");
     let deleted = run["by_operation"]["delete"]["count"].as_u64().unwrap_or_default();

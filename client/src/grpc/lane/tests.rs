@@ -21,7 +21,10 @@ impl End {
             if let Next::Frame(frame) = lane::next(&mut self.input) {
                 return Call::read(frame).expect("a call");
             }
-            assert!(self.stream.read_buf(&mut self.input).await.expect("bytes") > 0, "it hung up");
+            assert!(
+                self.stream.read_buf(&mut self.input).await.expect("bytes") > 0,
+                "the client closed the connection"
+            );
         }
     }
 
@@ -48,12 +51,12 @@ async fn pair() -> (Lane, End) {
         End { stream, input: BytesMut::new() }
     };
     let (lane, end) = tokio::join!(Lane::open("127.0.0.1", port), node);
-    (lane.expect("it opens"), end)
+    (lane.expect("the lane opens"), end)
 }
 
 async fn get(lane: &Lane) -> Result<Kind, CallFailure> {
     let reply = lane.call(GetItem::default().into(), LONG, "the-id").await?;
-    Ok(reply.expect("it is small").kind)
+    Ok(reply.expect("the request fits in a frame").kind)
 }
 
 #[tokio::test]
@@ -80,7 +83,7 @@ async fn calls_without_an_answer_at_a_goodbye_were_not_processed() {
     };
     let (first, second, ()) = tokio::join!(get(&lane), get(&lane), node);
     assert_eq!((first, second), (Ok(Kind::Answer), Err(CallFailure::Unsent)));
-    assert_eq!(lane.pending_calls(), None, "it is over");
+    assert_eq!(lane.pending_calls(), None, "the lane is closed");
     assert_eq!(get(&lane).await, Err(CallFailure::Unsent));
 }
 
@@ -93,7 +96,7 @@ async fn written_calls_are_uncertain_when_the_connection_breaks() {
     };
     let (answer, ()) = tokio::join!(get(&lane), node);
     assert_eq!(answer, Err(CallFailure::Broken));
-    assert_eq!(lane.pending_calls(), None, "it is over");
+    assert_eq!(lane.pending_calls(), None, "the lane is closed");
 }
 
 #[tokio::test]
@@ -105,7 +108,7 @@ async fn a_silent_node_receives_a_ping_and_is_then_abandoned() {
         assert_eq!(ping.operation.map(|it| it as i32), Some(0));
         end.send(|out| lane::put_word(out, ping.number, Kind::Pong)).await;
         // The call takes longer than a node can be silent, but the node answers pings.
-        let until = Instant::now() + PATIENCE + 2 * SILENCE;
+        let until = Instant::now() + PING_TIMEOUT + 2 * PING_AFTER;
         while Instant::now() < until {
             let ping = end.next().await;
             end.send(|out| lane::put_word(out, ping.number, Kind::Pong)).await;
@@ -116,9 +119,9 @@ async fn a_silent_node_receives_a_ping_and_is_then_abandoned() {
     let (answer, mut end) = tokio::join!(get(&lane), node);
     assert_eq!(answer, Ok(Kind::Answer));
     let write = async {
-        let begun = Instant::now();
+        let started = Instant::now();
         let written = lane.call(PutItem::default().into(), LONG, "").await;
-        (written, begun.elapsed() >= PATIENCE)
+        (written, started.elapsed() >= PING_TIMEOUT)
     };
     let read = async {
         let read = get(&lane).await;
@@ -127,7 +130,7 @@ async fn a_silent_node_receives_a_ping_and_is_then_abandoned() {
     let (write, read) = tokio::join!(write, read);
     assert_eq!(read, (Err(CallFailure::Silent), Err(CallFailure::Silent)), "the reads fail early");
     assert_eq!(write, (Err(CallFailure::Broken), true), "the node has more time for the write");
-    assert_eq!(lane.pending_calls(), None, "it is over");
+    assert_eq!(lane.pending_calls(), None, "the lane is closed");
     end.next().await;
 }
 

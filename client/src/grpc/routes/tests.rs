@@ -76,7 +76,7 @@ fn every_key_has_the_leader_of_its_range_first_and_every_replica_once() {
 }
 
 #[test]
-fn the_ends_of_ranges_belong_to_them() {
+fn range_bounds_are_inclusive() {
     let cache = cache(1, &[1, 2]);
     let routes = cache.routes("t").unwrap();
     let leader = |hash| routes.partition(hash).unwrap().leader.clone().unwrap();
@@ -117,8 +117,8 @@ fn invalid_routes_are_not_stored() {
     let cache = RouteCache::default();
     let other_hash = DescribeRoutesResponse { hash_name: "crc".to_owned(), ..routes(1, &[1]) };
     let no_schema = DescribeRoutesResponse { key_schema: None, ..routes(1, &[1]) };
-    for told in [other_hash, no_schema] {
-        assert!(cache.install("t", told).is_err());
+    for response in [other_hash, no_schema] {
+        assert!(cache.install("t", response).is_err());
         assert!(!cache.knows("t"));
     }
 }
@@ -130,8 +130,8 @@ fn older_routes_do_not_replace_newer_ones_of_the_same_table() {
     assert!(cache.preference(&put(1)).leads(&endpoint(1)));
     cache.install("t", routes(5, &[2])).unwrap();
     assert!(cache.preference(&put(1)).leads(&endpoint(2)));
-    let made_again = DescribeRoutesResponse { table_id: 8, ..routes(1, &[3]) };
-    cache.install("t", made_again).unwrap();
+    let recreated = DescribeRoutesResponse { table_id: 8, ..routes(1, &[3]) };
+    cache.install("t", recreated).unwrap();
     assert!(cache.preference(&put(1)).leads(&endpoint(3)));
 }
 
@@ -168,7 +168,7 @@ fn a_removed_leader_remains_a_replica() {
     let cache = cache(1, &[1, 1]);
     let preference = cache.preference(&put(1));
     cache.remove_leader("t", &preference, &endpoint(2));
-    assert!(cache.preference(&put(1)).leads(&endpoint(1)), "another table was in doubt");
+    assert!(cache.preference(&put(1)).leads(&endpoint(1)), "the removal was for another node");
     cache.remove_leader("t", &preference, &endpoint(1));
     let after = cache.preference(&put(1));
     assert!(!after.leads(&endpoint(1)));
@@ -179,10 +179,10 @@ fn a_removed_leader_remains_a_replica() {
 async fn one_refresh_at_a_time_and_not_too_often() {
     let cache = RouteCache::default();
     assert!(cache.begin_refresh("t"));
-    assert!(!cache.begin_refresh("t"), "one is under way");
+    assert!(!cache.begin_refresh("t"), "a refresh is in progress");
     assert!(cache.begin_refresh("other"));
     cache.end_refresh("t");
-    assert!(!cache.begin_refresh("t"), "there was one just now");
+    assert!(!cache.begin_refresh("t"), "the last refresh is too recent");
     tokio::time::advance(REFRESH_PAUSE).await;
     assert!(cache.begin_refresh("t"));
 }

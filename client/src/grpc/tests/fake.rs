@@ -38,7 +38,7 @@ pub(super) struct Fake {
     replies: Mutex<VecDeque<Reply>>,
     calls: Mutex<Vec<(Request, MetadataMap)>>,
     routes: Mutex<Option<v1::DescribeRoutesResponse>>,
-    routes_asked: Mutex<usize>,
+    route_requests: Mutex<usize>,
 }
 
 impl Fake {
@@ -50,7 +50,7 @@ impl Fake {
             replies: Mutex::default(),
             calls: Mutex::default(),
             routes: Mutex::default(),
-            routes_asked: Mutex::default(),
+            route_requests: Mutex::default(),
         });
         let service = StatorServer::new(Node(Arc::clone(&fake)));
         let server = tonic::transport::Server::builder().add_service(service);
@@ -66,8 +66,8 @@ impl Fake {
         *self.routes.lock().unwrap() = Some(routes);
     }
 
-    pub(super) fn routes_asked(&self) -> usize {
-        *self.routes_asked.lock().unwrap()
+    pub(super) fn route_requests(&self) -> usize {
+        *self.route_requests.lock().unwrap()
     }
 
     /// Returns the requests since the last call.
@@ -192,7 +192,7 @@ macro_rules! methods {
                 &self,
                 _: tonic::Request<v1::DescribeRoutesRequest>,
             ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-                *self.0.routes_asked.lock().unwrap() += 1;
+                *self.0.route_requests.lock().unwrap() += 1;
                 let routes = self.0.routes.lock().unwrap().clone();
                 routes.map(Response::new).ok_or_else(|| Status::unimplemented("no routes"))
             }

@@ -61,7 +61,7 @@ async fn write_all_ends_without_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_progress_is_progress() {
+async fn write_all_continues_while_it_makes_progress() {
     let script = Script::new((1..=20).map(|done| left_over(done..20)));
     let client = Client::new(script);
     assert!(client.write_all("t", deletes(0..20)).await.unwrap().is_empty());
@@ -87,7 +87,7 @@ fn read(found: std::ops::Range<usize>, left: std::ops::Range<usize>) -> Step {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_is_read() {
+async fn get_all_reads_every_key() {
     let script = Script::new([read(0..90, 90..100), read(90..100, 0..0), read(100..150, 0..0)]);
     let client = Client::new(Arc::clone(&script));
     let (found, left) = client.get_all("t", (0..150).map(key)).await.unwrap();

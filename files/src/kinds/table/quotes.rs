@@ -14,7 +14,7 @@ pub(super) struct Quotes<R> {
     is_spaced: bool,
     /// Whether invalid quotes are refused.
     is_strict: bool,
-    place: Position,
+    position: Position,
     is_after_separator: bool,
     line: u64,
     /// Whether the last byte was a carriage return. Together with a line feed, it is one line end.
@@ -27,7 +27,7 @@ pub(super) struct Quotes<R> {
     is_invalid: bool,
 }
 
-/// Where the next byte is.
+/// The position of the next byte within its cell.
 #[derive(Clone, Copy, PartialEq)]
 enum Position {
     /// At the start of a cell.
@@ -47,7 +47,7 @@ impl<R> Quotes<R> {
             separator,
             is_spaced,
             is_strict: true,
-            place: Position::Start,
+            position: Position::Start,
             is_after_separator: false,
             line: 1,
             is_after_return: false,
@@ -76,7 +76,7 @@ impl<R> Quotes<R> {
             self.is_between_rows = false;
             self.rows.push_back(self.line);
         }
-        self.place = match (self.place, byte) {
+        self.position = match (self.position, byte) {
             (Position::Start, b'"') => {
                 self.start = self.line;
                 Position::Quoted
@@ -88,11 +88,11 @@ impl<R> Quotes<R> {
             (Position::Start | Position::Plain, _) => Position::Plain,
         };
         if is_line_end {
-            self.is_between_rows = self.place == Position::Start;
+            self.is_between_rows = self.position == Position::Start;
             self.line += u64::from(byte == b'\r' || !self.is_after_return);
         }
         self.is_after_return = byte == b'\r';
-        self.is_after_separator = byte == self.separator && self.place == Position::Start;
+        self.is_after_separator = byte == self.separator && self.position == Position::Start;
         true
     }
 }
@@ -109,7 +109,7 @@ impl<R: Read> Read for Quotes<R> {
             let count = self.from.read(buffer)?;
             if count == 0 {
                 let is_open =
-                    self.place == Position::Quoted && self.is_strict && !buffer.is_empty();
+                    self.position == Position::Quoted && self.is_strict && !buffer.is_empty();
                 return if is_open { refused(self.start, "") } else { Ok(0) };
             }
             let mut kept = 0;
@@ -123,7 +123,7 @@ impl<R: Read> Read for Quotes<R> {
                         self.is_invalid = true;
                         break;
                     }
-                    self.place = Position::Plain;
+                    self.position = Position::Plain;
                 }
                 buffer[kept] = byte;
                 kept += 1;

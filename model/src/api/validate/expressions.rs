@@ -21,8 +21,8 @@ pub(crate) fn check_placeholders(
     refuse_useless((!names.is_empty(), expression || projection), (!values.is_empty(), expression))
 }
 
-/// Refuses placeholders that no expression can use. For names and for values: whether there are any, and whether an expression can use
-/// them. [`api`](crate::api) takes no placeholders and empty ones as the same; DynamoDB refuses both.
+/// Refuses placeholders that no expression can use. Each argument is a pair: whether the request has such placeholders, and whether an
+/// expression can use them. DynamoDB also refuses an empty map, which [`api`](crate::api) cannot distinguish from a missing one.
 ///
 /// ```
 /// use stator_model::api::refuse_useless_placeholders;

@@ -1,4 +1,4 @@
-//! Invalid expressions come before what is wrong with the table or the keys.
+//! Reports invalid expressions before errors about the table or the keys.
 //!
 //! DynamoDB checks expressions and the sizes of new items before it looks up the table. Stator does so once, with the table's key schema, so
 //! this module does it again only for a request that has failed.

@@ -72,7 +72,7 @@ fn run(text: &str) -> String {
 
 impl Script {
     fn line(&mut self, line: &str) -> String {
-        let (word, rest) = line.split_once(' ').expect("a command and what it is about");
+        let (word, rest) = line.split_once(' ').expect("a command and its argument");
         let outcome = match word {
             "item" => {
                 self.item = item(rest);
@@ -110,7 +110,7 @@ impl Script {
         let (old_part, new_part) = (update.touched(&self.item), update.touched(&new));
         let mut shown = format!("{}\n", show_item(&new));
         writeln!(shown, "  before {}, after {}", show_item(&old_part), show_item(&new_part))
-            .expect("a string takes all");
+            .expect("writing to a string cannot fail");
         Ok(shown)
     }
 

@@ -47,7 +47,7 @@ fn an_expression_has_at_most_300_operators() {
             format!("Invalid FilterExpression: {}", too_many(count))
         );
     }
-    // What is wrong with an operand comes first.
+    // An invalid operand is reported first.
     assert!(error_of(given.filter(&(chain(151, "a<b") + " OR a<:m"))).contains("not defined"));
     let sums = |count| (0..count).map(|i| format!("a{i}=b+:n")).collect::<Vec<_>>().join(",");
     assert!(given.update(&format!("SET {}", sums(300))).is_ok());
@@ -248,7 +248,7 @@ fn repeated_comparisons_are_evaluated_once() {
     let others = vec!["b"; 100].join(",");
     let is_in = vec![format!("NOT a IN ({others})"); 19].join(" AND ");
     assert!(is_in.len() <= EXPRESSION_BYTES_MAX);
-    let condition = given.filter(&is_in).expect("as long as it may be");
+    let condition = given.filter(&is_in).expect("within the length limit");
     assert_eq!(condition.holds_with_cache_len(&twice(AttributeValue::L(numbers))), (true, 1));
     for (value, text) in [
         (AttributeValue::Ss(strings), vec!["a <> b"; 150]),

@@ -48,7 +48,7 @@ pub(crate) fn show_item(item: &Item) -> String {
 fn show_bytes(bytes: &[u8]) -> String {
     let mut text = "x\"".to_owned();
     for byte in bytes {
-        write!(text, "{byte:02x}").expect("a string takes all");
+        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
     }
     text + "\""
 }

@@ -159,7 +159,7 @@ impl<'u> Changes<'u> {
     }
 }
 
-/// The level below this one. DynamoDB says less of too many levels here than for a value in a request.
+/// Returns the next nesting level. DynamoDB's error message is shorter here than for a value in a request.
 fn deeper(level: usize) -> Result<usize> {
     let too_deep = |_| Error::validation("Nesting Levels have exceeded supported limits");
     limits::deeper(level).map_err(too_deep)

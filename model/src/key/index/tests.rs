@@ -39,7 +39,10 @@ fn houses() -> Vec<Item> {
 
 fn entry(item: &Item) -> Key {
     let key = Key::of_item(&table(), item).expect("a key");
-    by_place().key_of(&key, &EncodedItem::encode(item)).expect("good values").expect("has all keys")
+    by_place()
+        .key_of(&key, &EncodedItem::encode(item))
+        .expect("valid values")
+        .expect("has all keys")
 }
 
 fn values() -> Values {
@@ -79,7 +82,7 @@ fn a_range_contains_exactly_the_matching_entries() {
         let text = format!("city = :t AND country = :c{sort}");
         let prepared = query(&text).prepare(&by_place().key_schema(&table())).expect("a condition");
         let (names, values) = (Names::new(), used(&text));
-        let mut substitutions = Substitutions::new(&names, &values).expect("good ones");
+        let mut substitutions = Substitutions::new(&names, &values).expect("valid values");
         let condition = Condition::parse(ExpressionKind::Filter, &text, &mut substitutions);
         let condition = condition.expect("a filter, too");
         let mut found = 0;
@@ -168,7 +171,7 @@ fn the_attributes_of_a_key_share_its_limit() {
     item.insert("id".into(), "1".into());
     assert_eq!(key_of(&item), Ok(true));
     item.insert("house".into(), 12_345_678_901_i64.into());
-    let error = key_of(&item).expect_err("1024 bytes are the most");
+    let error = key_of(&item).expect_err("1024 bytes are the limit");
     assert_eq!(
         error.message(),
         "One or more parameter values were invalid: Aggregated size of all range keys has exceeded the size limit of 1024 bytes"

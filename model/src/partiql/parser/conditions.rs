@@ -1,4 +1,4 @@
-//! `WHERE`: `OR` of `AND` of `NOT` of tests.
+//! Parses `WHERE` clauses. `NOT` binds most tightly, then `AND`, then `OR`.
 
 use super::{Parser, deeper, malformed};
 use crate::error::{Error, Result};
@@ -76,7 +76,7 @@ impl Parser<'_> {
         }
         if self.take_word("IN") {
             let mut members = self.members(level)?;
-            // Like an equality, it can name a key.
+            // `IN` with one value becomes an equality, so that it can select a key.
             let condition = match members.pop() {
                 Some(only) if members.is_empty() => Condition::Compare(operand, "=", only),
                 last => Condition::In(operand, members.into_iter().chain(last).collect()),

@@ -10,7 +10,7 @@ use crate::partiql::lexer::TokenKind;
 use crate::value::AttributeValue;
 
 impl Parser<'_> {
-    /// Reads a value that is at this level of an item. `None`, and nothing is read, if none comes next.
+    /// Reads a value at this nesting level. Returns `None` and consumes nothing if the next token does not start a value.
     pub(super) fn value(&mut self, level: usize) -> Result<Option<AttributeValue>> {
         let token = self.peek();
         let value = match token.kind {
@@ -96,7 +96,7 @@ impl Parser<'_> {
             if name.kind != TokenKind::Text {
                 return Err(Error::validation(format!(
                     "Tuple keys must be of type String. Actual type: Id under root at {}",
-                    parser.place(name)
+                    parser.location(name)
                 )));
             }
             parser.expect(":", "Expected COLON")?;
@@ -106,7 +106,7 @@ impl Parser<'_> {
     }
 }
 
-/// The set that `<<…>>` is.
+/// Builds the set for a `<<…>>` literal.
 fn set(elements: Vec<AttributeValue>) -> Result<AttributeValue> {
     let count = elements.len();
     if count == 0 {

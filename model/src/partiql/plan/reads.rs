@@ -38,16 +38,16 @@ pub(super) fn select(
     let mut with = Substitutions::default();
 
     let key_condition = if is_item { None } else { with.condition(conditions.key)? };
-    // GetItem has no filter, and that of a Query cannot name key attributes. One of a Scan can.
+    // GetItem has no filter, and a Query's filter cannot use key attributes. A Scan's filter can.
     let is_key = |name: &str| order.own_keys().any(|attribute| attribute.name == name);
     let names_key = |condition: &Condition| condition.attributes().into_iter().any(is_key);
-    let is_later =
+    let is_post_filter =
         |condition: &Condition| is_item || (key_condition.is_some() && names_key(condition));
     if let (Some(index), Some(_)) = (index_name.as_deref(), &key_condition) {
         let attributes = conditions.rest.iter().flat_map(Condition::attributes);
         refuse_missing(index, schema, global_indexes, attributes)?;
     }
-    let (later, filter): (Vec<_>, Vec<_>) = conditions.rest.into_iter().partition(is_later);
+    let (later, filter): (Vec<_>, Vec<_>) = conditions.rest.into_iter().partition(is_post_filter);
     let filter_expression = with.condition(filter)?;
     let projection_expression = projection(select, &later, &mut with)?;
     let selection = if later.is_empty() {
@@ -139,7 +139,7 @@ struct Conditions {
     key: Vec<Condition>,
     /// All others.
     rest: Vec<Condition>,
-    /// The values of key attributes that are equal to one.
+    /// The values of key attributes that have an equality condition.
     values: Item,
     has_partition_key: bool,
     has_whole_key: bool,
@@ -261,7 +261,7 @@ impl Direction {
     }
 }
 
-/// The projection that contains the selected paths and the attributes of the later conditions. `None` is whole items.
+/// The projection that contains the selected paths and the attributes of the conditions evaluated after the read. `None` is whole items.
 fn projection(
     select: &Select,
     later: &[Condition],

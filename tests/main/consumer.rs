@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 const ITEMS: i64 = 20;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The values of each item in order, with the worker that got them.
 type Values = BTreeMap<i64, Vec<(i64, &'static str)>>;
@@ -21,23 +21,25 @@ type Values = BTreeMap<i64, Vec<(i64, &'static str)>>;
 struct ReceivedChanges(Arc<Mutex<Values>>);
 
 impl ReceivedChanges {
-    fn take(&self, worker: &'static str, changes: &[ItemChange]) {
-        let mut told = self.0.lock().expect("no panic");
-        let number = |value: &AttributeValue| value.as_n().and_then(|n| n.to_i64()).expect("whole");
+    fn record(&self, worker: &'static str, changes: &[ItemChange]) {
+        let mut received = self.0.lock().expect("no panic");
+        let number =
+            |value: &AttributeValue| value.as_n().and_then(|n| n.to_i64()).expect("an integer");
         for change in changes {
             let image = change.new_image.as_ref().expect("an image");
-            told.entry(number(&image["id"])).or_default().push((number(&image["n"]), worker));
+            received.entry(number(&image["id"])).or_default().push((number(&image["n"]), worker));
         }
     }
 
     /// Waits until every item has had this value.
     async fn wait(&self, value: i64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let all = {
-                let told = self.0.lock().expect("no panic");
-                let has = |values: &Vec<(i64, _)>| values.iter().any(|(told, _)| *told == value);
-                told.len() as i64 == ITEMS && told.values().all(has)
+                let received = self.0.lock().expect("no panic");
+                let has =
+                    |values: &Vec<(i64, _)>| values.iter().any(|(received, _)| *received == value);
+                received.len() as i64 == ITEMS && received.values().all(has)
             };
             if all {
                 return;
@@ -49,9 +51,9 @@ impl ReceivedChanges {
 
     /// Counts the items for which each worker received this value.
     fn workers_at(&self, value: i64) -> BTreeMap<&'static str, usize> {
-        let told = self.0.lock().expect("no panic");
+        let received = self.0.lock().expect("no panic");
         let mut workers = BTreeMap::new();
-        for (_, worker) in told.values().flatten().filter(|(told, _)| *told == value) {
+        for (_, worker) in received.values().flatten().filter(|(received, _)| *received == value) {
             *workers.entry(*worker).or_default() += 1;
         }
         workers
@@ -86,10 +88,10 @@ type Worker = JoinHandle<stator::Result<()>>;
     clippy::print_stdout,
     reason = "without this line, a test that waits for changes would not show why"
 )]
-fn start(consumer: Consumer, name: &'static str, told: &ReceivedChanges) -> (Stopper, Worker) {
-    let (stopper, told) = (consumer.stopper(), told.clone());
+fn start(consumer: Consumer, name: &'static str, received: &ReceivedChanges) -> (Stopper, Worker) {
+    let (stopper, received) = (consumer.stopper(), received.clone());
     let running = consumer.run(move |changes: Vec<ItemChange>| {
-        told.take(name, &changes);
+        received.record(name, &changes);
         async { Ok::<_, ()>(()) }
     });
     let worker = tokio::spawn(async move {
@@ -103,32 +105,32 @@ fn start(consumer: Consumer, name: &'static str, told: &ReceivedChanges) -> (Sto
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_share_shards_and_hand_them_over_without_duplicates() {
     let (_database, client) = orders().await;
-    let told = ReceivedChanges::default();
+    let received = ReceivedChanges::default();
     put_all(&client, 0..5).await;
-    let (first_stop, first) = start(consumer(&client), "first", &told);
-    told.wait(4).await;
-    let (second_stop, second) = start(consumer(&client), "second", &told);
+    let (first_stop, first) = start(consumer(&client), "first", &received);
+    received.wait(4).await;
+    let (second_stop, second) = start(consumer(&client), "second", &received);
     // Wait until both have some shards: the first one must give some away.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut value = 5;
     loop {
         put_all(&client, value..value + 1).await;
-        told.wait(value).await;
-        if told.workers_at(value).len() == 2 {
+        received.wait(value).await;
+        if received.workers_at(value).len() == 2 {
             break;
         }
-        assert!(Instant::now() < deadline, "the second gets nothing");
+        assert!(Instant::now() < deadline, "the second worker gets no shard");
         value += 1;
         sleep(Duration::from_millis(100)).await;
     }
     first_stop.stop();
     first.await.expect("no panic").expect("stopped");
     put_all(&client, value + 1..value + 4).await;
-    told.wait(value + 3).await;
-    assert_eq!(told.workers_at(value + 3).keys().collect::<Vec<_>>(), [&"second"]);
+    received.wait(value + 3).await;
+    assert_eq!(received.workers_at(value + 3).keys().collect::<Vec<_>>(), [&"second"]);
     second_stop.stop();
     second.await.expect("no panic").expect("stopped");
-    for (item, values) in told.0.lock().expect("no panic").iter() {
+    for (item, values) in received.0.lock().expect("no panic").iter() {
         let values: Vec<i64> = values.iter().map(|(value, _)| *value).collect();
         assert_eq!(values, (0..value + 4).collect::<Vec<_>>(), "{item}");
     }
@@ -137,36 +139,36 @@ async fn workers_share_shards_and_hand_them_over_without_duplicates() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unfinished_changes_are_passed_to_other_workers() {
     let (_database, client) = orders().await;
-    let told = ReceivedChanges::default();
+    let received = ReceivedChanges::default();
     put_all(&client, 0..3).await;
     // This worker never finishes with its changes, and then disappears without releasing its leases.
     let stuck = consumer(&client);
     let stuck =
         tokio::spawn(stuck.run(|_| async { std::future::pending::<Result<(), ()>>().await }));
     sleep(Duration::from_millis(300)).await;
-    let (stop, worker) = start(consumer(&client), "other", &told);
+    let (stop, worker) = start(consumer(&client), "other", &received);
     stuck.abort();
-    told.wait(2).await;
+    received.wait(2).await;
     // This worker's handler fails at first.
     let fails = Arc::new(Mutex::new(3));
-    let (again, seen) = (ReceivedChanges::default(), fails.clone());
-    let of_another_name = Consumer::new(&client, "orders", "mailer");
-    let other_stop = of_another_name.stopper();
-    let noted = again.clone();
-    let other = tokio::spawn(of_another_name.run(move |changes: Vec<ItemChange>| {
-        let mut left = seen.lock().expect("no panic");
+    let (again, failures_left) = (ReceivedChanges::default(), fails.clone());
+    let mailer = Consumer::new(&client, "orders", "mailer");
+    let other_stop = mailer.stopper();
+    let recorder = again.clone();
+    let other = tokio::spawn(mailer.run(move |changes: Vec<ItemChange>| {
+        let mut left = failures_left.lock().expect("no panic");
         let fails = *left > 0;
         if fails {
             *left -= 1;
         } else {
-            noted.take("mailer", &changes);
+            recorder.record("mailer", &changes);
         }
         async move { if fails { Err("a test") } else { Ok(()) } }
     }));
     again.wait(2).await;
     assert_eq!(*fails.lock().expect("no panic"), 0);
-    for told in [&told, &again] {
-        for (item, values) in told.0.lock().expect("no panic").iter() {
+    for received in [&received, &again] {
+        for (item, values) in received.0.lock().expect("no panic").iter() {
             let values: Vec<i64> = values.iter().map(|(value, _)| *value).collect();
             assert_eq!(values, [0, 1, 2], "{item}");
         }
@@ -180,18 +182,18 @@ async fn unfinished_changes_are_passed_to_other_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_ends_with_the_stream() {
     let (_database, client) = orders().await;
-    let told = ReceivedChanges::default();
+    let received = ReceivedChanges::default();
     put_all(&client, 0..2).await;
-    let (_, worker) = start(consumer(&client), "only", &told);
-    told.wait(1).await;
-    client.update_table().table_name("orders").stop_stream().send().await.expect("switched");
-    let ended = tokio::time::timeout(PATIENCE, worker).await.expect("in time");
+    let (_, worker) = start(consumer(&client), "only", &received);
+    received.wait(1).await;
+    client.update_table().table_name("orders").stop_stream().send().await.expect("stream disabled");
+    let ended = tokio::time::timeout(TIMEOUT, worker).await.expect("in time");
     ended.expect("no panic").expect("the end");
     // The leases of ended shards expire.
     let leases = client.scan().table_name("stator-consumers").send().await.expect("read").items;
     assert!(!leases.is_empty() && leases.iter().all(|lease| lease.contains_key("expires")));
     let expiry = client.describe_time_to_live().table_name("stator-consumers").send().await;
-    assert_eq!(expiry.expect("told").attribute_name.as_deref(), Some("expires"));
+    assert_eq!(expiry.expect("described").attribute_name.as_deref(), Some("expires"));
     client
         .create_table()
         .table_name("plain")

@@ -7,7 +7,7 @@ use stator_test_support::relay::{Relay, Way};
 
 /// The number of concurrent calls, and of repetitions. HTTP/2 counts answers to abandoned calls as errors, and by
 /// default closes the connection after 1024.
-const TOGETHER: usize = 150;
+const CONCURRENT_CALLS: usize = 150;
 const ROUNDS: usize = 10;
 
 #[tokio::test]
@@ -23,14 +23,14 @@ async fn late_answers_to_abandoned_calls_do_not_affect_other_calls() {
 
     back.hold();
     for _ in 0..ROUNDS {
-        let calls = join_all((0..TOGETHER).map(|_| call(&transport, get("a", true))));
+        let calls = join_all((0..CONCURRENT_CALLS).map(|_| call(&transport, get("a", true))));
         let mut count = 0;
         let served = until(|| {
             count += node.take_calls().len();
-            count == TOGETHER
+            count == CONCURRENT_CALLS
         });
         tokio::select! {
-            _ = calls => panic!("answers are held"),
+            _ = calls => panic!("the relay delays the answers"),
             () = served => {}
         }
     }
@@ -40,5 +40,5 @@ async fn late_answers_to_abandoned_calls_do_not_affect_other_calls() {
         back.release();
     };
     let (written, ()) = tokio::join!(write, served);
-    written.expect("its connection stands");
+    written.expect("the connection is still open");
 }

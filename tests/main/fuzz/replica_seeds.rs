@@ -5,7 +5,7 @@ use stator_proto::peer::v1 as wire;
 use stator_storage::partition::Counters;
 use stator_storage::partition::entry::{EntryHeader, push, seal};
 
-use super::made::Seed;
+use super::format_seeds::Seed;
 use super::targets::replicas::{Step, Steps};
 
 /// An encoded Raft message.
@@ -67,11 +67,11 @@ struct Members {
 
 pub(super) const HEARTBEAT: i32 = 8;
 const APPEND: i32 = 3;
-const APPENDED: i32 = 4;
-const VOTED: i32 = 6;
+const APPEND_RESPONSE: i32 = 4;
+const VOTE_RESPONSE: i32 = 6;
 const SNAPSHOT: i32 = 7;
 const VOTE: i32 = 5;
-const WOULD_VOTE: i32 = 18;
+const PRE_VOTE_RESPONSE: i32 = 18;
 
 /// The term of the first leader. Every log starts with an artificial entry of the term before.
 const TERM: u64 = 6;
@@ -125,12 +125,12 @@ fn append() -> Step {
 }
 
 fn appended(index: u64) -> Step {
-    let message = RaftMessage { kind: APPENDED, index, ..RaftMessage::default() };
+    let message = RaftMessage { kind: APPEND_RESPONSE, index, ..RaftMessage::default() };
     message_step(wire::MessageClass::Entries, &message)
 }
 
 /// Announces a snapshot with this header, which ends at index 100 of term 9.
-pub(super) fn announcing(members: &[u64], header: &[u8]) -> RaftMessage {
+pub(super) fn snapshot_message(members: &[u64], header: &[u8]) -> RaftMessage {
     let members = Some(Members { voters: members.to_vec() });
     let metadata = Some(SnapshotMetadata { members, index: 100, term: 9 });
     let snapshot = Some(RaftSnapshot { data: header.to_vec(), metadata });
@@ -141,11 +141,15 @@ pub(super) fn all() -> Vec<Seed> {
     let ticks = |ticks| Step { ticks, ..Step::default() };
     let put = || Step { put: "song".into(), ..Step::default() };
     let restart = || Step { restart: true, ..Step::default() };
-    let snapshot = message_step(wire::MessageClass::Unspecified, &announcing(&[1, 2, 3], &[]));
+    let snapshot =
+        message_step(wire::MessageClass::Unspecified, &snapshot_message(&[1, 2, 3], &[]));
     let seeds = [
         ("follows", vec![control(HEARTBEAT), append(), ticks(2)]),
         ("votes", vec![control(VOTE), ticks(1)]),
-        ("leads", vec![ticks(30), control(WOULD_VOTE), control(VOTED), appended(11)]),
+        (
+            "leads",
+            vec![ticks(30), control(PRE_VOTE_RESPONSE), control(VOTE_RESPONSE), appended(11)],
+        ),
         ("writes", vec![put(), ticks(1), put()]),
         ("restarts", vec![append(), restart(), ticks(30)]),
         ("is-sent-a-snapshot", vec![snapshot, ticks(3)]),

@@ -25,17 +25,17 @@ use tokio::runtime::Runtime;
 use tokio::sync::OnceCell;
 
 /// The general timeout of tests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A database, and how to connect to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Deployment {
     /// Embedded, in memory.
     Memory,
     /// Embedded, on disk.
     Disk,
     /// One node, over gRPC.
-    Served,
+    SingleNode,
     /// One node on sled, over gRPC.
     Sled,
     /// Three nodes, over gRPC. The client sends requests to the leaders.
@@ -64,11 +64,11 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
 
 static MEMORY: OnceCell<Database> = OnceCell::const_new();
 static DISK: OnceCell<Database> = OnceCell::const_new();
-static SERVED: OnceCell<Nodes> = OnceCell::const_new();
+static SINGLE_NODE: OnceCell<Nodes> = OnceCell::const_new();
 static SLED: OnceCell<Nodes> = OnceCell::const_new();
 static CLUSTER: OnceCell<Nodes> = OnceCell::const_new();
 
-impl Place {
+impl Deployment {
     pub(crate) async fn client(self) -> Client {
         match self {
             Self::Memory => {
@@ -79,16 +79,18 @@ impl Place {
                 let open = || async { stator::open(directory("disk")).await.expect("opens") };
                 DISK.get_or_init(open).await.client()
             }
-            Self::Served => {
-                let node = SERVED.get_or_init(|| Nodes::start("served", 1)).await;
-                patient(Recorder(node.transport()))
+            Self::SingleNode => {
+                let node = SINGLE_NODE.get_or_init(|| Nodes::start("served", 1)).await;
+                long_timeout_client(Recorder(node.transport()))
             }
             Self::Sled => {
                 let start = || Nodes::start_on(EngineKind::Sled, "sled", 1);
                 SLED.get_or_init(start).await.client()
             }
             Self::Cluster => CLUSTER.get_or_init(|| Nodes::start("cluster", 3)).await.client(),
-            Self::AnyNode => CLUSTER.get_or_init(|| Nodes::start("cluster", 3)).await.any_client(),
+            Self::AnyNode => {
+                CLUSTER.get_or_init(|| Nodes::start("cluster", 3)).await.round_robin_client()
+            }
         }
     }
 
@@ -105,7 +107,7 @@ impl Place {
             create = create.sort_key(sort, key_type);
         }
         // Use several partitions, so that requests are routed and scans cross them.
-        create.partitions(3).timeout(PATIENCE).send().await.expect("created");
+        create.partitions(3).timeout(TIMEOUT).send().await.expect("created");
         client.wait_until_active(&name).await.expect("active");
         (client, name)
     }
@@ -119,11 +121,13 @@ pub(crate) fn table_name() -> String {
 
 /// Waits until a table is deleted.
 pub(crate) async fn wait_until_deleted(client: &Client, table: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match client.describe_table().table_name(table).send().await {
             Err(error) if error.is_resource_not_found() => return,
-            told => assert!(Instant::now() < deadline, "the table stays: {told:?}"),
+            response => {
+                assert!(Instant::now() < deadline, "the table was not deleted: {response:?}")
+            }
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -134,8 +138,9 @@ fn directory(name: &str) -> PathBuf {
     let tmp = Path::new(env!("CARGO_TARGET_TMPDIR"));
     if let Ok(entries) = std::fs::read_dir(tmp) {
         for entry in entries.flatten() {
-            let of = entry.file_name();
-            let pid = of.to_str().and_then(|name| name.strip_prefix("api-")?.split('-').next());
+            let file_name = entry.file_name();
+            let pid =
+                file_name.to_str().and_then(|name| name.strip_prefix("api-")?.split('-').next());
             if pid.is_some_and(|pid| !Path::new("/proc").join(pid).exists()) {
                 let _ = std::fs::remove_dir_all(entry.path());
             }
@@ -157,15 +162,15 @@ impl Nodes {
     }
 
     async fn start_on(engine: EngineKind, name: &str, count: usize) -> Self {
-        Self::start_set_up(engine, name, count, |_, _| {}).await
+        Self::start_with_config(engine, name, count, |_, _| {}).await
     }
 
     /// Starts nodes with settings that the caller changes.
-    pub(crate) async fn start_set_up(
+    pub(crate) async fn start_with_config(
         engine: EngineKind,
         name: &str,
         count: usize,
-        set_up: impl Fn(usize, &mut NodeConfig),
+        configure: impl Fn(usize, &mut NodeConfig),
     ) -> Self {
         let any = NodeConfig {
             listen: ([127, 0, 0, 1], 0).into(),
@@ -191,12 +196,12 @@ impl Nodes {
                 initial_nodes: if count > 1 { founders.clone() } else { Vec::new() },
                 ..any.clone()
             };
-            set_up(number, &mut config);
+            configure(number, &mut config);
             started.nodes.push(Some(Node::serve(config.clone(), sockets).await.expect("starts")));
             started.configs.push(config);
         }
         for node in started.nodes.iter().flatten() {
-            node.wait_ready(PATIENCE).await.expect("ready");
+            node.wait_ready(TIMEOUT).await.expect("ready");
         }
         started
     }
@@ -211,7 +216,7 @@ impl Nodes {
 
     /// Returns a client that knows all nodes and finds the leaders.
     pub(crate) fn client(&self) -> Client {
-        patient(self.transport())
+        long_timeout_client(self.transport())
     }
 
     fn transport(&self) -> GrpcTransport {
@@ -220,13 +225,13 @@ impl Nodes {
 
     /// Returns a client that uses one node only.
     pub(crate) fn client_of(&self, number: usize) -> Client {
-        patient(only(self.endpoint(number)))
+        long_timeout_client(single_node_transport(self.endpoint(number)))
     }
 
     /// Returns a client that sends requests to the nodes in turn.
-    fn any_client(&self) -> Client {
-        let nodes = self.endpoints().into_iter().map(only).collect();
-        patient(InTurn { nodes, turn: AtomicUsize::new(0) })
+    fn round_robin_client(&self) -> Client {
+        let nodes = self.endpoints().into_iter().map(single_node_transport).collect();
+        long_timeout_client(RoundRobin { nodes, turn: AtomicUsize::new(0) })
     }
 
     /// Stops a node like a crash, except that its threads finish what they are doing.
@@ -245,13 +250,13 @@ impl Nodes {
     pub(crate) async fn restart(&mut self, number: usize) {
         self.restart_without_waiting(number).await;
         let node = self.nodes[number].as_ref().expect("it was just started");
-        node.wait_ready(PATIENCE).await.expect("ready");
+        node.wait_ready(TIMEOUT).await.expect("ready");
     }
 
     /// Restarts a node with its directory and address.
     pub(crate) async fn restart_without_waiting(&mut self, number: usize) {
         let config = self.configs[number].clone();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let node = loop {
             let started = match Sockets::bind(&config).await {
                 Ok(sockets) => Node::serve(config.clone(), sockets).await,
@@ -260,7 +265,9 @@ impl Nodes {
             match started {
                 Ok(node) => break node,
                 // Old connections may block the port for a moment.
-                Err(error) if Instant::now() >= deadline => panic!("it does not start: {error}"),
+                Err(error) if Instant::now() >= deadline => {
+                    panic!("the node does not start: {error}")
+                }
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         };
@@ -278,11 +285,11 @@ impl Nodes {
 }
 
 /// Creates a client with a long timeout, because the machine can be busy.
-fn patient(transport: impl Transport) -> Client {
-    Client::builder(transport).timeout(PATIENCE).build()
+fn long_timeout_client(transport: impl Transport) -> Client {
+    Client::builder(transport).timeout(TIMEOUT).build()
 }
 
-fn only(endpoint: String) -> GrpcTransport {
+fn single_node_transport(endpoint: String) -> GrpcTransport {
     // Use gRPC only, because the other client tests lanes.
     let transport = GrpcTransport::builder().endpoint(endpoint).direct(false).lanes(false);
     transport.build().expect("an endpoint")
@@ -290,9 +297,9 @@ fn only(endpoint: String) -> GrpcTransport {
 
 static SENT: Mutex<BTreeSet<Operation>> = Mutex::new(BTreeSet::new());
 
-/// The operations that clients of [`Place::Served`] have sent.
+/// The operations that clients of [`Deployment::Served`] have sent.
 pub(crate) fn sent_operations() -> BTreeSet<Operation> {
-    SENT.lock().expect("no test panicked with it").clone()
+    SENT.lock().expect("not poisoned").clone()
 }
 
 /// Records the operation of each request.
@@ -304,7 +311,7 @@ impl Transport for Recorder {
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<Answer, Error>> {
-        SENT.lock().expect("no test panicked with it").insert(operation_of(request));
+        SENT.lock().expect("not poisoned").insert(operation_of(request));
         self.0.call(request, options).boxed()
     }
 
@@ -314,18 +321,18 @@ impl Transport for Recorder {
         options: CallOptions,
         level: ReturnConsumedCapacity,
     ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>), Error>> {
-        SENT.lock().expect("no test panicked with it").insert(operation_of(request));
+        SENT.lock().expect("not poisoned").insert(operation_of(request));
         self.0.call_with_capacity(request, options, level)
     }
 }
 
 /// Sends requests to the nodes in turn.
-struct InTurn {
+struct RoundRobin {
     nodes: Vec<GrpcTransport>,
     turn: AtomicUsize,
 }
 
-impl Transport for InTurn {
+impl Transport for RoundRobin {
     fn call<'a>(
         &'a self,
         request: &'a Request,

@@ -42,7 +42,7 @@ fn schema() -> KeySchema {
 }
 
 /// Removes the checksum of a record, because the target adds it.
-fn unchecked(record: &Bytes) -> Vec<u8> {
+fn without_checksum(record: &Bytes) -> Vec<u8> {
     record[..record.len() - 4].to_vec()
 }
 
@@ -124,11 +124,11 @@ pub(super) fn all() -> Vec<Seed> {
         ("engine_keys", "item", engine_key.encode().to_vec()),
         ("engine_keys", "replica", EngineKey::Replica { group }.encode().to_vec()),
         ("stored_items", "with-region", stored.seal(b"fuzz").to_vec()),
-        ("specs", "spec", unchecked(&spec.encode())),
-        ("applied_records", "serving", unchecked(&record.encode(group))),
-        ("changes", "modified", unchecked(&change(&engine_key.encode(), &encoded))),
-        ("settings", "stream", unchecked(&settings().encode(GroupId(7)))),
-        ("snapshot_frames", "header", unchecked(&header.encode())),
+        ("specs", "spec", without_checksum(&spec.encode())),
+        ("applied_records", "serving", without_checksum(&record.encode(group))),
+        ("changes", "modified", without_checksum(&change(&engine_key.encode(), &encoded))),
+        ("settings", "stream", without_checksum(&settings().encode(GroupId(7)))),
+        ("snapshot_frames", "header", without_checksum(&header.encode())),
         ("snapshot_frames", "chunk", chunk(&engine_key.encode(), &stored.seal(b"fuzz"))),
         ("entries", "put-and-delete", entry(&engine_key.encode(), &stored.seal(b"fuzz"))),
         ("log_segments", "records", frames()),
@@ -136,8 +136,8 @@ pub(super) fn all() -> Vec<Seed> {
     ];
     seeds.extend(requests(&encoded));
     seeds.extend(answers(&encoded));
-    seeds.extend(super::doors::all());
-    seeds.extend(super::steps::all());
+    seeds.extend(super::node_seeds::all());
+    seeds.extend(super::replica_seeds::all());
     seeds
 }
 

@@ -16,8 +16,8 @@ use stator_proto::v1;
 use stator_storage::machine::{AppliedMark, GroupId};
 use stator_storage::partition::{Counters, SnapshotHeader};
 
-use super::made::Seed;
-use super::steps::{HEARTBEAT, RaftMessage, announcing};
+use super::format_seeds::Seed;
+use super::replica_seeds::{HEARTBEAT, RaftMessage, snapshot_message};
 use super::targets::calls::{Call, Calls, Header};
 use super::targets::peers::GROUP;
 
@@ -43,7 +43,7 @@ fn operation(request: impl Into<Request>) -> Call {
     call(operation as u32 - 1, vec![bytes.to_vec()])
 }
 
-fn named(mut call: Call, headers: &[(u32, &str)]) -> Call {
+fn with_headers(mut call: Call, headers: &[(u32, &str)]) -> Call {
     let header = |(name, value): &(u32, &str)| Header {
         name: *name,
         value: Bytes::copy_from_slice(value.as_bytes()),
@@ -143,12 +143,15 @@ fn clients() -> Vec<(&'static str, Vec<Call>)> {
         ("lane", vec![call(18, lane(get.clone()))]),
         (
             "headers",
-            vec![named(operation(get), &[(0, "name"), (1, "100"), (2, "50m"), (3, "nothing")])],
+            vec![with_headers(
+                operation(get),
+                &[(0, "name"), (1, "100"), (2, "50m"), (3, "nothing")],
+            )],
         ),
     ]
 }
 
-/// A read and a ping, cut into two pieces at a place that is not the end of a frame.
+/// A read and a ping, split in the middle of a frame.
 fn lane(get: GetItem) -> Vec<Vec<u8>> {
     let mut frames = BytesMut::new();
     assert_eq!(put_call(&mut frames, 1, 250, "fuzz", get.into()), Ok(true));
@@ -196,7 +199,8 @@ fn peers() -> Vec<(&'static str, Vec<Call>)> {
     };
     let sum =
         wire::SumReplicaRequest { group: GROUP, index: 10, last_hash: 9, ..Default::default() };
-    let tell = wire::TellComparisonRequest { group: GROUP, compared_at: 10, ..Default::default() };
+    let report =
+        wire::TellComparisonRequest { group: GROUP, compared_at: 10, ..Default::default() };
     let compare = wire::ComparePartitionRequest { group: GROUP, deadline_ms: 10 };
     let status = || wire::ReplicaStatusRequest { groups: vec![GROUP] }.encode_to_vec();
     let removed = vec![wire::ReplicaName { group: 5 << 32, replica_id: 1 }];
@@ -226,10 +230,10 @@ fn peers() -> Vec<(&'static str, Vec<Call>)> {
             vec![
                 call(7, vec![compare.encode_to_vec()]),
                 call(8, vec![sum.encode_to_vec()]),
-                call(9, vec![tell.encode_to_vec()]),
+                call(9, vec![report.encode_to_vec()]),
             ],
         ),
-        ("stranger", vec![named(call(5, vec![status()]), &[(1, "3"), (4, "1"), (5, "ff")])]),
+        ("stranger", vec![with_headers(call(5, vec![status()]), &[(1, "3"), (4, "1"), (5, "ff")])]),
     ]
 }
 
@@ -273,7 +277,7 @@ fn snapshot() -> Vec<Vec<u8>> {
         index: 100,
         term: 9,
         generation: 1,
-        message: RaftMessage { to: 1, from: 2, term: 9, ..announcing(&[2, 1], &first) }
+        message: RaftMessage { to: 1, from: 2, term: 9, ..snapshot_message(&[2, 1], &first) }
             .encode_to_vec()
             .into(),
     };

@@ -1,16 +1,16 @@
-//! Tests how `scripts/soak.sh` judges growth: a stable level passes, and a leak fails.
+//! Tests how `scripts/soak.sh` evaluates resource growth: a stable level passes, and a leak fails.
 
 #[path = "../../benches/bars/src/compare/levels.rs"]
-mod judge;
+mod levels;
 
-use judge::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};
+use levels::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};
 
 /// An hour of a node's memory in MiB, sampled every ten seconds. It rises for some minutes, then goes up and down every
 /// four minutes. `leak` is added per hour.
 fn an_hour(leak: f64) -> Vec<f64> {
     let sample = |minutes: f64| {
-        let saw = 10.0 * (minutes / 4.0).fract();
-        60.0 + 60.0 * (1.0 - (-minutes / 5.0).exp()) + saw + leak * minutes / 60.0
+        let sawtooth = 10.0 * (minutes / 4.0).fract();
+        60.0 + 60.0 * (1.0 - (-minutes / 5.0).exp()) + sawtooth + leak * minutes / 60.0
     };
     (0..360).map(|number| sample(f64::from(number) / 6.0)).collect()
 }
@@ -35,8 +35,8 @@ fn a_planted_leak_is_found() {
 #[test]
 fn missing_samples_allow_no_decision() {
     let hour = an_hour(0.0);
-    let unseen = [&hour[..100], &[0.0], &hour[100..]].concat();
-    for samples in [&[][..], &hour[..3], &unseen] {
+    let with_gap = [&hour[..100], &[0.0], &hour[100..]].concat();
+    for samples in [&[][..], &hour[..3], &with_gap] {
         assert_eq!(Levels::of(samples), None);
     }
 }
