@@ -18,6 +18,7 @@ use crate::disk_space::{DiskSpace, Full};
 use crate::mailbox::{Drained, Inbox, mailbox};
 use crate::recorder::NoRecorder;
 use crate::registry::Replicas;
+use crate::snapshots::outgoing::Order;
 
 fn entry(index: u64, bytes: usize) -> Record {
     let entry = LogEntry { index, term: 1, kind: 0, data: vec![0; bytes].into() };

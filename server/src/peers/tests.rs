@@ -1,5 +1,6 @@
 use futures::FutureExt as _;
 use stator_consensus::Class;
+use stator_consensus::{GroupId, ReplicaId};
 use stator_proto::metadata::{PEER_INCARNATION, PEER_NODE, PEER_TO, PEER_TO_INCARNATION};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
