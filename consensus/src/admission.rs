@@ -59,7 +59,7 @@ pub(crate) fn admit(
         MessageType::MsgAppend => check_append(&message, raft)?,
         MessageType::MsgHeartbeat => check_heartbeat(&message, raft)?,
         MessageType::MsgSnapshot => check_snapshot(&message, spec, raft)?,
-        MessageType::MsgAppendResponse => check_append_response(&message, raft)?,
+        MessageType::MsgAppendResponse => check_append_response(&mut message, raft)?,
         MessageType::MsgRequestVoteResponse => check_vote_response(&message, raft)?,
         MessageType::MsgTimeoutNow
         | MessageType::MsgHeartbeatResponse
@@ -122,13 +122,15 @@ fn check_heartbeat(message: &Message, raft: &Raft<Store>) -> CheckResult {
     Ok(())
 }
 
-fn check_append_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
+fn check_append_response(message: &mut Message, raft: &Raft<Store>) -> CheckResult {
     let is_for_current_term = message.term == raft.term && raft.state == StateRole::Leader;
     let last = raft.raft_log.last_index();
-    if message.request_snapshot != 0
-        && (!message.reject || is_for_current_term && message.request_snapshot > last)
-    {
-        return Err("it requests a snapshot of entries that were not sent");
+    if message.request_snapshot != 0 && !message.reject {
+        return Err("it requests a snapshot, and is not a rejection");
+    }
+    if is_for_current_term {
+        // A follower with a full log can have more entries of an old term than this log has. They can never be committed.
+        message.request_snapshot = message.request_snapshot.min(last);
     }
     if is_for_current_term && !message.reject && message.index > last {
         return Err("it acknowledges entries that were not sent");
@@ -166,6 +168,14 @@ fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> Ch
     }
     if metadata.index > NUMBER_MAX || metadata.term > message.term {
         return Err("a number in its snapshot is out of bounds");
+    }
+    // After a request, raft-rs replaces the log with any snapshot, even with a late one from an earlier transfer.
+    let log = &raft.raft_log;
+    if raft.pending_request_snapshot != raft::INVALID_INDEX
+        && metadata.index < log.last_index()
+        && log.match_term(metadata.index, metadata.term)
+    {
+        return Err("its snapshot would discard entries that this replica may have acknowledged");
     }
     check_committed(message, raft, (metadata.index, metadata.term))
 }

@@ -386,3 +386,26 @@ fn messages_from_non_members_are_refused() {
     put_and_wait(&mut world, 2);
     world.check();
 }
+
+#[test]
+fn a_late_snapshot_does_not_discard_acknowledged_entries() {
+    let mut world = settled(40);
+    let last_index = |world: &World| world.status(3, GROUP).expect("the replica exists").last_index;
+    let (term, committed) = (term(&world), last_index(&world));
+    world.isolate(3);
+    let mut append = message(MessageType::MsgAppend, term);
+    (append.index, append.log_term, append.commit) = (committed, term, committed);
+    append.entries.push(Entry { index: committed + 1, term, ..Entry::default() });
+    inject(&mut world, 3, wrap(1, 3, &mut append));
+    world.send_event(3, Event::SnapshotLost { group: GROUP });
+    world.run(200 * MS);
+    assert_eq!(last_index(&world), committed + 1);
+
+    let mut late = message(MessageType::MsgSnapshot, term);
+    let metadata = late.mut_snapshot().mut_metadata();
+    (metadata.index, metadata.term) = (committed, term);
+    metadata.mut_conf_state().set_voters(vec![101, 102, 103]);
+    world.node(3).applier_busy = true;
+    inject(&mut world, 3, wrap(1, 3, &mut late));
+    assert_eq!(last_index(&world), committed + 1);
+}

@@ -2,7 +2,7 @@
 
 use stator_consensus::{AcceptedEntries, Class, Config, Event, GroupId, PeerMessage, ReplicaId};
 
-use crate::helpers::{GROUP, await_result, heal_and_check, put_and_wait};
+use crate::helpers::{GROUP, await_result, heal_and_check, put, put_and_wait};
 use crate::history::OpResult;
 use crate::node::Job;
 use crate::toy::{Engine, open};
@@ -236,6 +236,33 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let host = world.node(full).host.as_mut().expect("the node is up");
     host.set_accepted(AcceptedEntries::All);
     host.set_log_full(false);
+    heal_and_check(&mut world);
+}
+
+#[test]
+fn a_full_log_that_is_longer_than_the_leaders_gets_a_snapshot() {
+    let mut world = World::with_group(3, 85, small());
+    put_and_wait(&mut world, 1);
+    let old = world.await_leader(GROUP);
+    world.isolate(old);
+    for value in 2..8 {
+        put(&mut world, old, value);
+        world.run(20 * MS);
+    }
+    let set_full = |world: &mut World, is_full| {
+        let host = world.node(old).host.as_mut().expect("the node is up");
+        host.set_accepted(if is_full { AcceptedEntries::None } else { AcceptedEntries::All });
+        host.set_log_full(is_full);
+    };
+    set_full(&mut world, true);
+    world.run_until("another leader", |world| world.leader(GROUP).is_some_and(|id| id != old));
+    let new = world.await_leader(GROUP);
+    let last_index = |id| world.status(id, GROUP).map(|status| status.last_index);
+    assert!(last_index(old) > last_index(new));
+    world.send_event(old, Event::SnapshotLost { group: GROUP });
+    world.heal();
+    world.run_until("its snapshot", |world| world.counts.snapshots == 1);
+    set_full(&mut world, false);
     heal_and_check(&mut world);
 }
 
