@@ -16,19 +16,15 @@
 //! - [`plan`]: the possible faults. A full disk is only simulated here; `tests/main/faults` fills real ones.
 //!   [`nemesis`] causes the faults on a [`cluster`], through [`relay`]s. [`gray`]: gray failures.
 //! - [`serving`]: whether every node serves again soon after each fault, with small disks and logs.
-//! - [`callers`], [`call_log`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
+//! - [`callers`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
 
 #![allow(clippy::print_stdout)]
 
-mod call_log;
-mod callers;
 mod cluster;
 mod gray;
-mod keys;
 mod nemesis;
 mod options;
 mod plan;
-mod record;
 mod regions;
 mod replicas;
 mod serving;
@@ -40,11 +36,13 @@ use std::time::{Duration, Instant};
 
 use clap::Parser as _;
 
-use crate::call_log::CallLog;
-use crate::callers::{Caller, Callers};
 use crate::cluster::Cluster;
 use crate::options::Long;
 use crate::plan::Fault;
+use stator_test_support::keys;
+use stator_test_support::workload::call_log::CallLog;
+use stator_test_support::workload::callers::{self, Caller, Callers};
+use stator_test_support::workload::record;
 
 const PARTITIONS: u32 = 4;
 /// The timeout of a call after the last fault.

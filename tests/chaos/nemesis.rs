@@ -9,9 +9,9 @@ use rustix::process::Signal;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
-use crate::call_log::CallLog;
 use crate::cluster::Cluster;
 use crate::plan::{Fault, Kind};
+use stator_test_support::workload::call_log::CallLog;
 
 /// How long a restarted node may delay the next one in a rolling restart. Other faults may keep it from becoming ready.
 const ROLL_PATIENCE: Duration = Duration::from_secs(10);

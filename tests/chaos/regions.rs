@@ -17,13 +17,13 @@ use stator_sim::rng::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::call_log::CallLog;
 use crate::cluster::Cluster;
 use crate::nemesis;
 use crate::plan::{self, Fault, Kind};
 use crate::replicas::verify;
 use stator_test_support::process::{PATIENCE, finish, program};
 use stator_test_support::relay::Way;
+use stator_test_support::workload::call_log::CallLog;
 
 const TABLE: &str = "shared";
 const INDEX: &str = "by-writer";

@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::PARTITIONS;
 use crate::cluster::Cluster;
-use crate::keys::key_per_partition;
 use crate::replicas::verify;
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::PATIENCE;
 
 /// How long a node may take to serve again.

@@ -24,21 +24,10 @@
 
 #![allow(clippy::print_stdout)]
 
-#[allow(dead_code)]
-#[path = "../chaos/call_log.rs"]
-mod call_log;
-#[allow(dead_code)]
-#[path = "../chaos/callers.rs"]
-mod callers;
 mod cluster;
-#[path = "../chaos/keys.rs"]
-mod keys;
 mod machine;
 mod mutations;
 mod network;
-#[allow(dead_code)]
-#[path = "../chaos/record.rs"]
-mod record;
 mod round;
 mod storage;
 

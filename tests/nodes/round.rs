@@ -16,12 +16,12 @@ use stator_sim::rng::Rng;
 use stator_test_support::process::PATIENCE;
 use tokio::time::{Instant, sleep};
 
-use crate::call_log::CallLog;
-use crate::callers::{Caller, Callers, TABLE};
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, OTHER_REGION, address};
-use crate::keys::key_per_partition;
 use crate::machine::{World, lock};
-use crate::record;
+use stator_test_support::keys::key_per_partition;
+use stator_test_support::workload::call_log::CallLog;
+use stator_test_support::workload::callers::{Caller, Callers, TABLE};
+use stator_test_support::workload::record;
 
 const INDEX: &str = "by_last";
 const PARTITIONS: u32 = 3;

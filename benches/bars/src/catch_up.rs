@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::Scale;
 use crate::cluster::{connect, create, disk_bytes, free_ports, metric, stator};
-use crate::keys::key_per_partition;
+use stator_test_support::keys::key_per_partition;
 use crate::load::{Callers, load, write_every_partition};
 use crate::report::{Outcome, mib, seconds};
 use stator_test_support::process::{Running, directory};

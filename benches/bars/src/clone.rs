@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::cluster::{connect, create, stator};
-use crate::keys::key_per_partition;
+use stator_test_support::keys::key_per_partition;
 use crate::load::write_every_partition;
 use crate::report::{Outcome, seconds};
 use crate::{Scale, root};

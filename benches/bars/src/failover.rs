@@ -6,7 +6,7 @@ use stator_proto::v1::{DescribeClusterResponse, Liveness};
 
 use crate::Scale;
 use crate::cluster::{Cluster, create, kill, wait_for};
-use crate::keys::key_per_partition;
+use stator_test_support::keys::key_per_partition;
 use crate::load::write_every_partition;
 use crate::report::{Outcome, median, seconds};
 use stator_test_support::process::{PATIENCE, directory};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::Scale;
 use crate::cluster::{Cluster, create, processor_time};
-use crate::keys::key_per_partition;
+use stator_test_support::keys::key_per_partition;
 use crate::load::write_every_partition;
 use crate::report::{Outcome, seconds};
 use stator_test_support::process::directory;

@@ -18,8 +18,6 @@ mod engines;
 mod failover;
 mod http;
 mod idle;
-#[path = "../../../tests/chaos/keys.rs"]
-mod keys;
 mod kills;
 mod load;
 mod memory;

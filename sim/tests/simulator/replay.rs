@@ -8,13 +8,16 @@ use stator_sim::run;
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
     for seed in [3, 1234] {
-        let first = run(seed, None);
-        // Whether somebody reads the trace makes no difference, either.
-        let lines = Rc::new(RefCell::new(0));
-        let counted = Rc::clone(&lines);
-        let second = run(seed, Some(Box::new(move |_| *counted.borrow_mut() += 1)));
-        assert_eq!(first, second);
-        assert_eq!(*lines.borrow(), second.events);
+        let [first, second] = [(); 2].map(|()| {
+            let text = Rc::new(RefCell::new(Vec::new()));
+            let sink = Rc::clone(&text);
+            let outcome =
+                run(seed, Some(Box::new(move |line| sink.borrow_mut().push(line.to_owned()))));
+            (outcome, text.take())
+        });
+        assert!(first == second, "seed {seed} has two different traces");
+        assert_eq!(first.1.len() as u64, first.0.events);
+        assert_eq!(first.0, run(seed, None), "reading the trace changes the run");
     }
 }
 

@@ -1,11 +1,14 @@
-//! What the tests and benchmarks of several crates share.
+//! Helpers for the tests and benchmarks of all crates.
 //!
 //! - [`process`]: runs the program, as a node or as a command.
 //! - [`relay`]: a connection between nodes that can be blocked.
 //! - [`small_disk`]: a file system that a test can fill.
-//!
-//! It depends on no crate of Stator, so that the unit tests of each can use it.
+//! - [`keys`]: a key for each partition of a table.
+//! - `workload`: clients whose answers are checked. It is a feature, so that the tests of lower crates need not build the client and the simulator.
 
+pub mod keys;
 pub mod process;
 pub mod relay;
 pub mod small_disk;
+#[cfg(feature = "workload")]
+pub mod workload;

@@ -10,40 +10,37 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator::api::{BatchGetItem, BatchWriteItem, GetItem, KeysAndAttributes, Query, WriteRequest};
-use stator::{AttributeValue, Client, EncodedItem, Error, GrpcTransport, Item, KeyType};
+use stator_client::api::{
+    BatchGetItem, BatchWriteItem, GetItem, KeysAndAttributes, Query, WriteRequest,
+};
+use stator_client::{AttributeValue, Client, EncodedItem, Error, GrpcTransport, Item, KeyType};
 use stator_sim::history::{Input, Output};
 use stator_sim::requests::{self, Write, content_of, id_of, output_of};
 use stator_sim::rng::Rng;
 use tokio::time::Instant;
 
-use crate::call_log::{Call, CallLog, ITEMS, Part, PartResult};
-use stator_test_support::process::PATIENCE;
+use super::call_log::{Call, CallLog, ITEMS, Part, PartResult};
+use crate::process::PATIENCE;
 
-pub(crate) const TABLE: &str = "chaos";
+pub const TABLE: &str = "chaos";
 const CALLERS: usize = 8;
 
 /// A client that calls the database.
-pub(crate) struct Caller {
+pub struct Caller {
     number: usize,
     client: Client,
     book: Arc<CallLog>,
 }
 
 /// The running clients.
-pub(crate) struct Callers {
+pub struct Callers {
     book: Arc<CallLog>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl Callers {
     /// Starts the clients. Each pauses for up to `pause` between its calls.
-    pub(crate) fn start(
-        endpoints: &[String],
-        seed: u64,
-        pause: Duration,
-        book: &Arc<CallLog>,
-    ) -> Self {
+    pub fn start(endpoints: &[String], seed: u64, pause: Duration, book: &Arc<CallLog>) -> Self {
         let mut rng = Rng::new(seed);
         let task = |number| {
             let timeout = Duration::from_millis(rng.between(700, 4_000));
@@ -57,7 +54,7 @@ impl Callers {
     ///
     /// # Errors
     /// What was not answered in time.
-    pub(crate) async fn are_served(&self) -> Result<(), String> {
+    pub async fn are_served(&self) -> Result<(), String> {
         let since_ns = self.book.now_ns();
         let deadline = Instant::now() + PATIENCE;
         while let Err(why) = self.book.has_seen_enough(CALLERS, since_ns) {
@@ -70,7 +67,7 @@ impl Callers {
     }
 
     /// Lets the clients finish their calls, and stops them.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.book.stop_clients();
         for task in self.tasks {
             task.await.expect("callers do not panic");
@@ -92,7 +89,7 @@ fn place_of(item: &EncodedItem) -> Option<(String, usize)> {
 
 impl Caller {
     /// Creates a client with this timeout.
-    pub(crate) fn new(
+    pub fn new(
         number: usize,
         endpoints: &[String],
         timeout: Duration,
@@ -219,8 +216,8 @@ impl Caller {
         pad: usize,
     ) -> Result<Vec<PartResult>, Failed> {
         let write = |(key, part): (&Item, &Part)| match id_of(part.input) {
-            Some(id) => stator::put(requests::item(key, id, pad)),
-            None => stator::delete(key.clone()),
+            Some(id) => stator_client::put(requests::item(key, id, pad)),
+            None => stator_client::delete(key.clone()),
         };
         let writes = keys.iter().zip(parts).map(write).collect();
         let request_items = [(TABLE.to_owned(), writes)].into();
@@ -246,7 +243,7 @@ impl Caller {
     ///
     /// # Errors
     /// What does not work.
-    pub(crate) async fn finish(&self, of_each_partition: &[String]) -> Result<(), String> {
+    pub async fn finish(&self, of_each_partition: &[String]) -> Result<(), String> {
         of_each_partition.iter().for_each(|name| self.book.add(name));
         for (collection, name) in self.book.collections().into_iter().enumerate() {
             let deadline = Instant::now() + PATIENCE;
@@ -312,7 +309,7 @@ fn found(
     Ok(names.iter().map(fate).collect())
 }
 
-pub(crate) async fn create(endpoints: &[String], partitions: u32) {
+pub async fn create(endpoints: &[String], partitions: u32) {
     let client = Client::connect(endpoints.to_vec()).expect("endpoints");
     let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
     let create = create.sort_key("part", KeyType::S).partitions(partitions).timeout(PATIENCE);

@@ -1,11 +1,11 @@
 //! Keys that reach every partition of a table.
 
-use stator::{AttributeValue, Item, KeyType};
 use stator_model::key::Key;
-use stator_model::schema::{KeyAttribute, KeySchema};
+use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_model::{AttributeValue, Item};
 
 /// Returns a key for each partition of a table with the single key `id`.
-pub(crate) fn key_per_partition(partitions: u32) -> Vec<String> {
+pub fn key_per_partition(partitions: u32) -> Vec<String> {
     let partition = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };
     let schema = KeySchema::new(partition, None);
     let mut keys = vec![None; partitions as usize];

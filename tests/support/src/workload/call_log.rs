@@ -11,9 +11,9 @@ use stator_sim::requests::{self, last_after};
 use stator_sim::rng::Rng;
 use tokio::time::Instant;
 
-use crate::record::Record;
+use super::record::Record;
 
-pub(crate) const ITEMS: [&str; 3] = ["a", "b", "c"];
+pub const ITEMS: [&str; 3] = ["a", "b", "c"];
 /// Half of all calls go to the contended collections, the others to the rest.
 const CONTENDED: usize = 2;
 const SPREAD: usize = 10;
@@ -29,15 +29,15 @@ const ANSWERED_MIN: usize = 10;
 
 /// The part of a call that concerns one item.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
-    pub(crate) collection: usize,
-    pub(crate) item: usize,
-    pub(crate) input: Input,
+pub struct Part {
+    pub collection: usize,
+    pub item: usize,
+    pub input: Input,
 }
 
 /// The result of a part.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum PartResult {
+pub enum PartResult {
     Answered(Output),
     /// It certainly had no effect.
     Void,
@@ -46,7 +46,7 @@ pub(crate) enum PartResult {
 
 /// The kind of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub enum Call {
     One,
     Query,
     BatchGet,
@@ -54,7 +54,7 @@ pub(crate) enum Call {
 }
 
 /// All calls, and the state from which the next ones are chosen.
-pub(crate) struct CallLog {
+pub struct CallLog {
     begun: Instant,
     state: Mutex<State>,
     is_over: AtomicBool,
@@ -163,7 +163,7 @@ impl State {
 }
 
 impl CallLog {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         let mut state = State {
             records: Vec::new(),
             collections: Vec::new(),
@@ -188,12 +188,12 @@ impl CallLog {
     }
 
     /// The current time on the clock of the histories.
-    pub(crate) fn now_ns(&self) -> u64 {
+    pub fn now_ns(&self) -> u64 {
         self.state().moment(self.begun)
     }
 
     /// Records the start of a call. Returns the positions of its records.
-    pub(crate) fn begin(&self, client: usize, op: &str, parts: &[Part]) -> Vec<usize> {
+    pub fn begin(&self, client: usize, op: &str, parts: &[Part]) -> Vec<usize> {
         let mut state = self.state();
         let mut places = Vec::new();
         for part in parts {
@@ -217,7 +217,7 @@ impl CallLog {
     }
 
     /// Records the end of a call.
-    pub(crate) fn end(&self, places: &[usize], parts: &[Part], fates: &[PartResult]) {
+    pub fn end(&self, places: &[usize], parts: &[Part], fates: &[PartResult]) {
         let state = &mut *self.state();
         for ((place, part), fate) in places.iter().zip(parts).zip(fates) {
             let returned_ns = state.moment(self.begun);
@@ -238,7 +238,7 @@ impl CallLog {
     }
 
     /// Records an answer that is wrong under any faults.
-    pub(crate) fn report_violation(&self, what: String) {
+    pub fn report_violation(&self, what: String) {
         self.state().wrong.push(what);
     }
 
@@ -247,7 +247,7 @@ impl CallLog {
     ///
     /// # Errors
     /// Which operation or client had too few successful calls.
-    pub(crate) fn has_seen_enough(&self, callers: usize, since_ns: u64) -> Result<(), String> {
+    pub fn has_seen_enough(&self, callers: usize, since_ns: u64) -> Result<(), String> {
         let state = self.state();
         let begun = state.records.partition_point(|record| record.invoked_ns < since_ns);
         let answered = || state.records[begun..].iter().filter(|it| it.returned_ns.is_some());
@@ -265,43 +265,43 @@ impl CallLog {
     }
 
     /// Chooses the next call.
-    pub(crate) fn draw(&self, rng: &mut Rng) -> (Call, Vec<Part>) {
+    pub fn draw(&self, rng: &mut Rng) -> (Call, Vec<Part>) {
         self.state().draw(rng)
     }
 
     /// Returns a new id for a write.
-    pub(crate) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         self.state().id()
     }
 
     /// Adds a collection that `draw` does not use.
-    pub(crate) fn add(&self, name: &str) {
+    pub fn add(&self, name: &str) {
         self.state().add(name.to_owned());
     }
 
     /// Returns the names of all collections, including replaced ones.
-    pub(crate) fn collections(&self) -> Vec<String> {
+    pub fn collections(&self) -> Vec<String> {
         self.state().collections.iter().map(|collection| collection.name.clone()).collect()
     }
 
     /// Returns the items of a call: the names of their collections, and their positions there.
-    pub(crate) fn names(&self, parts: &[Part]) -> Vec<(String, usize)> {
+    pub fn names(&self, parts: &[Part]) -> Vec<(String, usize)> {
         let state = self.state();
         let name = |part: &Part| (state.collections[part.collection].name.clone(), part.item);
         parts.iter().map(name).collect()
     }
 
     /// Asks the clients to stop.
-    pub(crate) fn stop_clients(&self) {
+    pub fn stop_clients(&self) {
         self.is_over.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
+    pub fn is_stopped(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
     }
 
     /// Returns all records, and the answers that are wrong under any faults.
-    pub(crate) fn close(&self) -> (Vec<Record>, Vec<String>) {
+    pub fn close(&self) -> (Vec<Record>, Vec<String>) {
         let mut state = self.state();
         (std::mem::take(&mut state.records), std::mem::take(&mut state.wrong))
     }

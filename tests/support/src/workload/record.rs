@@ -21,23 +21,23 @@ const REFUSED: &str = "refused.jsonl";
 
 /// The part of a call for one item.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Record {
-    pub(crate) client: usize,
+pub struct Record {
+    pub client: usize,
     /// The operation, with DynamoDB's name.
-    pub(crate) op: String,
-    pub(crate) key: String,
-    pub(crate) input: Input,
-    pub(crate) output: Option<Output>,
+    pub op: String,
+    pub key: String,
+    pub input: Input,
+    pub output: Option<Output>,
     /// Time since the start of the run. All times of a run are different.
-    pub(crate) invoked_ns: u64,
-    pub(crate) returned_ns: Option<u64>,
+    pub invoked_ns: u64,
+    pub returned_ns: Option<u64>,
     /// Whether the call certainly had no effect.
     #[serde(skip)]
-    pub(crate) is_void: bool,
+    pub is_void: bool,
 }
 
 /// Writes the histories of a run to its directory.
-pub(crate) fn save(dir: &Path, records: &[Record]) -> io::Result<()> {
+pub fn save(dir: &Path, records: &[Record]) -> io::Result<()> {
     for (name, is_void) in [(HISTORY, false), (REFUSED, true)] {
         let mut file = BufWriter::new(File::create(dir.join(name))?);
         for record in records.iter().filter(|record| record.is_void == is_void) {
@@ -53,7 +53,7 @@ pub(crate) fn save(dir: &Path, records: &[Record]) -> io::Result<()> {
 ///
 /// # Errors
 /// Why they cannot be read.
-pub(crate) fn load(dir: &Path) -> Result<Vec<Record>, String> {
+pub fn load(dir: &Path) -> Result<Vec<Record>, String> {
     let path = dir.join(HISTORY);
     let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     let lines = text.lines().enumerate();
@@ -68,7 +68,7 @@ pub(crate) fn load(dir: &Path) -> Result<Vec<Record>, String> {
 ///
 /// # Errors
 /// The first item that is not, or whose check took too long.
-pub(crate) fn check(records: &[Record]) -> Result<(), String> {
+pub fn check(records: &[Record]) -> Result<(), String> {
     let mut items: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in records {
         items.entry(&record.key).or_default().push(record);
@@ -91,7 +91,7 @@ pub(crate) fn check(records: &[Record]) -> Result<(), String> {
 ///
 /// # Errors
 /// Which wrong history it accepted.
-pub(crate) fn try_checker(sound: &[Record]) -> Result<(), String> {
+pub fn try_checker(sound: &[Record]) -> Result<(), String> {
     // Use an item without unknown outcomes, because each of them doubles the number of histories to try.
     let is_open = |record: &&Record| record.returned_ns.is_none();
     let open: BTreeSet<&str> = sound.iter().filter(is_open).map(|record| &*record.key).collect();
