@@ -40,7 +40,7 @@ mod dynamodb;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
-#[path = "no_faults.rs"]
+#[path = "faults/no_faults.rs"]
 mod faults;
 mod feeds;
 #[cfg(feature = "grpc")]
@@ -65,7 +65,7 @@ mod upkeep;
 mod verify;
 mod wire;
 
-/// Whether nodes do what a file of faults says: a build for tests.
+/// Whether this is a test build, which supports fault injection.
 pub const MADE_FOR_TESTS: bool = cfg!(feature = "faults");
 
 #[cfg(feature = "server")]
