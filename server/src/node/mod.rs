@@ -11,6 +11,7 @@
 //!
 //! A node has no global state, so that several can run in one process.
 
+mod assembly;
 mod checksums;
 mod loops;
 mod metered_disk;

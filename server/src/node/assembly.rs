@@ -1,0 +1,333 @@
+//! The steps that build a node, in order: [`open_storage`], [`start_replication`], [`assemble_node`].
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use stator_consensus::{Event, NodeId};
+use stator_machine::random;
+use stator_replicas::disk_space::DiskSpace;
+use stator_replicas::feeds::FeedProgress;
+use stator_replicas::host::{NoPeers, Outbound};
+use stator_replicas::inventory::Inventory;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::mailbox::Mailbox;
+use stator_replicas::runtime::Runtime;
+use stator_replicas::snapshots::outgoing::Order;
+use stator_replicas::wiring::{BatchSizes, LoopHandles, LoopOptions, connect};
+use stator_replicas::{Replicas, Resources};
+use stator_storage::Error;
+use stator_storage::engine::{Engine, noted_damage};
+use stator_storage::partition::{KnownItems, PartitionSpec};
+use tokio::sync::Notify;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use super::loops::{self, RunningLoop};
+use super::open::{OpenContext, Stores, open, refuse_losses};
+use super::start::{StartError, refused};
+use super::state::NodeState;
+use super::storage::Storage;
+use super::{Inner, Node};
+use crate::admission::{Admission, AdmissionContext};
+use crate::catalog::records::NodeRecord;
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
+use crate::clock::cluster::ClusterClock;
+use crate::clock::steady::Steady;
+use crate::config::NodeConfig;
+use crate::dir::DataDir;
+use crate::faults::Faults;
+use crate::feeds::OtherRegions;
+use crate::membership::identity::NodeIdentity;
+use crate::membership::liveness::NodeLiveness;
+use crate::metrics::Metrics;
+use crate::peers::introduction::OwnIdentity;
+use crate::peers::{PeerContext, Peers};
+use crate::routing::{Router, RoutingState};
+use crate::runtime::{TokioExecutor, run_blocking};
+use crate::serve::Service;
+use crate::snapshots::ReceivedSnapshots;
+use crate::telemetry::{RequestIds, SlowLog};
+use crate::upkeep::disk_pace::DiskPace;
+use crate::verify::Verify;
+
+/// How often the engine is flushed.
+const FLUSH_EVERY: Duration = Duration::from_millis(500);
+
+/// The open log and engine, with the settings, clock and metrics that they were opened with.
+pub(super) struct OpenStorage {
+    config: Arc<NodeConfig>,
+    faults: Faults,
+    time: Arc<ClusterClock>,
+    incarnation: u64,
+    metrics: Arc<Metrics>,
+    stores: Stores,
+    dir: Option<DataDir>,
+}
+
+/// The running loops of a node, and its connections to other nodes.
+pub(super) struct Replication {
+    state: Arc<NodeState>,
+    peers: Option<Arc<Peers>>,
+    resources: Arc<Resources>,
+    handles: LoopHandles,
+    threads: Vec<RunningLoop>,
+    flusher: Mailbox<Infallible>,
+    /// Whether an earlier run has found a damaged file in the engine.
+    pub(super) is_engine_damaged: bool,
+}
+
+/// Opens the log and the engine, and finds the stored replicas.
+pub(super) async fn open_storage(
+    config: NodeConfig,
+    storage: Arc<dyn Storage>,
+    dir: Option<DataDir>,
+    is_rebuilt: bool,
+    identity: &NodeIdentity,
+) -> Result<(OpenStorage, Inventory), StartError> {
+    let faults = Faults::of(&config).map_err(refused)?;
+    let catalog = catalog_nodes(identity);
+    let steady = dir.as_ref().and_then(|dir| Steady::read(dir.path())).unwrap_or_default();
+    let time = ClusterClock::new(faults.clock(), identity.own, catalog.clone(), steady);
+    let clock: Arc<dyn Clock> = time.clone();
+    let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
+    let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
+    let opening = OpenContext {
+        storage,
+        salt: incarnation,
+        metrics: metrics.clone(),
+        faults: faults.clone(),
+        clock,
+    };
+    let have_others_data = catalog.len() > 1;
+    let (stores, inventory, config, dir) = run_blocking(move || {
+        let stores = open(&config, dir.as_ref(), is_rebuilt, &opening).map_err(refused)?;
+        let inventory = Inventory::take(stores.engine.as_ref(), &stores.recovery)
+            .map_err(|error| damaged(error, stores.engine.as_ref(), have_others_data))?;
+        if !is_rebuilt {
+            refuse_losses(&inventory).map_err(refused)?;
+        }
+        Ok::<_, StartError>((stores, inventory, config, dir))
+    })
+    .await
+    .map_err(|_| {
+        refused("cannot open the data directory: an internal error occurred, see the log")
+    })??;
+    let config = Arc::new(config);
+    Ok((OpenStorage { config, faults, time, incarnation, metrics, stores, dir }, inventory))
+}
+
+/// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots to send.
+pub(super) fn start_replication(
+    storage: &mut OpenStorage,
+    identity: &NodeIdentity,
+    has_peers: bool,
+) -> Result<(Replication, UnboundedReceiver<Order>), StartError> {
+    let OpenStorage { config, faults, time, incarnation, metrics, stores, dir } = storage;
+    let clock: Arc<dyn Clock> = time.clone();
+    let faults = faults.clone();
+    let replicas = Arc::new(Replicas::default());
+    let state = NodeState::new();
+    let fatal = state.fatal();
+    faults.follow(&fatal).map_err(refused)?;
+    let (orders, snapshot_orders) = tokio::sync::mpsc::unbounded_channel();
+    let snapshots = stores.snapshots.take().map(Arc::new);
+    let path = dir.as_ref().map(|dir| dir.path().to_owned());
+    let disk_space = DiskSpace::new(path, config.min_free.bytes(), clock.clone());
+    let disk_space = disk_space.with_free_bytes(move |dir| faults.free_bytes(dir));
+    let disk_space = Arc::new(disk_space.for_merges_of(stores.engine.clone()));
+    let peers = has_peers.then(|| {
+        let own = OwnIdentity::new(identity.own, *incarnation, &identity.founders(config));
+        let on_drop = replicas.clone();
+        let overrides = config.peer_address.iter();
+        let context = PeerContext {
+            unreachable: Box::new(move |node| {
+                on_drop.tell_hosts(|| Event::Unreachable(node));
+            }),
+            snapshots: orders,
+            disk_space: disk_space.clone(),
+            clock: time.clone(),
+            address_overrides: overrides.map(|at| (NodeId(at.node), at.address.clone())).collect(),
+            queue_bytes_max: config.memory_plan().peer_queues(),
+            metrics: metrics.clone(),
+            runtime: tokio::runtime::Handle::current(),
+            fatal: fatal.clone(),
+        };
+        Peers::new(own, identity.cluster_id.clone(), context)
+    });
+    let own = identity.own;
+    let executor = Arc::new(TokioExecutor(state.clone()));
+    let resources = Arc::new(Resources {
+        own,
+        runtime: Runtime { executor, clock },
+        engine: stores.engine.clone(),
+        log: stores.log.clone(),
+        replicas,
+        disk_space,
+        snapshots,
+        recorder: metrics.clone(),
+        fatal,
+        batches: BatchSizes::default(),
+    });
+    let is_engine_damaged = dir.as_ref().is_some_and(|dir| noted_damage(&dir.engine()).is_some());
+    let options = LoopOptions {
+        consensus: config.consensus(),
+        batch_bytes_max: config.memory_plan().log_buffers,
+        flush_every: FLUSH_EVERY,
+        is_engine_damaged,
+    };
+    let outbound: Arc<dyn Outbound> = match &peers {
+        Some(peers) => peers.clone(),
+        None => Arc::new(NoPeers),
+    };
+    let (connected, handles) = connect(&resources, &options, outbound);
+    let (threads, flusher) = loops::start_all(connected, &resources).map_err(refused)?;
+    let replication =
+        Replication { state, peers, resources, handles, threads, flusher, is_engine_damaged };
+    Ok((replication, snapshot_orders))
+}
+
+/// Creates the parts that serve requests, and combines all parts into a node. Its replicas, listeners and tasks do not run yet.
+pub(super) fn assemble_node(
+    storage: OpenStorage,
+    replication: Replication,
+    identity: &NodeIdentity,
+    address: String,
+) -> Node {
+    let catalog = Arc::new(Catalog::new(&catalog_nodes(identity)));
+    let clock: Arc<dyn Clock> = storage.time.clone();
+    let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
+    let feeds = Arc::<FeedProgress>::default();
+    let service = create_service(&storage, &replication, &catalog, &liveness, &feeds);
+    let OpenStorage { config, time, incarnation, metrics, stores, dir, .. } = storage;
+    let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
+    let own = identity.own;
+    let inner = Arc::new(Inner {
+        own,
+        record: NodeRecord {
+            id: own,
+            address,
+            zone: config.zone.clone().unwrap_or_default(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            incarnation,
+        },
+        dir,
+        state,
+        clock,
+        time,
+        engine: stores.engine,
+        log: stores.log,
+        replicas: resources.replicas.clone(),
+        lifecycle: service.lifecycle.clone(),
+        metrics,
+        request_ids: RequestIds::new(incarnation, random()),
+        slow_log: SlowLog::new(own.0, config.slow_request),
+        background_requests: AtomicU64::new(0),
+        peers,
+        liveness,
+        catalog,
+        admission: service.admission.clone(),
+        feeds,
+        verify: Verify::new(config.scrub_rate.bytes(), handles.views.clone()),
+        regions: service.regions.clone(),
+        loops: handles,
+        snapshots: ReceivedSnapshots::new(resources.snapshots.clone()),
+        disk_pace: DiskPace::new(stores.syncs),
+        disk_space: resources.disk_space.clone(),
+        old_engine: stores.old_engine,
+        damage_found: service.damage_found.clone(),
+        _scratch: stores.scratch,
+        service,
+        config,
+    });
+    Node {
+        inner,
+        resources,
+        threads,
+        flusher,
+        tasks: Vec::new(),
+        listening: None,
+        admin: None,
+        http: None,
+    }
+}
+
+/// Creates the service for items and streams, with its replica lifecycle, router and admission control.
+fn create_service(
+    storage: &OpenStorage,
+    replication: &Replication,
+    catalog: &Arc<Catalog>,
+    liveness: &Arc<NodeLiveness>,
+    feeds: &Arc<FeedProgress>,
+) -> Arc<Service> {
+    let OpenStorage { config, time, metrics, stores, .. } = storage;
+    let Replication { state, peers, resources, handles, .. } = replication;
+    let Resources { replicas, disk_space, runtime: Runtime { clock, .. }, .. } = resources.as_ref();
+    let own = resources.own;
+    let regions = Arc::<OtherRegions>::default();
+    let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
+    let known_items = KnownItems::new(known_bytes, [random(), random()]);
+    let tables = catalog.tables.clone();
+    // Another table may soon have the name of a removed one.
+    let on_removal = move |spec: &PartitionSpec| tables.remove(&spec.table_name);
+    let lifecycle = Arc::new(Lifecycle::new(resources.clone(), handles, known_items, on_removal));
+    let router = Arc::new(Router {
+        own,
+        replicas: replicas.clone(),
+        tables: catalog.tables.clone(),
+        peers: peers.clone(),
+        liveness: liveness.clone(),
+        clock: clock.clone(),
+        metrics: metrics.clone(),
+        state: RoutingState::default(),
+    });
+    let admission = Arc::new(Admission::new(
+        config,
+        AdmissionContext {
+            own,
+            state: state.clone(),
+            replicas: replicas.clone(),
+            disk_space: disk_space.clone(),
+            feeds: feeds.clone(),
+            peers: peers.clone(),
+            metrics: metrics.clone(),
+        },
+    ));
+    let damage_found = Arc::<Notify>::default();
+    Arc::new(Service {
+        own,
+        config: config.clone(),
+        clock: clock.clone(),
+        time: time.clone(),
+        engine: stores.engine.clone(),
+        replicas: replicas.clone(),
+        lifecycle,
+        disk_space: disk_space.clone(),
+        catalog: catalog.clone(),
+        regions,
+        router,
+        admission,
+        metrics: metrics.clone(),
+        damage_found,
+    })
+}
+
+/// The nodes with replicas of the catalog, in order of their rank.
+fn catalog_nodes(identity: &NodeIdentity) -> Vec<NodeId> {
+    identity.catalog.iter().map(|member| NodeId(member.node_id)).collect()
+}
+
+/// The error for an engine that cannot be read. A damaged file is recorded for the next start.
+fn damaged(error: Error, engine: &dyn Engine, have_others_data: bool) -> StartError {
+    let is_noted = matches!(error, Error::Corruption { .. })
+        && matches!(engine.find_damage(), Ok(Some(_)))
+        && have_others_data;
+    if is_noted {
+        refused(format!(
+            "{error}. Start the node again: it then gets its data from the other nodes"
+        ))
+    } else {
+        refused(error)
+    }
+}
