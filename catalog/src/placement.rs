@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_answer_is_taken_only_in_need() {
+    fn an_unresponsive_node_is_chosen_last() {
         let with_dead = |dead: u64| {
             let mut all = nodes(&["a", "a", "a", "b"]);
             all.iter_mut().for_each(|node| node.answers = node.node.0 < dead);

@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn regions_come_to_one_list_whoever_has_heard_of_what() {
+    fn region_lists_converge_in_any_message_order() {
         let eu = RegionsRecord::only("eu", 7);
         assert_eq!(eu.for_partitions(), None);
         let with_us = eu.with_new("us", 100);
@@ -268,7 +268,7 @@ mod tests {
         let at_us = us.with("us", ReplicaStatus::Active);
         let both = [at_eu.merged_with(&at_us.replicas), at_us.merged_with(&at_eu.replicas)];
         assert_eq!(both[0].replicas, both[1].replicas);
-        assert_eq!(both[0].merged_with(&eu.replicas), both[0], "what is old changes nothing");
+        assert_eq!(both[0].merged_with(&eu.replicas), both[0], "an older list changes nothing");
         let regions = both[1].for_partitions().expect("others");
         let epochs: Vec<_> = regions.others.iter().map(|it| (it.epoch, it.is_new)).collect();
         assert_eq!((epochs, regions.is_new), (vec![(200, true), (100, false)], false));
@@ -282,7 +282,7 @@ mod tests {
     fn a_region_that_was_left_can_be_entered_again() {
         let two = RegionsRecord::only("eu", 7).with_new("us", 100);
         let leaving = two.with("us", ReplicaStatus::Deleting);
-        assert!(leaving.for_partitions().is_some(), "what it has written may still come");
+        assert!(leaving.for_partitions().is_some(), "its writes may still arrive");
         let left = leaving.without("us");
         assert_eq!((left.describe().len(), left.for_partitions()), (0, None));
         let again = left.with_new("us", 100);

@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_times_that_come_back() {
+    fn stream_labels_round_trip() {
         assert_eq!(label(0), "1970-01-01T00:00:00.000");
         assert_eq!(label(1_772_366_645_007), "2026-03-01T12:04:05.007");
         for ms in [0, 7, 1_709_164_800_000, 1_772_366_645_007, 4_102_444_799_999] {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn of_streams_at_most_the_last_goes_on_and_old_ones_are_forgotten() {
+    fn only_the_last_stream_is_enabled_and_old_ones_are_dropped() {
         let none = SettingsRecord::default();
         assert!(!none.is_pending() && none.stream().is_none());
         let on = none.with_stream(StreamView::KeysOnly, 100, 50);
@@ -264,7 +264,10 @@ mod tests {
         assert_eq!(again.streams.iter().map(|it| it.begun_ms).collect::<Vec<_>>(), [100, 101]);
         let later = again.without_stream(120).with_stream(StreamView::NewImage, 165, 50);
         assert_eq!(later.streams.iter().map(|it| it.begun_ms).collect::<Vec<_>>(), [101, 165]);
-        let told = later.for_partitions();
-        assert_eq!(told.streams.iter().map(|it| it.is_on).collect::<Vec<_>>(), [false, true]);
+        let for_partitions = later.for_partitions();
+        assert_eq!(
+            for_partitions.streams.iter().map(|it| it.is_on).collect::<Vec<_>>(),
+            [false, true]
+        );
     }
 }

@@ -32,7 +32,7 @@ use stator_storage::engine::Engine;
 use crate::clock::Clock;
 
 /// Minimum time between two measurements of the free space, in nanoseconds.
-const LOOK_EVERY_NS: u64 = 200_000_000;
+const MEASURE_EVERY_NS: u64 = 200_000_000;
 /// Merges need less space than this. If more is free, there is no need to ask the engine how much they need.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
 /// An engine failure within this time after the disk was short counts as caused by the disk, in nanoseconds.
@@ -70,7 +70,7 @@ pub struct DiskSpace {
     /// How much space these merges need.
     merged_bytes: AtomicU64,
     /// Set by an engine failure, until a file of `min_free` bytes can be allocated.
-    is_doubted: AtomicBool,
+    needs_quota_check: AtomicBool,
     /// Allocates a file of this size.
     allocate: fn(&Path, u64) -> io::Result<()>,
     /// Whether the spare file exists, or could not be created.
@@ -95,7 +95,7 @@ impl DiskSpace {
             free: AtomicU64::new(u64::MAX),
             engine: None,
             merged_bytes: AtomicU64::new(0),
-            is_doubted: AtomicBool::new(false),
+            needs_quota_check: AtomicBool::new(false),
             allocate,
             has_spare: AtomicBool::new(false),
             is_waited_for: AtomicBool::new(false),
@@ -215,7 +215,7 @@ impl DiskSpace {
 
     /// Call this after an engine failure. The next check measures the free space again, and also tests for a quota.
     pub fn look_again(&self) {
-        self.is_doubted.store(true, Ordering::Relaxed);
+        self.needs_quota_check.store(true, Ordering::Relaxed);
         self.looked_ns.store(0, Ordering::Relaxed);
     }
 
@@ -251,7 +251,7 @@ impl DiskSpace {
     }
 
     /// Tests whether a file of `min_free` bytes can be allocated.
-    fn takes_reserve(&self, dir: &Path) -> bool {
+    fn can_allocate_min_free(&self, dir: &Path) -> bool {
         let path = dir.join(TRIAL);
         let allocated = (self.allocate)(&path, self.min_free);
         let _ = fs::remove_file(&path);
@@ -259,7 +259,7 @@ impl DiskSpace {
         let is_full = allocated.is_err_and(|error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
         });
-        self.is_doubted.store(is_full, Ordering::Relaxed);
+        self.needs_quota_check.store(is_full, Ordering::Relaxed);
         !is_full
     }
 
@@ -268,7 +268,7 @@ impl DiskSpace {
         let dir = self.dir.as_ref()?;
         let now_ns = self.clock.monotonic_ns();
         let looked_ns = self.looked_ns.load(Ordering::Relaxed);
-        if (looked_ns == 0 || now_ns >= looked_ns + LOOK_EVERY_NS)
+        if (looked_ns == 0 || now_ns >= looked_ns + MEASURE_EVERY_NS)
             && self
                 .looked_ns
                 .compare_exchange(looked_ns, now_ns, Ordering::Relaxed, Ordering::Relaxed)
@@ -276,8 +276,8 @@ impl DiskSpace {
             && let Ok(free) = (self.free_bytes)(dir)
         {
             let is_refused = free >= self.min_free
-                && self.is_doubted.load(Ordering::Relaxed)
-                && !self.takes_reserve(dir);
+                && self.needs_quota_check.load(Ordering::Relaxed)
+                && !self.can_allocate_min_free(dir);
             let free = if is_refused { 0 } else { free };
             self.free.store(free, Ordering::Relaxed);
             let engine = self.engine.as_ref().filter(|_| self.is_tight());
@@ -345,18 +345,18 @@ mod tests {
         assert_eq!(length(), None);
         some.spend_spare();
         some.keep_spare();
-        assert!(room(8 << 20).spend_spare(), "of a former life");
+        assert!(room(8 << 20).spend_spare(), "the file is from an earlier run");
     }
 
     #[test]
-    fn a_quota_counts_once_an_engine_has_met_it() {
+    fn a_quota_is_detected_after_an_engine_failure() {
         let dir = tempfile::tempdir().expect("a directory");
         let room = |allocate| DiskSpace {
             allocate,
             ..DiskSpace::new(Some(dir.path().to_owned()), 1 << 20, Arc::new(RealClock))
         };
         let mut limited = room(|_, _| Err(rustix::io::Errno::DQUOT.into()));
-        assert!(limited.is_ample(), "nobody has asked");
+        assert!(limited.is_ample(), "the quota is not tested yet");
         limited.look_again();
         assert!(!limited.is_ample() && limited.is_scarce());
         assert_eq!(limited.full(), Some(Full::Disk));
@@ -371,26 +371,26 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_of_a_full_log_as_of_a_full_disk() {
+    fn a_full_log_is_reported_to_peers_like_a_full_disk() {
         let room =
             |min_free| DiskSpace::new(Some(std::env::temp_dir()), min_free, Arc::new(RealClock));
         let scarce = room(u64::MAX / 2);
         assert_eq!(scarce.full(), Some(Full::Disk));
         scarce.note_log_full(true);
-        assert_eq!(scarce.full(), Some(Full::Log), "that is the worse");
+        assert_eq!(scarce.full(), Some(Full::Log), "a full log takes precedence");
         let ample = room(0);
         assert_eq!(ample.full(), None);
         ample.note_log_full(true);
         ample.note_log_full(true);
         ample.note_log_full(false);
-        assert_eq!(ample.full(), Some(Full::Log), "another host waits on");
+        assert_eq!(ample.full(), Some(Full::Log), "another host is still waiting");
         assert!(ample.refusal().is_none());
         ample.note_log_full(false);
         assert_eq!(ample.full(), None);
     }
 
     #[test]
-    fn what_keeps_nothing_on_disk_needs_no_room() {
+    fn an_in_memory_node_needs_no_disk_space() {
         let room = DiskSpace::new(None, u64::MAX, Arc::new(RealClock));
         room.keep_spare();
         assert!(room.is_ample() && !room.is_scarce() && room.refusal().is_none());

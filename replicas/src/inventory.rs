@@ -79,7 +79,8 @@ impl Inventory {
     }
 }
 
-/// What a replica starts from whose engine is rebuilt: its votes and entries count (R8), and it has data only if its log begins behind the made-up first entry (R14).
+/// The start state of a replica whose engine is rebuilt. It keeps its votes and entries (R8). It has data only if its log starts right
+/// after the artificial first entry (R14).
 #[must_use]
 pub fn recovered_without_data(known: &GroupRecovery) -> Recovered {
     let mark = (known.mark.index, known.mark.term);

@@ -44,7 +44,7 @@ struct State<T> {
 }
 
 impl<T> State<T> {
-    /// Wakes a consumer that is a task. Returns whether to ring the bell, for one that is a thread.
+    /// Wakes the consumer if it is a task. Returns whether the caller must wake a consumer thread.
     fn wake(&mut self) -> bool {
         if let Some(waker) = self.waker.take() {
             waker.wake();

@@ -1,4 +1,4 @@
-//! What several tests of this crate need.
+//! Helpers for the tests of this crate.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Conversions between the catalog's records and what nodes, and clusters, say to each other.
+//! Converts between the catalog's records and the messages of nodes and clusters.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::catalog::records::{PartitionRecord, TableRecord};
 use crate::catalog::regions::ReplicaRecord;
 use crate::catalog::settings::SettingsRecord;
 
-/// The replica of a partition that a node is to make.
+/// Describes a replica for the node that must create it.
 pub(crate) fn to_replica_spec(
     table: &TableRecord,
     partition: &PartitionRecord,
@@ -44,7 +44,7 @@ pub(crate) fn to_replica_spec(
     }
 }
 
-/// The table, as far as the spec tells, and the partition of a replica that is to be made. The error says what the spec lacks.
+/// Reads a partial table record and the partition from a replica's description. The error names the missing field.
 pub(crate) fn from_replica_spec(
     spec: wire::ReplicaSpec,
 ) -> Result<(TableRecord, PartitionRecord), String> {
@@ -82,7 +82,7 @@ pub(crate) fn from_replica_spec(
     Ok((table, partition))
 }
 
-/// What a table's partitions are to take up.
+/// Encodes the settings that a table's partitions must apply.
 pub(crate) fn to_table_settings(settings: &TableSettings) -> wire::TableSettings {
     let streams = settings.streams.iter().map(|stream| wire::TableStream {
         label: stream.label,
@@ -106,9 +106,9 @@ fn to_table_index(index: &TableIndex) -> wire::TableIndex {
     wire::TableIndex { index: Some(index.index.clone().into()), epoch: index.epoch }
 }
 
-fn from_table_index(told: &wire::TableIndex) -> Option<TableIndex> {
-    let index = GlobalIndex::try_from(told.index.clone()?).ok()?;
-    Some(TableIndex { index, epoch: told.epoch })
+fn from_table_index(received: &wire::TableIndex) -> Option<TableIndex> {
+    let index = GlobalIndex::try_from(received.index.clone()?).ok()?;
+    Some(TableIndex { index, epoch: received.epoch })
 }
 
 fn to_other_region(other: &OtherRegion) -> wire::OtherRegion {
@@ -123,12 +123,12 @@ fn from_regions(regions: &wire::TableRegions) -> Option<Regions> {
         Some(OtherRegion { name: name(&other.name)?, epoch, is_new })
     };
     let others = regions.others.iter().map(other).collect::<Option<Vec<_>>>()?;
-    let is_sound = (1..=OTHERS_MAX).contains(&others.len());
+    let is_valid = (1..=OTHERS_MAX).contains(&others.len());
     let (own, is_new) = (name(&regions.own)?, regions.is_new);
-    is_sound.then_some(Regions { own, is_new, others })
+    is_valid.then_some(Regions { own, is_new, others })
 }
 
-/// The same from another node. `None` if it says what this one does not know.
+/// Decodes settings from another node. `None` if they contain an unknown value.
 pub(crate) fn from_table_settings(settings: &wire::TableSettings) -> Option<TableSettings> {
     let is_name =
         |name: &String| (1..=KEY_ATTRIBUTE_NAME_BYTES_MAX).contains(&name.chars().count());
@@ -151,39 +151,40 @@ pub(crate) fn from_table_settings(settings: &wire::TableSettings) -> Option<Tabl
     })
 }
 
-/// The lines of a table's list, as one region tells another.
+/// Encodes the list of a table's regions for another region.
 pub(crate) fn replicas_to_wire(
     replicas: &BTreeMap<String, ReplicaRecord>,
 ) -> Vec<v1::TableReplica> {
-    let line = |(name, replica): (&String, &ReplicaRecord)| v1::TableReplica {
+    let entry = |(name, replica): (&String, &ReplicaRecord)| v1::TableReplica {
         region_name: name.clone(),
         status: v1::ReplicaStatus::from(replica.status).into(),
         version: replica.version,
         since_ms: replica.since_ms,
         is_gone: replica.is_gone,
     };
-    replicas.iter().map(line).collect()
+    replicas.iter().map(entry).collect()
 }
 
-/// The same as it comes from another region. `None` if it says what this one does not know.
+/// Decodes the list from another region. `None` if it is invalid or contains an unknown value.
 pub(crate) fn replicas_from_wire(
     replicas: &[v1::TableReplica],
 ) -> Option<BTreeMap<String, ReplicaRecord>> {
-    let line = |told: &v1::TableReplica| {
-        let is_name = stator_model::api::regions::is_region_name(&told.region_name);
-        // Whoever took a version without one after it could not change the line any more.
-        let is_sound = is_name && told.version < u64::MAX / 2 && told.since_ms < u64::MAX / 2;
-        let (version, status) = (told.version, replica_status(told.status)?);
-        let (since_ms, is_gone) = (told.since_ms, told.is_gone);
+    let entry = |received: &v1::TableReplica| {
+        let is_name = stator_model::api::regions::is_region_name(&received.region_name);
+        // Refuse huge values: an entry whose version cannot be incremented could never change again.
+        let is_valid =
+            is_name && received.version < u64::MAX / 2 && received.since_ms < u64::MAX / 2;
+        let (version, status) = (received.version, replica_status(received.status)?);
+        let (since_ms, is_gone) = (received.since_ms, received.is_gone);
         let replica = ReplicaRecord { version, status, since_ms, is_gone };
-        is_sound.then(|| (told.region_name.clone(), replica))
+        is_valid.then(|| (received.region_name.clone(), replica))
     };
-    // As many as a list ever has are gone, but for a few.
+    // The limit includes the entries of removed regions, which stay in the list.
     let are_few = replicas.len() <= REPLICAS_MAX;
-    are_few.then(|| replicas.iter().map(line).collect::<Option<_>>()).flatten()
+    are_few.then(|| replicas.iter().map(entry).collect::<Option<_>>()).flatten()
 }
 
-/// Lines of the list of a table's regions, at most.
+/// The maximum number of entries in the list of a table's regions.
 const REPLICAS_MAX: usize = 64;
 
 #[cfg(test)]
@@ -192,7 +193,7 @@ mod tests {
     use crate::catalog::regions::RegionsRecord;
 
     #[test]
-    fn the_regions_of_a_table_come_back() {
+    fn the_regions_of_a_table_round_trip() {
         let replicas = RegionsRecord::only("eu", 7).with_new("us", 100).replicas;
         assert_eq!(replicas_from_wire(&replicas_to_wire(&replicas)).as_ref(), Some(&replicas));
         let strange = v1::TableReplica {

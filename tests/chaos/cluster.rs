@@ -17,14 +17,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use stator_test_support::process::{PATIENCE, http_get, program, signal};
+use stator_test_support::relay::{Relay, Way};
+use stator_test_support::small_disk::SmallDisk;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-use stator_test_support::process::{PATIENCE, http_get, program, signal};
-use stator_test_support::relay::{Relay, Way};
-use stator_test_support::small_disk::SmallDisk;
 
 /// Texts that no node may log, whatever the faults are. The last two are alarms of the background verification.
 const NEVER: [&str; 3] =
@@ -192,7 +191,7 @@ impl Cluster {
         if self.nodes[node].process.is_some() {
             return;
         }
-        self.suffer(node, |_| {});
+        self.set_faults(node, |_| {});
         let log = OpenOptions::new().create(true).append(true).open(self.file(node, ".log"));
         let of = &self.nodes[node];
         let peers: Vec<_> =
@@ -210,9 +209,9 @@ impl Cluster {
         let mut command = Command::from(command);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.expect("a log"));
         let mut child = command.kill_on_drop(true).spawn().expect("the program starts");
-        let told = child.stdout.take().expect("a pipe");
+        let stdout = child.stdout.take().expect("a pipe");
         let output_task =
-            tokio::spawn(read_output(told, of.at.clone(), of.admin.clone(), of.is_ready.clone()));
+            tokio::spawn(read_output(stdout, of.at.clone(), of.admin.clone(), of.is_ready.clone()));
         let may_refuse = self.nodes[node].faults.disk_full || !more.is_empty();
         self.nodes[node].process = Some(Process { child, may_refuse, output_task });
     }
@@ -355,7 +354,7 @@ impl Cluster {
     }
 
     /// Changes the simulated faults of a node.
-    pub(crate) fn suffer(&mut self, node: usize, change: impl FnOnce(&mut NodeFaults)) {
+    pub(crate) fn set_faults(&mut self, node: usize, change: impl FnOnce(&mut NodeFaults)) {
         change(&mut self.nodes[node].faults);
         let NodeFaults { sync_delay_ms, disk_full, wall_clock_offset_ms } = self.nodes[node].faults;
         let text = format!(
@@ -369,12 +368,12 @@ impl Cluster {
 
 /// Reads from a node's output where it listens, and when it is ready.
 async fn read_output(
-    told: ChildStdout,
+    stdout: ChildStdout,
     at: watch::Sender<Option<SocketAddr>>,
     admin: watch::Sender<String>,
     is_ready: watch::Sender<bool>,
 ) {
-    let mut lines = BufReader::new(told).lines();
+    let mut lines = BufReader::new(stdout).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         if let Some((_, address)) = line.split_once(" listens on http://") {
             at.send_replace(address.parse().ok());

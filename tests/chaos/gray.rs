@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use rustix::process::Signal;
 use stator::{Client, GrpcTransport, KeyType, RetryPolicy};
+use stator_test_support::process::PATIENCE;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
 use crate::replicas::verify;
-use stator_test_support::process::PATIENCE;
 
 const TABLE: &str = "register";
 /// How many reads a node gets at once.
@@ -89,8 +89,8 @@ impl Register {
     async fn leader(&self) -> Result<usize, String> {
         let deadline = Instant::now() + PATIENCE;
         loop {
-            let told = self.transport.describe_cluster().await;
-            let partitions = told.map(|told| told.partitions).unwrap_or_default();
+            let report = self.transport.describe_cluster().await;
+            let partitions = report.map(|report| report.partitions).unwrap_or_default();
             let own = partitions.iter().find(|partition| partition.table_name == TABLE);
             if let Some(leader) = own.and_then(|own| own.leader_node_id) {
                 return Ok(usize::try_from(leader).expect("small") - 1);
@@ -128,13 +128,15 @@ impl Register {
     }
 
     /// Reads from a node several times at once. All answers must have the newest value. Returns the number of answers.
-    async fn read_fresh(&self, client: &Client, who: &str) -> Result<usize, String> {
+    async fn read_fresh(&self, client: &Client, scenario: &str) -> Result<usize, String> {
         let answers = join_all((0..READS).map(|_| read(client))).await;
         let mut answered = 0;
         for value in answers.into_iter().filter_map(Result::ok) {
             if value != Some(self.value) {
                 let newest = self.value;
-                return Err(format!("{who} answered {value:?}, and {newest} was acknowledged"));
+                return Err(format!(
+                    "{scenario} answered {value:?}, and {newest} was acknowledged"
+                ));
             }
             answered += 1;
         }
@@ -159,7 +161,7 @@ impl Register {
 /// itself.
 pub(crate) async fn a_follower_without_its_leader(dir: &Path) -> Result<(), String> {
     let mut register = Register::start(dir).await?;
-    let mut told = String::new();
+    let mut report = String::new();
     for _ in 0..ATTEMPTS {
         let leader = register.leader().await?;
         let follower = (leader + 1) % 3;
@@ -176,11 +178,11 @@ pub(crate) async fn a_follower_without_its_leader(dir: &Path) -> Result<(), Stri
         verify(dir, &register.cluster.endpoints(), 1)?;
         match disturbed? {
             None if register.cluster.elections() == elections => return Ok(()),
-            None => "there was an election".clone_into(&mut told),
-            Some(what) => told = what,
+            None => "there was an election".clone_into(&mut report),
+            Some(what) => report = what,
         }
     }
-    Err(format!("a healthy leader was disturbed {ATTEMPTS} times in a row: {told}"))
+    Err(format!("a healthy leader was disturbed {ATTEMPTS} times in a row: {report}"))
 }
 
 /// Writes through the leader for a while. Returns the reason if a write failed or the leadership changed.
@@ -260,7 +262,7 @@ pub(crate) async fn a_leader_with_a_slow_disk(dir: &Path) -> Result<(), String> 
     let mut register = Register::start(dir).await?;
     let leader = register.leader().await?;
     let delay_ms = u64::try_from(SLOW.as_millis()).expect("small");
-    register.cluster.suffer(leader, |faults| faults.sync_delay_ms = delay_ms);
+    register.cluster.set_faults(leader, |faults| faults.sync_delay_ms = delay_ms);
     register.write_until(leader, false).await?;
     let mut took = Vec::new();
     for _ in 0..9 {
@@ -270,13 +272,13 @@ pub(crate) async fn a_leader_with_a_slow_disk(dir: &Path) -> Result<(), String> 
     if took[4] > SLOW / 2 {
         return Err(format!("writes are not quick again: {took:?}"));
     }
-    let told = register.transport.describe_cluster().await.map_err(|error| error.to_string())?;
-    let slow = (0..).zip(&told.nodes).filter(|(_, node)| node.slow_disk);
+    let report = register.transport.describe_cluster().await.map_err(|error| error.to_string())?;
+    let slow = (0..).zip(&report.nodes).filter(|(_, node)| node.slow_disk);
     let slow: Vec<usize> = slow.map(|(place, _)| place).collect();
     if slow != [leader] {
-        return Err(format!("the nodes {slow:?} are said to be slow, and {leader} is"));
+        return Err(format!("the nodes {slow:?} are reported as slow, expected {leader}"));
     }
-    register.cluster.suffer(leader, |faults| faults.sync_delay_ms = 0);
+    register.cluster.set_faults(leader, |faults| faults.sync_delay_ms = 0);
     register.write_until(leader, true).await?;
     Ok(())
 }

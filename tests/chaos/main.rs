@@ -35,14 +35,14 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser as _;
-
-use crate::cluster::Cluster;
-use crate::options::Long;
-use crate::plan::Fault;
 use stator_test_support::keys;
 use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{self, Caller, Callers};
 use stator_test_support::workload::record;
+
+use crate::cluster::Cluster;
+use crate::options::Long;
+use crate::plan::Fault;
 
 const PARTITIONS: u32 = 4;
 /// The timeout of a call after the last fault.
@@ -158,21 +158,21 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
     let mut cluster = Cluster::start(dir, nodes).await?;
     let endpoints = cluster.endpoints();
     callers::create(&endpoints, PARTITIONS).await;
-    let book = CallLog::new();
-    let callers = Callers::start(&endpoints, seed, Duration::from_millis(20), &book);
-    let stood = match nemesis::carry_out(&mut cluster, &plan, &book, dir).await {
+    let call_log = CallLog::new();
+    let callers = Callers::start(&endpoints, seed, Duration::from_millis(20), &call_log);
+    let survived = match nemesis::carry_out(&mut cluster, &plan, &call_log, dir).await {
         Ok(()) => callers.are_served().await,
         Err(why) => Err(why),
     };
     callers.stop().await;
-    let served = match stood {
+    let served = match survived {
         Ok(()) => {
-            let last = Caller::new(0, &endpoints, CALL, &book);
+            let last = Caller::new(0, &endpoints, CALL, &call_log);
             last.finish(&keys::key_per_partition(PARTITIONS)).await
         }
         Err(why) => Err(why),
     };
-    let (records, wrong) = book.close();
+    let (records, wrong) = call_log.close();
     record::save(dir, &records).map_err(|error| error.to_string())?;
     served?;
     if let Some(what) = wrong.first() {
@@ -186,7 +186,7 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
     record::try_checker(&records)?;
     let uncertain = records.iter().filter(|record| record.returned_ns.is_none()).count();
     println!(
-        "  {} faults; {} calls of {items} items answered, {uncertain} of unknown fate; all replicas equal",
+        "  {} faults; {} calls of {items} items answered, {uncertain} with an unknown outcome; all replicas equal",
         plan.len(),
         records.len() - uncertain,
     );

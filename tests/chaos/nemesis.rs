@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::Serialize;
+use stator_test_support::workload::call_log::CallLog;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
 use crate::plan::{Fault, Kind};
-use stator_test_support::workload::call_log::CallLog;
 
 /// How long a restarted node may delay the next one in a rolling restart. Other faults may keep it from becoming ready.
 const ROLL_PATIENCE: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ struct FaultRecord<'a> {
 pub(crate) async fn carry_out(
     cluster: &mut Cluster,
     plan: &[Fault],
-    book: &CallLog,
+    call_log: &CallLog,
     dir: &Path,
 ) -> Result<(), String> {
     let mut log = File::create(dir.join("faults.jsonl")).expect("a file");
@@ -52,12 +52,12 @@ pub(crate) async fn carry_out(
     for (at_ms, step, fault) in steps {
         let due = begun + Duration::from_millis(at_ms);
         sleep_until(due).await;
-        let from_ns = book.now_ns();
+        let from_ns = call_log.now_ns();
         match step {
             Step::Begins => begin(cluster, fault).await?,
             Step::Ends => end(cluster, fault).await,
         }
-        let done = FaultRecord { from_ns, to_ns: book.now_ns(), step, fault };
+        let done = FaultRecord { from_ns, to_ns: call_log.now_ns(), step, fault };
         let line = serde_json::to_string(&done).expect("plain data");
         writeln!(log, "{line}").expect("written");
         cluster.check_nodes().await?;
@@ -92,11 +92,11 @@ async fn begin(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
         }
         Kind::SlowDisk => {
             let delay_ms = fault.amount_ms.unsigned_abs();
-            cluster.suffer(node, |faults| faults.sync_delay_ms = delay_ms);
+            cluster.set_faults(node, |faults| faults.sync_delay_ms = delay_ms);
         }
-        Kind::FullDisk => cluster.suffer(node, |faults| faults.disk_full = true),
+        Kind::FullDisk => cluster.set_faults(node, |faults| faults.disk_full = true),
         Kind::Clock => {
-            cluster.suffer(node, |faults| faults.wall_clock_offset_ms = fault.amount_ms);
+            cluster.set_faults(node, |faults| faults.wall_clock_offset_ms = fault.amount_ms);
         }
         Kind::Cut | Kind::OneWay | Kind::Isolate | Kind::Mute | Kind::Deaf => {
             for (from, to) in directions(cluster.len(), fault) {
@@ -114,16 +114,16 @@ async fn end(cluster: &mut Cluster, fault: &Fault) {
         Kind::KillAll => (0..cluster.len()).for_each(|node| cluster.run(node)),
         Kind::Pause => cluster.signal(node, Signal::CONT),
         Kind::Roll => {}
-        Kind::SlowDisk => cluster.suffer(node, |faults| faults.sync_delay_ms = 0),
+        Kind::SlowDisk => cluster.set_faults(node, |faults| faults.sync_delay_ms = 0),
         Kind::FullDisk | Kind::Rebuild => {
-            cluster.suffer(node, |faults| faults.disk_full = false);
+            cluster.set_faults(node, |faults| faults.disk_full = false);
             // A node that could not start, or will soon notice that it cannot, is restarted.
             if cluster.may_end(node) {
                 cluster.kill(node).await;
             }
             cluster.run(node);
         }
-        Kind::Clock => cluster.suffer(node, |faults| faults.wall_clock_offset_ms = 0),
+        Kind::Clock => cluster.set_faults(node, |faults| faults.wall_clock_offset_ms = 0),
         Kind::Cut | Kind::OneWay | Kind::Isolate | Kind::Mute | Kind::Deaf => {
             for (from, to) in directions(cluster.len(), fault) {
                 cluster.way(from, to).release();

@@ -99,15 +99,15 @@ impl Long {
 
 /// Reads a plan file. The default number of nodes is three if the plan uses no others, and five otherwise.
 fn read(file: &Path, nodes: Option<usize>) -> Result<(usize, Vec<Fault>), String> {
-    let told = |why: String| format!("{}: {why}", file.display());
-    let text = std::fs::read_to_string(file).map_err(|error| told(error.to_string()))?;
+    let with_path = |why: String| format!("{}: {why}", file.display());
+    let text = std::fs::read_to_string(file).map_err(|error| with_path(error.to_string()))?;
     let faults = text.lines().map(serde_json::from_str).collect::<Result<Vec<Fault>, _>>();
-    let faults = faults.map_err(|error| told(error.to_string()))?;
+    let faults = faults.map_err(|error| with_path(error.to_string()))?;
     let last = |fault: &Fault| fault.node.max(fault.other);
     let is_small = faults.iter().all(|fault| last(fault) < 3);
     let nodes = nodes.unwrap_or(if is_small { 3 } else { 5 });
     match faults.iter().find(|fault| last(fault) >= nodes) {
-        Some(fault) => Err(told(format!("there is no such node: {fault:?}"))),
+        Some(fault) => Err(with_path(format!("there is no such node: {fault:?}"))),
         None => Ok((nodes, faults)),
     }
 }

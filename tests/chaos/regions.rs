@@ -14,6 +14,9 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use stator::{Client, GlobalIndex, GrpcTransport, KeyType};
 use stator_sim::rng::Rng;
+use stator_test_support::process::{PATIENCE, finish, program};
+use stator_test_support::relay::Way;
+use stator_test_support::workload::call_log::CallLog;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -21,9 +24,6 @@ use crate::cluster::Cluster;
 use crate::nemesis;
 use crate::plan::{self, Fault, Kind};
 use crate::replicas::verify;
-use stator_test_support::process::{PATIENCE, finish, program};
-use stator_test_support::relay::Way;
-use stator_test_support::workload::call_log::CallLog;
 
 const TABLE: &str = "shared";
 const INDEX: &str = "by-writer";
@@ -153,8 +153,8 @@ impl Region {
         command.args(arguments).arg("--endpoints").arg(self.cluster.direct_endpoints().join(","));
         let ended = finish(command, "");
         let is_good = ended.code == Some(0);
-        let told = format!("{}: {}{}", self.name, ended.err, ended.out);
-        if is_good { Ok(told) } else { Err(told) }
+        let message = format!("{}: {}{}", self.name, ended.err, ended.out);
+        if is_good { Ok(message) } else { Err(message) }
     }
 
     /// Reads the values of all items.
@@ -169,19 +169,19 @@ impl Region {
 /// Creates a table in both regions, with an index in each.
 async fn create(regions: &[Region; 2], dir: &Path) -> Result<(), String> {
     let [eu, us] = regions;
-    let told = |error: stator::Error| error.to_string();
+    let message = |error: stator::Error| error.to_string();
     let by_writer = || GlobalIndex::new(INDEX, "writer", KeyType::S);
     let create = eu.client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
     let create = create.partitions(PARTITIONS).global_index(by_writer()).timeout(PATIENCE);
-    create.send().await.map_err(told)?;
-    eu.client.wait_until_active(TABLE).await.map_err(told)?;
+    create.send().await.map_err(message)?;
+    eu.client.wait_until_active(TABLE).await.map_err(message)?;
     let endpoint = format!("http://{}", us.cluster.endpoints()[0]);
     eu.run(dir, &["region", "add", us.name, &endpoint])?;
     eu.run(dir, &["table", "update", TABLE, "--add-region", us.name, "--wait"])?;
-    us.client.wait_until_active(TABLE).await.map_err(told)?;
+    us.client.wait_until_active(TABLE).await.map_err(message)?;
     let update = us.client.update_table().table_name(TABLE).add_global_index(by_writer());
-    update.timeout(PATIENCE).send().await.map_err(told)?;
-    us.client.wait_until_indexed(TABLE, INDEX).await.map_err(told)
+    update.timeout(PATIENCE).send().await.map_err(message)?;
+    us.client.wait_until_indexed(TABLE, INDEX).await.map_err(message)
 }
 
 /// Cuts two clusters off from each other at the planned times.
@@ -204,7 +204,7 @@ async fn wait_until_equal([one, other]: &[Region; 2]) -> Result<BTreeMap<String,
             return here;
         }
         if Instant::now() > deadline {
-            return Err(format!("they do not come to hold the same: {here:?} and {there:?}"));
+            return Err(format!("the regions do not converge: {here:?} and {there:?}"));
         }
         sleep(Duration::from_millis(100)).await;
     }
@@ -233,15 +233,15 @@ pub(crate) async fn round(seed: u64, plan: Plan, dir: &Path) -> Result<(), Strin
     let Plan { faults: [first, second], cuts } = plan;
     let ways = [0, 1].map(|at| regions[at].cluster.outside().clone());
     let cutting = cut(ways, cuts);
-    let book = CallLog::new();
+    let call_log = CallLog::new();
     let places = REGIONS.map(|name| dir.join(name));
     let [one, other] = &mut regions;
-    let (stood, also, ()) = tokio::join!(
-        nemesis::carry_out(&mut one.cluster, &first, &book, &places[0]),
-        nemesis::carry_out(&mut other.cluster, &second, &book, &places[1]),
+    let (survived, also, ()) = tokio::join!(
+        nemesis::carry_out(&mut one.cluster, &first, &call_log, &places[0]),
+        nemesis::carry_out(&mut other.cluster, &second, &call_log, &places[1]),
         cutting,
     );
-    stood.and(also)?;
+    survived.and(also)?;
     is_over.store(true, Ordering::Relaxed);
     let mut written = [Items::new(), Items::new()];
     for (items, writers) in written.iter_mut().zip(writers) {
@@ -256,7 +256,7 @@ pub(crate) async fn round(seed: u64, plan: Plan, dir: &Path) -> Result<(), Strin
         let left: Vec<&Left> = written.iter().filter_map(|items| items.get(&item)).collect();
         let is_untouched = value.is_none() && left.iter().all(|left| left.last.is_none());
         if !is_untouched && !left.iter().any(|left| left.may_be(&value)) {
-            lost.push(format!("item {item} is {value:?}, which {left:?} do not leave"));
+            lost.push(format!("item {item} is {value:?}, but the possible values are {left:?}"));
         }
     }
     if !lost.is_empty() {

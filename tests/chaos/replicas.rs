@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use serde_json::Value;
-
 use stator_test_support::process::{CommandResult, eventually, finish, program};
 
 /// The number of replicas of a partition.
@@ -15,7 +14,7 @@ const REPLICAS: usize = 3;
 /// # Errors
 /// The replicas differ, or could not be compared in time.
 pub(crate) fn verify(dir: &Path, endpoints: &[String], partitions: usize) -> Result<u64, String> {
-    let mut told = None;
+    let mut output = None;
     let is_over =
         |ended: &CommandResult| ended.code == Some(0) || ended.out.contains("\"different\"");
     // A replica that cannot be compared yet is still catching up.
@@ -23,13 +22,13 @@ pub(crate) fn verify(dir: &Path, endpoints: &[String], partitions: usize) -> Res
         let mut command = program(dir);
         command.args(["admin", "verify", "--output", "json", "--endpoints"]);
         command.arg(endpoints.join(","));
-        is_over(told.insert(finish(command, "")))
+        is_over(output.insert(finish(command, "")))
     });
-    let told = told.expect("it was asked");
-    if told.code != Some(0) {
-        return Err(format!("the replicas do not hold the same: {}{}", told.err, told.out));
+    let output = output.expect("the command has run");
+    if output.code != Some(0) {
+        return Err(format!("the replicas differ: {}{}", output.err, output.out));
     }
-    let compared = told.lines();
+    let compared = output.lines();
     let replicas = |of: &Value| of["replicas"].as_array().map_or(0, Vec::len);
     // The catalog has one partition more.
     if compared.len() != partitions + 1 || compared.iter().any(|of| replicas(of) != REPLICAS) {

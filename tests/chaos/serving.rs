@@ -15,13 +15,13 @@ use std::time::Duration;
 use rustix::process::Signal;
 use stator::{Client, GrpcTransport, KeyType, RetryPolicy};
 use stator_sim::rng::Rng;
+use stator_test_support::keys::key_per_partition;
+use stator_test_support::process::PATIENCE;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::PARTITIONS;
 use crate::cluster::Cluster;
 use crate::replicas::verify;
-use stator_test_support::keys::key_per_partition;
-use stator_test_support::process::PATIENCE;
 
 /// How long a node may take to serve again.
 const AGAIN: Duration = Duration::from_secs(30);
@@ -116,7 +116,7 @@ pub(crate) async fn run(run: Run, dir: &Path) -> Result<(), String> {
             break;
         }
         let written = load.written.load(Ordering::Relaxed);
-        do_harm(&mut cluster, step).await?;
+        inject_fault(&mut cluster, step).await?;
         let ended = Instant::now();
         let served = all_serve(&cluster, ended + AGAIN).await;
         let took = ended.elapsed();
@@ -134,7 +134,7 @@ pub(crate) async fn run(run: Run, dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-async fn do_harm(cluster: &mut Cluster, step: Step) -> Result<(), String> {
+async fn inject_fault(cluster: &mut Cluster, step: Step) -> Result<(), String> {
     let Step { harm, node, for_ms } = step;
     let time = Duration::from_millis(for_ms);
     let others = (0..NODES).filter(|other| *other != node);
@@ -211,10 +211,10 @@ async fn serves(endpoint: &str, node: usize, keys: &[String]) -> Result<(), Stri
         let get = client.get_item().table_name(TABLE).key("id", key.clone()).consistent_read(true);
         get.send().await.map_err(|error| format!("a read of {key}: {error}"))?;
     }
-    let told = timeout(Duration::from_secs(2), transport.describe_cluster()).await;
-    let told = told.map_err(|_| "it does not describe the cluster")?;
+    let description = timeout(Duration::from_secs(2), transport.describe_cluster()).await;
+    let description = description.map_err(|_| "it does not describe the cluster")?;
     let own = node as u64 + 1;
-    for partition in told.map_err(|error| error.to_string())?.partitions {
+    for partition in description.map_err(|error| error.to_string())?.partitions {
         let name = format!("partition {} of {}", partition.group, partition.table_name);
         if partition.leader_node_id.is_none() {
             return Err(format!("{name} has no leader"));

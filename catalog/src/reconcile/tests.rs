@@ -34,7 +34,7 @@ impl FaultyCluster {
     }
 
     fn answers(&self, node: NodeId) -> Result<(), String> {
-        if self.away == Some(node) { Err("it is away".to_owned()) } else { Ok(()) }
+        if self.away == Some(node) { Err("the node is down".to_owned()) } else { Ok(()) }
     }
 }
 
@@ -58,7 +58,7 @@ impl Records for &FaultyCluster {
 
     async fn free_name(&self, table: &TableRecord) -> Result<()> {
         let may_be_read = self.away.is_some() && !self.outlasted.load(Ordering::Relaxed);
-        assert!(!may_be_read, "who does not answer may lead the old table still");
+        assert!(!may_be_read, "an unresponsive node may still lead the old table");
         self.write(table.id, &self.freed)
     }
 
@@ -133,7 +133,7 @@ fn table(id: u32, status: TableStatus) -> TableRecord {
 }
 
 #[test]
-fn a_table_that_does_not_get_on_holds_up_no_other() {
+fn a_stuck_table_does_not_block_others() {
     use TableStatus::{Active, Creating, Deleting};
     let note = |id| (id, table(id, Deleting).partitions);
     let cluster = FaultyCluster {
@@ -153,11 +153,11 @@ fn a_table_that_does_not_get_on_holds_up_no_other() {
         Poll::Ready(finished) => Some(finished),
         Poll::Pending => None,
     });
-    let finished = finished.expect("several are asked at once").expect("finished");
+    let finished = finished.expect("nodes should be called concurrently").expect("finished");
     assert!(!finished, "there is more to do");
     assert_eq!(done(&cluster.activated), set(&[2]));
     assert_eq!(done(&cluster.freed), set(&[3, 4]));
-    assert_eq!(done(&cluster.forgotten), set(&[]), "a node has not let go of its replica");
+    assert_eq!(done(&cluster.forgotten), set(&[]), "a node has not removed its replica");
 }
 
 #[test]

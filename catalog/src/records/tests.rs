@@ -25,7 +25,7 @@ fn table() -> TableRecord {
 }
 
 #[test]
-fn a_table_survives_its_record() {
+fn a_table_record_round_trips() {
     assert_eq!(TableRecord::from_item(&table().to_item()), Ok(table()));
     let with_options = TableRecord { options: Some("{}".to_owned()), ..table() };
     assert_eq!(TableRecord::from_item(&with_options.to_item()), Ok(with_options));
@@ -54,7 +54,7 @@ fn the_largest_table_fits_into_its_record() {
 }
 
 #[test]
-fn a_node_survives_its_record() {
+fn a_node_record_round_trips() {
     let node = NodeRecord {
         id: NodeId(3),
         address: "127.0.0.1:7400".into(),
@@ -66,7 +66,7 @@ fn a_node_survives_its_record() {
 }
 
 #[test]
-fn a_record_that_lacks_something_is_refused_by_name() {
+fn the_error_names_the_missing_attribute_of_a_record() {
     for field in ["table_id", "status", "key_schema", "hash", "partitions"] {
         let mut item = table().to_item();
         item.remove(field);

@@ -70,7 +70,7 @@ impl Script for Fickle {
                 std::thread::sleep(ENGINE_PATIENCE);
             }
             memory.crash(memory.unflushed() as u64);
-            return Err(as_told());
+            return Err(injected_error());
         }
         let fails = self.next.lock().expect("no panic").take();
         match fails {
@@ -83,11 +83,15 @@ impl Script for Fickle {
         {
             then();
         }
-        fails.map_or(Ok(()), |_| Err(as_told()))
+        fails.map_or(Ok(()), |_| Err(injected_error()))
     }
 
     fn flush(&self, memory: &MemoryEngine) -> Result<()> {
-        if self.fails_flushes.load(Ordering::SeqCst) { Err(as_told()) } else { memory.flush() }
+        if self.fails_flushes.load(Ordering::SeqCst) {
+            Err(injected_error())
+        } else {
+            memory.flush()
+        }
     }
 
     fn reopen(&self, memory: &MemoryEngine) -> Result<()> {
@@ -106,12 +110,12 @@ impl Script for Fickle {
     }
 }
 
-fn as_told() -> Error {
-    Error::Engine("as it was told".into())
+fn injected_error() -> Error {
+    Error::Engine("injected failure".into())
 }
 
 /// An apply thread with one replica that has applied entry 10.
-struct Lab {
+struct Fixture {
     engine: Arc<Scripted<Fickle>>,
     log: Arc<Log>,
     disk: CrashDisk,
@@ -124,7 +128,7 @@ struct Lab {
     ends: Arc<Mutex<Vec<String>>>,
 }
 
-impl Lab {
+impl Fixture {
     fn start(comes_back: bool) -> Self {
         Self::start_with(comes_back, None)
     }
@@ -161,10 +165,10 @@ impl Lab {
         let (host, inbox) = mailbox(1000);
         let (apply, apply_inbox) = mailbox(usize::MAX);
         let ends = Arc::<Mutex<Vec<String>>>::default();
-        let told = ends.clone();
+        let reported = ends.clone();
         let replicas = Arc::new(Replicas::default());
         let views = Arc::new(Views::default());
-        let fatal: Fatal = Arc::new(move |why| told.lock().expect("no panic").push(why));
+        let fatal: Fatal = Arc::new(move |why| reported.lock().expect("no panic").push(why));
         let damage =
             Inspector::new(engine.clone(), replicas.clone(), room.clone(), fatal.clone(), None);
         let links = ApplyLinks {
@@ -198,9 +202,9 @@ impl Lab {
 
     /// Waits until the node is stopped, then ends the thread. Returns the reason.
     fn end(self) -> String {
-        eventually("it is given up", || !self.ends.lock().expect("no panic").is_empty());
+        eventually("it should give up", || !self.ends.lock().expect("no panic").is_empty());
         self.mailbox.0.close();
-        self.thread.join().expect("without a panic");
+        self.thread.join().expect("the thread should not panic");
         self.ends.lock().expect("no panic").remove(0)
     }
 
@@ -223,7 +227,7 @@ impl Lab {
                     Event::Applied { index, .. } if index == wanted => return,
                     Event::Applied { .. } => {}
                     Event::Stop { reason, .. } => panic!("it stopped: {reason}"),
-                    _ => panic!("something else was told"),
+                    _ => panic!("the host got an unexpected event"),
                 }
             }
         }
@@ -256,203 +260,209 @@ fn eventually(what: &str, is: impl Fn() -> bool) {
 
 #[test]
 fn a_replica_whose_removal_has_overtaken_it_is_not_added() {
-    let lab = Lab::start(true);
+    let fixture = Fixture::start(true);
     let is_there = || {
-        let (tell, told) = std::sync::mpsc::channel();
-        let act: Act = Box::new(move |applier| tell.send(applier.is_some()).expect("awaited"));
-        lab.mailbox.0.push(ApplyEvent::With { group: GROUP, act });
-        told.recv_timeout(PATIENCE).expect("told")
+        let (sender, reported) = std::sync::mpsc::channel();
+        let act: Act = Box::new(move |applier| {
+            sender.send(applier.is_some()).expect("the receiver should exist")
+        });
+        fixture.mailbox.0.push(ApplyEvent::With { group: GROUP, act });
+        reported.recv_timeout(PATIENCE).expect("a reply")
     };
     assert!(is_there());
-    lab.replicas.note_removed(GROUP);
-    lab.mailbox.0.push(ApplyEvent::Remove { group: GROUP, done: Box::new(|| ()) });
-    let applier = PartitionApplier::open(lab.engine.clone(), spec(2)).expect("opens");
+    fixture.replicas.note_removed(GROUP);
+    fixture.mailbox.0.push(ApplyEvent::Remove { group: GROUP, done: Box::new(|| ()) });
+    let applier = PartitionApplier::open(fixture.engine.clone(), spec(2)).expect("opens");
     let view = Arc::new(ReplicaView::default());
-    lab.mailbox.0.push(ApplyEvent::Add { group: GROUP, applier, applied: 10, view });
+    fixture.mailbox.0.push(ApplyEvent::Add { group: GROUP, applier, applied: 10, view });
     assert!(!is_there());
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }
 
 #[test]
-fn a_view_is_as_of_the_entry_that_asks_for_it() {
-    let mut lab = Lab::start(true);
+fn a_view_shows_the_data_at_the_entry_that_requests_it() {
+    let mut fixture = Fixture::start(true);
     let asks = |index| {
         let header = EntryHeader { term: TERM, asks_for_sums: true, ..EntryHeader::default() };
         Committed { index, term: TERM, data: seal(Vec::new(), &header, 0) }
     };
     let entries = vec![committed(11), asks(12), committed(13), asks(14), committed(15)];
-    lab.mailbox.apply([ApplyJob { group: GROUP, entries, is_awaited: true }]);
-    lab.await_applied(15);
-    let view = |index| lab.views.take(GROUP, index).map(|view| view.expect("it is whole").index());
+    fixture.mailbox.apply([ApplyJob { group: GROUP, entries, is_awaited: true }]);
+    fixture.await_applied(15);
+    let view = |index| {
+        fixture.views.take(GROUP, index).map(|view| view.expect("the data is complete").index())
+    };
     assert_eq!([11, 12, 13, 14, 15].map(view), [None, Some(12), None, Some(14), None]);
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }
 
 #[test]
-fn what_comes_together_is_one_batch_and_none_of_it_is_lost_with_that() {
+fn jobs_share_a_batch_and_survive_its_failure() {
     let other = GroupId(GROUP.0 + 1);
-    let lab = Lab::start(true);
+    let fixture = Fixture::start(true);
     let spec = Arc::new(PartitionSpec { group: other, table_id: 4, ..(*spec(2)).clone() });
     let mark = AppliedMark { index: 10, term: TERM, voters: vec![1, 2, 3] };
-    initialise(lab.engine.as_ref(), &spec, Some(&mark)).expect("begun");
-    let applier = PartitionApplier::open(lab.engine.clone(), spec).expect("opens");
+    initialise(fixture.engine.as_ref(), &spec, Some(&mark)).expect("begun");
+    let applier = PartitionApplier::open(fixture.engine.clone(), spec).expect("opens");
     let view = Arc::new(ReplicaView::default());
-    lab.mailbox.0.push(ApplyEvent::Add { group: other, applier, applied: 10, view });
+    fixture.mailbox.0.push(ApplyEvent::Add { group: other, applier, applied: 10, view });
     let mark = Mark { index: 10, term: TERM };
-    append(&lab.log, &[Record::Reset { group: other, mark }]);
+    append(&fixture.log, &[Record::Reset { group: other, mark }]);
     let empty = |index| {
         let header = EntryHeader { term: TERM, generation: 1, ..EntryHeader::default() };
         Committed { index, term: TERM, data: seal(Vec::new(), &header, 0) }
     };
     let applied = |group| {
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, reported) = std::sync::mpsc::channel();
         let act: Act = Box::new(move |applier| {
             let mark = applier.expect("here").mark().expect("sound");
-            tell.send(mark.index).expect("awaited");
+            sender.send(mark.index).expect("the receiver should exist");
         });
-        lab.mailbox.0.push(ApplyEvent::With { group, act });
-        told.recv_timeout(PATIENCE).expect("told")
+        fixture.mailbox.0.push(ApplyEvent::With { group, act });
+        reported.recv_timeout(PATIENCE).expect("a reply")
     };
     // Both entries are applied each time, whether or not the batch fails.
     for (index, fails) in [(11, None), (12, Some(Fails::Before)), (13, Some(Fails::After))] {
-        append(&lab.log, &[entry(index)]);
+        append(&fixture.log, &[entry(index)]);
         let Committed { term, data, .. } = empty(index);
         let its_entry = LogEntry { index, term, kind: 0, data };
-        append(&lab.log, &[Record::Entry { group: other, entry: its_entry }]);
-        let written = lab.engine.script.written.load(Ordering::SeqCst);
+        append(&fixture.log, &[Record::Entry { group: other, entry: its_entry }]);
+        let written = fixture.engine.script.written.load(Ordering::SeqCst);
         if let Some(fails) = fails {
-            lab.fail_next(fails);
+            fixture.fail_next(fails);
         }
-        lab.mailbox.apply([(GROUP, committed(index)), (other, empty(index))].map(
+        fixture.mailbox.apply([(GROUP, committed(index)), (other, empty(index))].map(
             |(group, committed)| ApplyJob { group, entries: vec![committed], is_awaited: true },
         ));
         assert_eq!([GROUP, other].map(applied), [index; 2]);
         if fails.is_none() {
-            assert_eq!(lab.engine.script.written.load(Ordering::SeqCst), written + 1);
+            assert_eq!(fixture.engine.script.written.load(Ordering::SeqCst), written + 1);
         }
     }
     // An entry that requests checksums is applied alone, after the staged entries are written: first an item with its replica's
     // record, then the other replica's record.
     let asks = EntryHeader { term: TERM, asks_for_sums: true, ..EntryHeader::default() };
     let asks = Committed { index: 14, term: TERM, data: seal(Vec::new(), &asks, 0) };
-    lab.mailbox.apply([(GROUP, committed(14)), (other, asks)].map(|(group, committed)| ApplyJob {
-        group,
-        entries: vec![committed],
-        is_awaited: true,
-    }));
+    fixture.mailbox.apply(
+        [(GROUP, committed(14)), (other, asks)].map(|(group, committed)| ApplyJob {
+            group,
+            entries: vec![committed],
+            is_awaited: true,
+        }),
+    );
     assert_eq!([GROUP, other].map(applied), [14; 2]);
-    let sizes = lab.engine.script.sizes.lock().expect("no panic").clone();
+    let sizes = fixture.engine.script.sizes.lock().expect("no panic").clone();
     assert_eq!(sizes[sizes.len() - 2..], [2, 1]);
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }
 
 #[test]
-fn a_thread_that_is_to_end_does_not_wait_for_its_engine() {
-    let lab = Lab::start(false);
-    lab.fail_next(Fails::Before);
-    lab.apply(11);
-    eventually("it is tried again and again", || lab.reopened() > 1);
-    lab.apply(12);
-    lab.mailbox.0.close();
-    eventually("it ends", || lab.thread.is_finished());
-    lab.thread.join().expect("without a panic");
-    assert_eq!(*lab.ends.lock().expect("no panic"), [""; 0]);
+fn a_stopping_applier_does_not_wait_for_a_failed_engine() {
+    let fixture = Fixture::start(false);
+    fixture.fail_next(Fails::Before);
+    fixture.apply(11);
+    eventually("it is tried again and again", || fixture.reopened() > 1);
+    fixture.apply(12);
+    fixture.mailbox.0.close();
+    eventually("it ends", || fixture.thread.is_finished());
+    fixture.thread.join().expect("the thread should not panic");
+    assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
 }
 
 /// No entries arrive, as with a log that stays full until the engine is flushed.
 #[test]
-fn an_engine_that_could_not_be_flushed_is_reopened_and_holds_what_it_held() {
-    let mut lab = Lab::start(true);
+fn an_engine_is_reopened_without_data_loss_after_a_failed_flush() {
+    let mut fixture = Fixture::start(true);
     for index in 11..=13 {
-        append(&lab.log, &[entry(index)]);
-        lab.apply(index);
-        lab.await_applied(index);
+        append(&fixture.log, &[entry(index)]);
+        fixture.apply(index);
+        fixture.await_applied(index);
     }
-    lab.engine.memory.crash(2);
-    lab.engine.script.fails_flushes.store(true, Ordering::SeqCst);
+    fixture.engine.memory.crash(2);
+    fixture.engine.script.fails_flushes.store(true, Ordering::SeqCst);
     let report =
-        |reopened| lab.mailbox.0.push(ApplyEvent::EngineFailed { reopened: Some(reopened) });
+        |reopened| fixture.mailbox.0.push(ApplyEvent::EngineFailed { reopened: Some(reopened) });
     report(0);
-    eventually("it is reopened", || lab.reopened() == 1);
+    eventually("it is reopened", || fixture.reopened() == 1);
     // The first report is from before the reopening. The second one is outdated, because the engine works again.
     report(0);
     report(1);
-    let (tell, told) = std::sync::mpsc::channel();
+    let (sender, reported) = std::sync::mpsc::channel();
     let act: Act = Box::new(move |applier| {
         let mark = applier.expect("here").mark().expect("sound");
-        tell.send(mark.index).expect("awaited");
+        sender.send(mark.index).expect("the receiver should exist");
     });
-    lab.mailbox.0.push(ApplyEvent::With { group: GROUP, act });
-    assert_eq!((told.recv_timeout(PATIENCE), lab.reopened()), (Ok(13), 1));
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    fixture.mailbox.0.push(ApplyEvent::With { group: GROUP, act });
+    assert_eq!((reported.recv_timeout(PATIENCE), fixture.reopened()), (Ok(13), 1));
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }
 
 #[test]
-fn an_engine_that_does_not_come_back_ends_the_node() {
-    let lab = Lab::start(false);
-    lab.fail_next(Fails::Before);
-    lab.apply(11);
-    lab.apply(12);
-    assert!(lab.end().contains("does not come back"));
+fn an_engine_that_cannot_be_reopened_stops_the_node() {
+    let fixture = Fixture::start(false);
+    fixture.fail_next(Fails::Before);
+    fixture.apply(11);
+    fixture.apply(12);
+    assert!(fixture.end().contains("does not come back"));
 }
 
 #[test]
 fn a_fault_of_the_log_ends_the_node_and_is_not_taken_for_one_of_the_engine() {
-    let mut lab = Lab::start(true);
-    lab.engine.flush().expect("flushed");
-    append(&lab.log, &[entry(11)]);
-    lab.apply(11);
-    lab.await_applied(11);
+    let mut fixture = Fixture::start(true);
+    fixture.engine.flush().expect("flushed");
+    append(&fixture.log, &[entry(11)]);
+    fixture.apply(11);
+    fixture.await_applied(11);
     // The engine loses the entry, and the log cannot be read.
     let (op, kind) = (FaultOp::Read, std::io::ErrorKind::Other);
-    lab.disk.fail(Fault { op, after: 0, times: u64::MAX, kind });
-    lab.engine.memory.fail_next_write(as_told(), 1);
-    lab.apply(12);
-    let engine = lab.engine.clone();
-    assert!(lab.end().contains("the log failed"));
+    fixture.disk.fail(Fault { op, after: 0, times: u64::MAX, kind });
+    fixture.engine.memory.fail_next_write(injected_error(), 1);
+    fixture.apply(12);
+    let engine = fixture.engine.clone();
+    assert!(fixture.end().contains("the log failed"));
     assert_eq!(engine.script.reopened.load(Ordering::SeqCst), 1);
 }
 
 #[test]
-fn a_batch_that_failed_is_there_or_not_and_is_applied_once() {
+fn a_failed_batch_is_applied_exactly_once() {
     for fails in [Fails::Before, Fails::After, Fails::Late] {
-        let mut lab = Lab::start(true);
-        lab.apply(11);
-        lab.await_applied(11);
-        lab.fail_next(fails);
-        lab.apply(12);
-        lab.await_applied(12);
-        lab.apply(13);
-        lab.await_applied(13);
-        assert_eq!(lab.reopened(), 1);
-        assert_eq!(*lab.ends.lock().expect("no panic"), [""; 0]);
-        lab.mailbox.0.close();
-        lab.thread.join().expect("without a panic");
+        let mut fixture = Fixture::start(true);
+        fixture.apply(11);
+        fixture.await_applied(11);
+        fixture.fail_next(fails);
+        fixture.apply(12);
+        fixture.await_applied(12);
+        fixture.apply(13);
+        fixture.await_applied(13);
+        assert_eq!(fixture.reopened(), 1);
+        assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
+        fixture.mailbox.0.close();
+        fixture.thread.join().expect("the thread should not panic");
     }
 }
 
 #[test]
 fn a_log_that_is_reset_to_a_snapshot_in_the_midst_of_a_replay_is_no_fault() {
-    let mut lab = Lab::start(true);
-    lab.engine.flush().expect("flushed");
+    let mut fixture = Fixture::start(true);
+    fixture.engine.flush().expect("flushed");
     for index in 11..=20 {
-        append(&lab.log, &[entry(index)]);
-        lab.apply(index);
-        lab.await_applied(index);
+        append(&fixture.log, &[entry(index)]);
+        fixture.apply(index);
+        fixture.await_applied(index);
     }
-    let log = lab.log.clone();
+    let log = fixture.log.clone();
     let mark = Mark { index: 30, term: TERM };
     let reset = move || append(&log, &[Record::Reset { group: GROUP, mark }]);
-    *lab.engine.script.then.lock().expect("no panic") = Some(Box::new(reset));
-    lab.engine.memory.fail_next_write(as_told(), 10);
-    lab.apply(21);
-    eventually("it is reset", || lab.log.mark(GROUP) == Some(mark));
+    *fixture.engine.script.then.lock().expect("no panic") = Some(Box::new(reset));
+    fixture.engine.memory.fail_next_write(injected_error(), 10);
+    fixture.apply(21);
+    eventually("it is reset", || fixture.log.mark(GROUP) == Some(mark));
     // The thread continues, and reports that the snapshot is missing.
-    lab.mailbox.install(InstallJob {
+    fixture.mailbox.install(InstallJob {
         group: GROUP,
         index: mark.index,
         term: mark.term,
@@ -460,9 +470,9 @@ fn a_log_that_is_reset_to_a_snapshot_in_the_midst_of_a_replay_is_no_fault() {
     });
     let mut events = Vec::new();
     while events.is_empty() {
-        lab.inbox.drain(&mut events, Some(PATIENCE));
+        fixture.inbox.drain(&mut events, Some(PATIENCE));
     }
     assert!(matches!(events[..], [Event::SnapshotLost { .. }]), "{}", events.len());
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }

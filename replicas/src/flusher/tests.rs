@@ -37,7 +37,7 @@ impl Script for Flushes {
 }
 
 /// A flusher, driven by its steps, and two replicas.
-struct Lab {
+struct Fixture {
     flusher: FlushLoop,
     engine: Arc<Scripted<Flushes>>,
     views: [Arc<ReplicaView>; 2],
@@ -47,7 +47,7 @@ struct Lab {
     now_ns: u64,
 }
 
-impl Lab {
+impl Fixture {
     fn new() -> Self {
         let replicas = Arc::new(Replicas::default());
         let (host, inbox) = mailbox(usize::MAX);
@@ -134,60 +134,60 @@ impl Lab {
 
 #[test]
 fn entries_applied_during_a_flush_are_durable_after_the_next() {
-    let mut lab = Lab::new();
-    lab.begin_flush();
-    lab.views[0].set_applied(2);
-    assert_eq!(lab.end_flush(), [(GROUP, 1), (OTHER, 1)]);
-    assert_eq!(lab.flush(), [(GROUP, 2), (OTHER, 1)]);
-    assert_eq!(lab.flush(), [], "nothing was applied since");
+    let mut fixture = Fixture::new();
+    fixture.begin_flush();
+    fixture.views[0].set_applied(2);
+    assert_eq!(fixture.end_flush(), [(GROUP, 1), (OTHER, 1)]);
+    assert_eq!(fixture.flush(), [(GROUP, 2), (OTHER, 1)]);
+    assert_eq!(fixture.flush(), [], "nothing was applied since");
 }
 
 #[test]
 fn a_flush_that_fails_makes_nothing_durable() {
-    let mut lab = Lab::new();
-    lab.fail(true);
+    let mut fixture = Fixture::new();
+    fixture.fail(true);
     for _ in 0..3 {
-        assert_eq!(lab.flush(), []);
+        assert_eq!(fixture.flush(), []);
     }
-    lab.fail(false);
-    assert_eq!(lab.flush(), [(GROUP, 1), (OTHER, 1)]);
+    fixture.fail(false);
+    assert_eq!(fixture.flush(), [(GROUP, 1), (OTHER, 1)]);
 }
 
 /// With a full log, no entries arrive, so the applier would not notice the failure by itself.
 #[test]
 fn an_engine_that_cannot_be_flushed_is_reported_once_for_each_time_it_was_opened() {
-    let mut lab = Lab::new();
-    lab.fail(true);
+    let mut fixture = Fixture::new();
+    fixture.fail(true);
     for reopened in 0..2 {
         for reports in [&[reopened][..], &[], &[]] {
-            lab.flush();
-            assert_eq!(lab.reports(), reports);
+            fixture.flush();
+            assert_eq!(fixture.reports(), reports);
         }
-        lab.losses.begin([].into_iter(), 1);
+        fixture.losses.begin([].into_iter(), 1);
     }
-    lab.fail(false);
-    lab.flush();
-    lab.fail(true);
-    lab.views[0].set_applied(3);
-    lab.flush();
-    assert_eq!(lab.reports(), [2], "a later failure should be reported");
+    fixture.fail(false);
+    fixture.flush();
+    fixture.fail(true);
+    fixture.views[0].set_applied(3);
+    fixture.flush();
+    assert_eq!(fixture.reports(), [2], "a later failure should be reported");
 }
 
 #[test]
 fn an_engine_that_is_reopened_during_a_flush_makes_nothing_durable() {
-    let mut lab = Lab::new();
-    lab.begin_flush();
-    lab.losses.begin([OTHER].into_iter(), 1);
-    lab.losses.recovered(OTHER);
-    assert_eq!(lab.end_flush(), [], "reopening may have lost flushed entries");
-    assert_eq!(lab.flush().len(), 2);
+    let mut fixture = Fixture::new();
+    fixture.begin_flush();
+    fixture.losses.begin([OTHER].into_iter(), 1);
+    fixture.losses.recovered(OTHER);
+    assert_eq!(fixture.end_flush(), [], "reopening may have lost flushed entries");
+    assert_eq!(fixture.flush().len(), 2);
 }
 
 #[test]
 fn entries_that_a_replica_has_lost_are_not_durable() {
-    let mut lab = Lab::new();
-    lab.losses.begin([OTHER].into_iter(), 1);
-    assert_eq!(lab.flush(), [(GROUP, 1)]);
-    lab.losses.recovered(OTHER);
-    assert_eq!(lab.flush(), [(GROUP, 1), (OTHER, 1)]);
+    let mut fixture = Fixture::new();
+    fixture.losses.begin([OTHER].into_iter(), 1);
+    assert_eq!(fixture.flush(), [(GROUP, 1)]);
+    fixture.losses.recovered(OTHER);
+    assert_eq!(fixture.flush(), [(GROUP, 1), (OTHER, 1)]);
 }

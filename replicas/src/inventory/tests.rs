@@ -35,7 +35,7 @@ fn a_damaged_record_stops_its_replica_and_no_other() {
         EngineKey::Applied { group: group(3) }.encode(),
     ];
     for key in keys {
-        let mut value = engine.get(&key).expect("read").expect("it is there").to_vec();
+        let mut value = engine.get(&key).expect("read").expect("it should exist").to_vec();
         value[6] ^= 4;
         damage.put(key, value);
     }

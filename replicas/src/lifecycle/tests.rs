@@ -124,7 +124,7 @@ pub(super) const fn group(number: u64) -> GroupId {
     GroupId(9 << 32 | number)
 }
 
-/// A replica of a part of it.
+/// A replica of one of that table's partitions.
 pub(super) fn spec(number: u64) -> PartitionSpec {
     let id = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };
     PartitionSpec {
@@ -142,7 +142,7 @@ pub(super) fn spec(number: u64) -> PartitionSpec {
 }
 
 #[tokio::test]
-async fn one_that_cannot_begin_does_not_keep_the_others() {
+async fn a_refused_replica_does_not_block_the_creation_of_others() {
     let lifecycle = TestNode::start();
     lifecycle.remove_replicas(vec![group(1)]).await.expect("nothing to remove");
     let specs = || (0..4).map(spec).collect::<Vec<_>>();
@@ -154,7 +154,7 @@ async fn one_that_cannot_begin_does_not_keep_the_others() {
     lifecycle.remove_replicas(groups).await.expect("removed, those that were there");
     let specs_left = list_specs(lifecycle.node.engine.as_ref()).expect("specs");
     assert!(specs_left.iter().all(|spec| spec.table_id != 9), "{specs_left:?}");
-    lifecycle.create_replicas(specs(), true).await.expect_err("none begins again");
+    lifecycle.create_replicas(specs(), true).await.expect_err("no replica should be recreated");
 }
 
 fn is_held(lifecycle: &Lifecycle) -> bool {
@@ -162,7 +162,7 @@ fn is_held(lifecycle: &Lifecycle) -> bool {
     specs.iter().any(|spec| spec.group == GROUP)
 }
 
-/// Until the log has heard of the replica.
+/// Waits until the log has a record of the replica.
 async fn settled(lifecycle: &Lifecycle) {
     while lifecycle.node.log.mark(GROUP).is_none() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
@@ -170,10 +170,10 @@ async fn settled(lifecycle: &Lifecycle) {
 }
 
 #[tokio::test]
-async fn a_replica_that_failed_does_not_begin_anew() {
+async fn a_failed_replica_is_not_recreated() {
     let lifecycle = TestNode::start();
     ensure(&lifecycle).await.expect("made");
-    ensure(&lifecycle).await.expect("once is enough");
+    ensure(&lifecycle).await.expect("a repeated creation should succeed");
     settled(&lifecycle).await;
     lifecycle.stop_replica(GROUP, "a test");
     let why = ensure(&lifecycle).await.expect_err("it has failed");
@@ -181,7 +181,7 @@ async fn a_replica_that_failed_does_not_begin_anew() {
 }
 
 #[tokio::test]
-async fn a_replica_that_the_log_knows_and_the_engine_lost_does_not_begin_anew() {
+async fn a_replica_that_is_only_in_the_log_is_not_recreated() {
     let lifecycle = TestNode::start();
     ensure(&lifecycle).await.expect("made");
     settled(&lifecycle).await;
@@ -193,7 +193,7 @@ async fn a_replica_that_the_log_knows_and_the_engine_lost_does_not_begin_anew() 
 }
 
 #[tokio::test]
-async fn what_is_left_of_replicas_is_deleted_one_after_another() {
+async fn removed_replicas_are_deleted_one_at_a_time() {
     let lifecycle = TestNode::start();
     let engine = lifecycle.node.engine.clone();
     initialise_all(engine.as_ref(), &[(spec(0), None), (spec(1), None)]).expect("begun");
@@ -204,7 +204,7 @@ async fn what_is_left_of_replicas_is_deleted_one_after_another() {
         lifecycle.delete_in_background(Deletion::new(&[], spec(number)));
     }
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert_eq!(left(), 2, "another has its turn");
+    assert_eq!(left(), 2, "another deletion holds the lock");
     drop(turn);
     while left() > 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -212,7 +212,7 @@ async fn what_is_left_of_replicas_is_deleted_one_after_another() {
 }
 
 #[tokio::test]
-async fn what_is_removed_leaves_nothing_and_is_never_made_again() {
+async fn a_removed_replica_leaves_no_data_and_is_never_recreated() {
     for is_failed in [false, true] {
         let lifecycle = TestNode::start();
         ensure(&lifecycle).await.expect("made");
@@ -230,41 +230,42 @@ async fn what_is_removed_leaves_nothing_and_is_never_made_again() {
 }
 
 #[tokio::test]
-async fn what_is_removed_before_it_was_made_is_never_made() {
+async fn a_replica_removed_before_its_creation_is_never_created() {
     let lifecycle = TestNode::start();
     lifecycle.remove_replicas(vec![GROUP]).await.expect("nothing to remove");
     ensure(&lifecycle).await.expect_err("an order that came late");
 }
 
 #[tokio::test]
-async fn data_are_kept_until_the_log_knows_that_they_go() {
+async fn data_is_kept_until_the_tombstone_is_synced() {
     let lifecycle = TestNode::start();
     ensure(&lifecycle).await.expect("made");
     settled(&lifecycle).await;
-    // Nobody tells the log any more.
+    // The tombstone cannot reach the log from here on.
     lifecycle.host.close();
-    let why = lifecycle.remove_replicas(vec![GROUP]).await.expect_err("it has not synced it");
+    let why =
+        lifecycle.remove_replicas(vec![GROUP]).await.expect_err("the tombstone is not synced");
     assert!(why.contains("the log"), "{why}");
     assert!(is_held(&lifecycle));
 }
 
 #[tokio::test]
-async fn what_cannot_be_applied_just_now_holds_up_no_other_replica() {
+async fn a_removal_that_waits_for_the_applier_blocks_no_other_replica() {
     let lifecycle = TestNode::start();
     ensure(&lifecycle).await.expect("made");
     settled(&lifecycle).await;
     let (go_on, wait) = std::sync::mpsc::channel::<()>();
     let hold = move |_: Option<&_>| {
-        // Its other side is dropped.
+        // Blocks until the sender is dropped.
         let _ = wait.recv();
     };
     let (group, act) = (GROUP, Box::new(hold));
     lifecycle.applier.0.push(ApplyEvent::With { group, act });
     let patience = Duration::from_secs(60);
     let removed = tokio::time::timeout(patience, lifecycle.remove_replicas(vec![GROUP])).await;
-    removed.expect("it comes to an end").expect_err("something may still be applied to it");
+    removed.expect("the removal should return").expect_err("something may still be applied to it");
     assert!(is_held(&lifecycle));
-    lifecycle.create_replicas(vec![spec(0)], true).await.expect("another one begins");
+    lifecycle.create_replicas(vec![spec(0)], true).await.expect("another replica should start");
     drop(go_on);
     lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
     assert!(!is_held(&lifecycle));

@@ -21,7 +21,7 @@ fn everything_is_taken_at_once_and_in_order() {
 }
 
 #[test]
-fn what_was_handled_before_is_not_seen_again() {
+fn drained_events_are_not_returned_again() {
     let (mailbox, mut inbox) = mailbox(10);
     let mut events = Vec::new();
     mailbox.push(1);
@@ -89,7 +89,7 @@ fn closing_wakes_the_consumer_after_the_last_event() {
 }
 
 #[test]
-fn a_consumer_that_goes_drops_what_waits() {
+fn dropping_the_inbox_drops_waiting_events() {
     let (mailbox, inbox) = mailbox(10);
     let answer = Arc::new(());
     mailbox.push(Arc::clone(&answer));
@@ -99,7 +99,7 @@ fn a_consumer_that_goes_drops_what_waits() {
 }
 
 #[test]
-fn the_room_of_a_burst_is_given_back() {
+fn capacity_is_released_after_a_burst() {
     let (mailbox, mut inbox) = mailbox(usize::MAX);
     for n in 0..super::ROOM_KEPT * 4 {
         mailbox.push(n);
@@ -124,7 +124,7 @@ fn nothing_is_lost_between_four_producers_and_a_consumer_that_sleeps() {
     let mut next = [0; 4];
     let mut events = Vec::new();
     while next.iter().sum::<usize>() < 4 * EACH {
-        assert_eq!(inbox.drain(&mut events, LONG), Drained::Events, "the bell was missed");
+        assert_eq!(inbox.drain(&mut events, LONG), Drained::Events, "a wake-up was lost");
         for &(producer, n) in &events {
             let next: &mut usize = &mut next[producer];
             assert_eq!(n, *next, "out of order");
@@ -144,7 +144,7 @@ fn until_asleep<T>(mailbox: &Mailbox<T>) {
 /// `cargo test -p stator-replicas --release -- --ignored --nocapture push_costs`
 #[test]
 #[ignore = "a measurement"]
-#[expect(clippy::print_stdout, reason = "the figure is what this is for")]
+#[expect(clippy::print_stdout, reason = "the benchmark prints its result")]
 fn push_costs() {
     const EACH: u64 = 2_000_000;
     for producers in [1_u64, 4] {
@@ -183,7 +183,7 @@ fn push_costs() {
 }
 
 #[test]
-fn what_is_left_wakes_nobody_until_somebody_rings() {
+fn leave_does_not_wake_the_consumer_until_ring_is_called() {
     let (mailbox, mut inbox) = mailbox(10);
     let consumer = thread::spawn(move || {
         let mut events = Vec::new();
@@ -195,9 +195,9 @@ fn what_is_left_wakes_nobody_until_somebody_rings() {
     }
     mailbox.leave(1);
     mailbox.leave(2);
-    assert!(mailbox.shared.lock().asleep, "nobody has rung");
+    assert!(mailbox.shared.lock().asleep, "the consumer should still sleep");
     mailbox.ring();
     assert_eq!(consumer.join().unwrap(), [1, 2]);
     mailbox.ring();
-    assert!(!mailbox.leave(3), "nobody is there any more");
+    assert!(!mailbox.leave(3), "the mailbox is closed");
 }

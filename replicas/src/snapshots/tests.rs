@@ -125,7 +125,7 @@ fn announced() -> Announced {
 fn begin(files: &Arc<SnapshotFiles>) -> Incoming {
     match files.begin(announced()).expect("begun") {
         Begun::Part(incoming) => incoming,
-        Begun::Whole => panic!("it is whole"),
+        Begun::Whole => panic!("the data is complete"),
     }
 }
 
@@ -143,7 +143,7 @@ fn whole(files: &Arc<SnapshotFiles>) -> bool {
 }
 
 #[test]
-fn names_are_read_back_and_nothing_else_is() {
+fn only_valid_snapshot_names_are_parsed() {
     let name = Name { group: GroupId(0x1_0000_0002), id: u64::MAX };
     assert_eq!(Name::parse(&name.to_string()), Some(name));
     for text in ["", "-", "1-2", "../1-2", "+000000000000001-0000000000000002"] {
@@ -152,7 +152,7 @@ fn names_are_read_back_and_nothing_else_is() {
 }
 
 #[test]
-fn whatever_a_power_cut_leaves_is_gone_on_from() {
+fn a_transfer_resumes_after_any_power_cut() {
     let (_, frames) = frames();
     for cut_behind in 0..frames.len() {
         let disk = CrashDisk::new();
@@ -172,7 +172,7 @@ fn whatever_a_power_cut_leaves_is_gone_on_from() {
             let files = open(&disk.crash(crash));
             let incoming = begin(&files);
             let next = incoming.sync().expect("synced");
-            assert!(next >= synced, "{crash:?}: a receipt spoke of {synced}, {next} are here");
+            assert!(next >= synced, "{crash:?}: {synced} frames were confirmed, {next} survived");
             for (number, frame) in (0..).zip(&frames).skip(usize::try_from(next).expect("small")) {
                 incoming.put(number, frame).expect("taken");
             }
@@ -194,7 +194,7 @@ fn a_whole_snapshot_survives_a_power_cut() {
 }
 
 #[test]
-fn a_record_follows_the_one_that_it_was_written_behind() {
+fn a_record_is_valid_only_after_its_original_predecessor() {
     let file = CrashDisk::new().create("file", 0).expect("made");
     let mut chain = Chain::default();
     chain.append(file.as_ref(), b"first").expect("written");
@@ -214,7 +214,7 @@ fn a_record_follows_the_one_that_it_was_written_behind() {
 }
 
 #[test]
-fn what_is_behind_the_end_of_a_file_is_not_taken_for_a_part_of_it() {
+fn frames_after_a_damaged_frame_are_ignored() {
     let (_, frames) = frames();
     let disk = CrashDisk::new();
     let files = open(&disk);
@@ -273,7 +273,7 @@ fn a_disk_that_fails_ends_the_snapshot() {
 }
 
 #[test]
-fn files_go_when_they_are_needed_no_more() {
+fn files_are_deleted_when_they_are_not_needed() {
     let disk = CrashDisk::new();
     let files = open(&disk);
     receive(&files);

@@ -10,7 +10,7 @@ use stator_storage::partition::{
 use crate::Replica;
 use crate::upkeep::Upkeep;
 
-/// How often to delete old changes, and how often at least during the time for which they are kept.
+/// How often to delete old changes, and the minimum number of passes per retention period.
 const INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_PER_RETENTION: u32 = 10;
 /// The same while writes are refused because an index lags.

@@ -22,7 +22,7 @@ pub(crate) struct Capacity {
     units_max: usize,
 }
 
-/// The unused capacity. These are no semaphores, because no request waits for capacity.
+/// The unused capacity. Counters are enough, because no request waits for capacity.
 #[derive(Debug)]
 struct Free {
     requests: AtomicUsize,

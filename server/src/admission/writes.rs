@@ -17,7 +17,7 @@ pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const REPLICAS_FULL: &str = "A majority of the partition's replicas cannot take writes: their disks or logs are nearly full. Reads continue.";
 /// For writes that may use the disk's reserve.
 pub(crate) const LOGS_FULL: &str = "A majority of the partition's replicas cannot take writes: their logs are full. Reads continue.";
-/// The service's text.
+/// DynamoDB's error text.
 const INDEX_LAGS: &str = "The level of configured provisioned throughput for one or more global secondary indexes of the table was \
      exceeded. Consider increasing your provisioning level for the under-provisioned global secondary indexes with the UpdateTable API";
 

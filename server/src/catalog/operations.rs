@@ -315,7 +315,7 @@ pub(crate) async fn existing_table(
 /// The record of a table that is being deleted.
 fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
     match record.status {
-        // As in the service, this is no error.
+        // As in DynamoDB, this is not an error.
         TableStatus::Deleting => return Ok(record.clone()),
         TableStatus::Active => {}
         _ => return Err(busy(record, "deleted")),

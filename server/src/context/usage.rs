@@ -1,4 +1,4 @@
-//! Measures the capacity that a request consumes, if its caller asks for it. Other requests pay one look at an empty option.
+//! Measures the capacity that a request consumes, if its caller asks for it. Other requests only pay for checking an `Option`.
 //!
 //! The meter is part of the [`CallContext`]. Code that reads or writes items adds their cost to it. A node that forwards a request receives the
 //! numbers with the answer, and adds them. Parts of a page are rounded up together, by the node that received the client's request.

@@ -1,16 +1,16 @@
-//! Faults that a node is made to suffer, to see that it stands them: a slow disk, a full one, a wall clock that is wrong.
+//! Fault injection for tests: a slow disk, a full disk, or a wrong wall clock.
 //!
-//! Only builds with the feature `faults` have this, and only tests are built with it; every other build refuses the variable that it
-//! takes. `STATOR_FAULTS` names a file, which is read ten times a second, so that faults come and go while the node runs:
+//! Only test builds have the feature `faults`. Other builds refuse to start if `STATOR_FAULTS` is set. The variable names a file that is
+//! read ten times a second, so a test can change the faults of a running node:
 //!
 //! ```toml
-//! sync_delay_ms = 80                # each sync of the log takes so much longer
-//! disk_full = true                  # there is no room, neither for the log's next file nor by the disk's own word
+//! sync_delay_ms = 80                # each sync of the log takes this much longer
+//! disk_full = true                  # the log cannot create files, and the disk reports no free space
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
 //! ```
 //!
-//! What it does not name is as it should be. A file that is gone, or that says anything else, ends the node: a test must not take a
-//! fault for stood that never was. It is to be replaced whole, for it may be read at any moment.
+//! Faults that the file omits are off. A missing or invalid file stops the node, so that a test cannot pass without its fault. Replace the
+//! file atomically, because it may be read at any moment.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,59 +18,59 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use serde::Deserialize;
+use stator_replicas::Fatal;
 
 use crate::clock::{Clock, RealClock, of_machine};
 use crate::config::NodeConfig;
-use stator_replicas::Fatal;
 
 /// How often the file is read.
 const READ_EVERY: Duration = Duration::from_millis(100);
 
-/// What a node is made to suffer; by default nothing, and then all of this passes everything on.
+/// The faults injected into a node. By default there are none, and the hooks have no effect.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Faults(Option<Arc<Suffered>>);
+pub(crate) struct Faults(Option<Arc<InjectedFaults>>);
 
 #[derive(Debug)]
-struct Suffered {
+struct InjectedFaults {
     file: PathBuf,
-    now: RwLock<Told>,
+    now: RwLock<FaultSettings>,
 }
 
-/// What the file says.
+/// The contents of the fault file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Told {
+struct FaultSettings {
     sync_delay_ms: u64,
     disk_full: bool,
     wall_clock_offset_ms: i64,
 }
 
 impl Faults {
-    /// What a configuration asks for.
+    /// Reads the fault file of a configuration, if it names one.
     ///
     /// # Errors
-    /// What is wrong with its file.
+    /// The file is missing or invalid.
     pub(crate) fn of(config: &NodeConfig) -> Result<Self, String> {
         let Some(file) = config.faults.clone() else { return Ok(Self::default()) };
         let now = read(&file)?;
         tracing::warn!(file = %file.display(), ?now, "fault injection is on");
-        Ok(Self(Some(Arc::new(Suffered { file, now: RwLock::new(now) }))))
+        Ok(Self(Some(Arc::new(InjectedFaults { file, now: RwLock::new(now) }))))
     }
 
-    /// Reads the file again and again, for as long as anybody suffers what it says.
+    /// Polls the file on a thread, for as long as the faults are in use.
     ///
     /// # Errors
-    /// There is no thread for it.
+    /// The thread cannot be created.
     pub(crate) fn follow(&self, fatal: &Fatal) -> io::Result<()> {
-        let Some(suffered) = &self.0 else { return Ok(()) };
-        let (suffered, fatal) = (Arc::downgrade(suffered), fatal.clone());
+        let Some(injected) = &self.0 else { return Ok(()) };
+        let (injected, fatal) = (Arc::downgrade(injected), fatal.clone());
         let follow = move || {
-            while let Some(suffered) = suffered.upgrade() {
-                match read(&suffered.file) {
-                    Ok(told) => suffered.change(told),
+            while let Some(injected) = injected.upgrade() {
+                match read(&injected.file) {
+                    Ok(settings) => injected.change(settings),
                     Err(why) => return fatal(why),
                 }
-                drop(suffered);
+                drop(injected);
                 std::thread::sleep(READ_EVERY);
             }
         };
@@ -79,20 +79,20 @@ impl Faults {
 
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
         match &self.0 {
-            Some(suffered) => Arc::new(WrongClock(suffered.clone())),
+            Some(injected) => Arc::new(WrongClock(injected.clone())),
             None => of_machine(),
         }
     }
 
-    /// The log's disk is to make a file.
+    /// Call this before the log creates a file.
     ///
     /// # Errors
-    /// That there is no room for it.
+    /// A full disk is being simulated.
     pub(crate) fn before_create(&self) -> io::Result<()> {
         if self.now().disk_full { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// It is to sync one.
+    /// Call this before the log syncs a file.
     pub(crate) fn before_sync(&self) {
         let delay_ms = self.now().sync_delay_ms;
         if delay_ms > 0 {
@@ -104,32 +104,32 @@ impl Faults {
         if self.now().disk_full { Ok(0) } else { crate::dir::free_bytes(dir) }
     }
 
-    fn now(&self) -> Told {
-        self.0.as_ref().map(|suffered| suffered.now()).unwrap_or_default()
+    fn now(&self) -> FaultSettings {
+        self.0.as_ref().map(|injected| injected.now()).unwrap_or_default()
     }
 }
 
-impl Suffered {
-    fn now(&self) -> Told {
+impl InjectedFaults {
+    fn now(&self) -> FaultSettings {
         *self.now.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change(&self, told: Told) {
-        if self.now() != told {
-            tracing::warn!(?told, "changed the injected faults");
-            *self.now.write().unwrap_or_else(PoisonError::into_inner) = told;
+    fn change(&self, settings: FaultSettings) {
+        if self.now() != settings {
+            tracing::warn!(?settings, "changed the injected faults");
+            *self.now.write().unwrap_or_else(PoisonError::into_inner) = settings;
         }
     }
 }
 
-fn read(file: &Path) -> Result<Told, String> {
+fn read(file: &Path) -> Result<FaultSettings, String> {
     let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
-    let told = text
+    let settings = text
         .and_then(|text| toml::from_str(&text).map_err(|error| error.message().replace('\n', " ")));
-    told.map_err(|why| format!("invalid file of faults {}: {why}", file.display()))
+    settings.map_err(|why| format!("invalid file of faults {}: {why}", file.display()))
 }
 
-struct WrongClock(Arc<Suffered>);
+struct WrongClock(Arc<InjectedFaults>);
 
 impl Clock for WrongClock {
     fn monotonic_ns(&self) -> u64 {

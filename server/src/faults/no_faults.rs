@@ -1,15 +1,16 @@
-//! What builds without the feature `faults` have in its module's place: things as they are.
+//! Replaces the module `faults` in builds without that feature.
 
 use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::clock::{Clock, of_machine};
-use crate::config::NodeConfig;
 use stator_replicas::Fatal;
 
-/// None.
+use crate::clock::{Clock, of_machine};
+use crate::config::NodeConfig;
+
+/// Injects no faults.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults(());
 

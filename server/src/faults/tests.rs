@@ -5,11 +5,11 @@ use tokio::time::Instant;
 
 use super::*;
 
-/// Far more than anything here takes.
+/// A timeout that no passing test reaches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Says what is to be suffered from now on.
-fn tell(file: &Path, text: &str) {
+/// Replaces the fault file.
+fn write_faults(file: &Path, text: &str) {
     let new = file.with_extension("new");
     fs::write(&new, text).expect("written");
     fs::rename(&new, file).expect("replaced");
@@ -28,11 +28,11 @@ fn of(file: &Path) -> Result<Faults, String> {
 }
 
 #[test]
-fn faults_come_and_go_with_what_the_file_says() {
+fn faults_follow_changes_of_the_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("faults.toml");
-    tell(&file, "");
-    let faults = of(&file).expect("nothing is said");
+    write_faults(&file, "");
+    let faults = of(&file).expect("an empty file is valid");
     let (failed, failure) = channel();
     let fatal: Fatal = Arc::new(move |why| failed.send(why).expect("heard"));
     faults.follow(&fatal).expect("a thread");
@@ -41,7 +41,7 @@ fn faults_come_and_go_with_what_the_file_says() {
     assert!(behind() < 60_000 && faults.free_bytes(dir.path()).expect("asked") > 0);
     faults.before_create().expect("there is room");
 
-    tell(&file, "sync_delay_ms = 80\ndisk_full = true\nwall_clock_offset_ms = -7200000");
+    write_faults(&file, "sync_delay_ms = 80\ndisk_full = true\nwall_clock_offset_ms = -7200000");
     eventually("the disk is full", || faults.free_bytes(dir.path()).expect("asked") == 0);
     assert!(behind() > 7_000_000);
     let full = faults.before_create().expect_err("no room");
@@ -50,20 +50,20 @@ fn faults_come_and_go_with_what_the_file_says() {
     faults.before_sync();
     assert!(begun.elapsed() >= Duration::from_millis(80));
 
-    tell(&file, "");
+    write_faults(&file, "");
     eventually("there is room again", || faults.before_create().is_ok());
     assert!(behind() < 60_000);
 
-    tell(&file, "disk_ful = true");
-    let why = failure.recv_timeout(PATIENCE).expect("the node is told");
+    write_faults(&file, "disk_ful = true");
+    let why = failure.recv_timeout(PATIENCE).expect("the node should fail");
     assert!(why.contains("invalid file of faults") && why.contains("disk_ful"), "{why}");
 }
 
 #[test]
-fn a_node_does_not_start_with_a_file_that_says_no_faults() {
+fn a_node_does_not_start_with_an_invalid_fault_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("faults.toml");
     assert!(of(&file).is_err_and(|why| why.contains("invalid file of faults")), "it is not there");
-    tell(&file, "sync_delay_ms = 'long'");
+    write_faults(&file, "sync_delay_ms = 'long'");
     assert!(of(&file).is_err_and(|why| why.contains("sync_delay_ms") || why.contains("invalid")));
 }

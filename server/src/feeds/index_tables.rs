@@ -2,7 +2,7 @@
 //!
 //! The entries of an index are a table of their own, see [`catalog::indexes`](crate::catalog::indexes). Its partitions
 //! receive the items from the leaders of the table's partitions, in the same way as other regions:
-//! [`sending`](super::sending). So an index is slightly behind its table, and reads of it are eventually
+//! [`stator_replicas::feeds`]. So an index is slightly behind its table, and reads of it are eventually
 //! consistent.
 //!
 //! ```text

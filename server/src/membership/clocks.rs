@@ -16,7 +16,7 @@ use crate::runtime::run_blocking;
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// How long a node may take to answer with its clock.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// For so many comparisons a clock has to be wrong before it is reported: a node that was paused sends old times for a moment.
+/// A clock is reported after it was wrong in this many comparisons, because a node that was paused briefly sends old times.
 const WRONG_FOR: u32 = 3;
 
 /// Runs until it is cancelled.
@@ -55,7 +55,7 @@ async fn read_outdated(node: &Inner) {
     join_all(outdated.map(|it| peers.read_clock(it, READ_TIMEOUT))).await;
 }
 
-/// What was found wrong, and in how many comparisons in a row.
+/// The clock faults found, each with its number of consecutive comparisons.
 #[derive(Debug, Default)]
 struct Watched {
     wrong: BTreeMap<NodeId, u32>,
@@ -63,7 +63,7 @@ struct Watched {
 }
 
 impl Watched {
-    /// What is to be reported now: each fault once for as long as it lasts.
+    /// Returns the new warnings. Each fault is reported once while it lasts.
     fn warnings(&mut self, report: &ClockReport) -> Vec<String> {
         let mut warnings = Vec::new();
         self.disagree = if report.is_agreed { 0 } else { self.disagree.saturating_add(1) };
@@ -102,16 +102,16 @@ mod tests {
             is_agreed,
             ahead_ms: [(NodeId(1), 0), (NodeId(2), ahead_ms)].into(),
         };
-        let mut told = |report: ClockReport| {
+        let mut warnings_for = |report: ClockReport| {
             (0..2 * WRONG_FOR).flat_map(|_| watched.warnings(&report)).collect::<Vec<_>>()
         };
-        assert_eq!(told(report(true, 100)), [""; 0]);
+        assert_eq!(warnings_for(report(true, 100)), [""; 0]);
         let hours = 8 * 3600 * 1000;
         let warning = "the clock of node 2 is 28800 s ahead of the cluster's time";
-        assert_eq!(told(report(true, hours)), [warning]);
-        assert_eq!(told(report(true, hours)), [""; 0]);
-        assert_eq!(told(report(true, 0)), [""; 0]);
-        let warnings = told(report(false, -hours));
+        assert_eq!(warnings_for(report(true, hours)), [warning]);
+        assert_eq!(warnings_for(report(true, hours)), [""; 0]);
+        assert_eq!(warnings_for(report(true, 0)), [""; 0]);
+        let warnings = warnings_for(report(false, -hours));
         assert!(warnings[0].starts_with("no majority"), "{warnings:?}");
         assert_eq!(warnings[1..], ["the clock of node 2 is 28800 s behind this node's clock"]);
     }

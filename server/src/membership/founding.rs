@@ -47,7 +47,7 @@ pub(crate) async fn create_catalog(node: &Inner) -> std::result::Result<(), Stri
     if !holds_catalog(node) || node.replicas.has_failed(CATALOG_GROUP) {
         return Ok(());
     }
-    // If the replica exists, only the catalog knows the lengths of its cluster.
+    // If the replica exists, only the catalog knows the cluster's election and lease durations.
     let lengths = lengths(node).filter(|_| must_meet(node));
     store_identities(node, lengths).map_err(|error| error.to_string())?;
     let catalog = node.catalog.table.clone();
@@ -209,7 +209,7 @@ fn agreed_lengths(cluster: &Item) -> Option<Lengths> {
     Some(Lengths { election_us: length("election_us")?, lease_us: length("lease_us")? })
 }
 
-/// Compares the lengths of this node to those of the cluster. Returns why they differ.
+/// Compares this node's election and lease durations to the cluster's. Returns how they differ.
 fn other_length(node: &Inner, cluster: &Item) -> Option<String> {
     let (own, agreed, dir) = (lengths(node)?, agreed_lengths(cluster)?, node.dir.as_ref()?);
     // Store the cluster's lengths in any case: the next start is checked against them.

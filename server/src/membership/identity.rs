@@ -90,7 +90,7 @@ pub(crate) async fn determine(
     let catalog: Vec<CatalogMember> = members.collect();
     let remembered = dir.remember(|identity| {
         identity.catalog = catalog.clone();
-        // The cluster accepts only nodes with the same lengths.
+        // The cluster accepts only nodes with the same election and lease durations.
         if cluster_id.is_some() && catalog.len() > 1 {
             identity.lengths = Some(lengths);
         }
@@ -129,7 +129,7 @@ mod tests {
     use crate::dir::Mode;
 
     #[tokio::test]
-    async fn a_list_of_founders_is_for_good_before_the_cluster_is() {
+    async fn the_list_of_founders_is_fixed_before_the_cluster_exists() {
         let directory = tempfile::tempdir().expect("a directory");
         let dir = DataDir::open(directory.path(), EngineKind::Memory, Mode::Cluster);
         let dir = dir.expect("opened");

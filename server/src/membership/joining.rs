@@ -196,8 +196,8 @@ mod tests {
         let lengths = |lease_us| Some(Lengths { election_us: 800, lease_us });
         assert_eq!(check_request(&sound(""), lengths(700)), None);
         let why = check_request(&sound(""), lengths(725)).expect("another length");
-        let said = "the node's build has lease_us = 700, and the cluster has 725";
-        assert!(why.starts_with(said), "{why}");
+        let expected = "the node's build has lease_us = 700, and the cluster has 725";
+        assert!(why.starts_with(expected), "{why}");
         for address in ["", "db1", "0.0.0.0:7400", "a:0", "a b:1", "a:1\n", &"a".repeat(300)] {
             assert!(check(&request(address, "", "1")).is_some(), "{address}");
         }

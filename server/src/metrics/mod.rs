@@ -1,16 +1,15 @@
-//! What a node counts and measures, for Prometheus.
+//! A node's Prometheus metrics.
 //!
-//! One [`Metrics`] per node, a value like any other: several nodes in a process do not mix. A function per metric, so that
-//! what is counted where can be searched for; names carry their units.
+//! Each node has its own [`Metrics`], so several nodes can run in one process. Each metric has its own function, which makes its uses easy
+//! to find. Names include their units.
 //!
 //! # Bounds
-//! Labels are of closed sets (operation, result, host's number, step), never a key or a peer's address: the number of series is fixed when
-//! the node starts, and a test holds it down. Only tables of several regions have series of their own, see `regions`.
+//! Label values come from fixed sets (operation, result, host number, step), and are never keys or addresses. So the number of series is
+//! fixed when the node starts. Only multi-region tables and global indexes add series, see `regions`.
 //!
 //! # Cost
-//! What is counted for each request or turn goes through handles that were looked up when the node started: an atomic
-//! addition each, and a short lock for a histogram. Levels (sizes, lengths, numbers of groups) are not kept up to date but
-//! set when somebody asks: see [`crate::admin::AdminSource::gather`].
+//! Requests and turns use handles that are looked up at the start, so they cost an atomic addition per counter and a short lock per
+//! histogram. Gauges (sizes, lengths, numbers of groups) are set at each scrape: see [`crate::admin::AdminSource::gather`].
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -35,27 +34,27 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-/// A level that is never negative.
+/// A gauge that is never negative.
 type Level = Gauge<u64, AtomicU64>;
-/// One label, of a closed set.
+/// A label with a fixed set of values.
 type Label = [(&'static str, &'static str); 1];
 
 /// How many replicas a node has, and in what state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupCounts {
-    /// Replicas.
+    /// All replicas.
     pub replicas: u64,
-    /// Of them, those that lead.
+    /// Leaders.
     pub leading: u64,
-    /// Of them, those whose group has no leader that is known here.
+    /// Replicas that know no leader.
     pub leaderless: u64,
-    /// Of them, those that sleep.
+    /// Hibernating replicas.
     pub asleep: u64,
-    /// Of them, those stopped by a fault.
+    /// Replicas stopped by a fault.
     pub failed: u64,
-    /// Of them, those that have not applied a hundred entries or more that they know committed: they install a snapshot, say.
+    /// Replicas with at least 100 committed entries left to apply, for example while they install a snapshot.
     pub unapplied: u64,
-    /// Followers of those that lead, elsewhere, that are far behind.
+    /// Followers on other nodes that lag far behind a leader on this node.
     pub behind: u64,
 }
 
@@ -128,7 +127,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Metrics at zero, for a node with so many `hosts` that started at `started_ms` by the wall clock.
+    /// Creates the metrics of a node with `hosts` hosts. `started_ms` is its start time by the wall clock.
     #[must_use]
     pub fn new(hosts: usize, started_ms: u64) -> Self {
         let mut registry = Registry::default();
@@ -243,14 +242,14 @@ impl Metrics {
         }
     }
 
-    /// Everything in the OpenMetrics text format. Levels are as they were last set.
+    /// Encodes all metrics in the OpenMetrics text format. Does not refresh the gauges.
     #[must_use]
     pub fn encode(&self) -> String {
         if let Some(bytes) = process::resident_bytes() {
             self.resident_bytes.set(bytes);
         }
         let mut text = String::with_capacity(64 << 10);
-        // A string takes whatever is written to it.
+        // Writing to a string cannot fail.
         let _ = encode(&mut text, &self.registry);
         text
     }

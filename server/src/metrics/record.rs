@@ -10,24 +10,24 @@ use stator_storage::log::LogStats;
 use super::{GroupCounts, Metrics, RequestGuard, RequestKind, SnapshotStep};
 
 impl Metrics {
-    /// A request begins; the guard counts how it ends.
+    /// Records the start of a request. The guard records its outcome.
     #[must_use]
     pub fn request(&self, kind: RequestKind) -> RequestGuard<'_> {
         self.requests.begin(kind)
     }
 
-    /// Requests being worked on.
+    /// The number of requests in flight.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
         self.requests.in_flight()
     }
 
-    /// A request was refused because something was full.
+    /// Counts a throttled request.
     pub fn throttled(&self) {
         self.throttled.inc();
     }
 
-    /// A request was sent on to another node.
+    /// Counts a request that was forwarded to another node.
     pub fn forwarded(&self) {
         self.forwarded.inc();
     }
@@ -42,27 +42,27 @@ impl Metrics {
         self.connections.dec();
     }
 
-    /// So many more bytes have come of requests that are not whole yet.
+    /// Adds to the buffered bytes of incomplete requests.
     pub fn reading(&self, bytes: usize) {
         self.reading_bytes.inc_by(bytes as u64);
     }
 
-    /// So many bytes of requests were read, or dropped.
+    /// Subtracts the bytes of requests that were completed or dropped.
     pub fn read(&self, bytes: usize) {
         self.reading_bytes.dec_by(bytes as u64);
     }
 
-    /// An answer of so many bytes waits for its client.
+    /// Adds the bytes of an answer that waits for its client.
     pub fn answer_waits(&self, bytes: usize) {
         self.waiting_answers_bytes.inc_by(bytes as u64);
     }
 
-    /// An answer of so many bytes has been sent or dropped.
+    /// Subtracts the bytes of an answer that was sent or dropped.
     pub fn answer_went(&self, bytes: usize) {
         self.waiting_answers_bytes.dec_by(bytes as u64);
     }
 
-    /// The node's replicas are so many.
+    /// Sets the numbers of replicas by state.
     pub fn groups(&self, counts: GroupCounts) {
         self.replicas.set(counts.replicas);
         self.leading.set(counts.leading);
@@ -78,7 +78,7 @@ impl Metrics {
         self.ready.set(u64::from(is_ready));
     }
 
-    /// What a host did in a turn.
+    /// Counts the work of a host's turn.
     pub fn raft_turn(
         &self,
         elections: u64,
@@ -105,26 +105,26 @@ impl Metrics {
         self.read_index.inc();
     }
 
-    /// A proposal's fate was lost sight of.
+    /// Counts a proposal with an unknown outcome.
     pub fn uncertain(&self) {
         self.uncertain.inc();
     }
 
-    /// A snapshot of a partition came so far.
+    /// Counts a snapshot that has reached this step.
     pub fn snapshot(&self, step: SnapshotStep) {
-        // The counters lie in the order of the steps.
+        // The counters are indexed by step.
         if let Some(counter) = self.snapshots.get(step as usize) {
             counter.inc();
         }
     }
 
-    /// So many bytes were written to the log and synced, which took so long.
+    /// Records the size and duration of a log sync.
     pub fn log_sync(&self, bytes: u64, took: Duration) {
         self.log_written_bytes.inc_by(bytes);
         self.log_sync_seconds.observe(took.as_secs_f64());
     }
 
-    /// What the log says of itself.
+    /// Records the log's statistics.
     pub fn log(&self, stats: &LogStats, budget_bytes: u64) {
         raise(&self.log_syncs, stats.syncs);
         raise(&self.log_writes, stats.writes);
@@ -136,7 +136,7 @@ impl Metrics {
         self.log_budget_bytes.set(budget_bytes);
     }
 
-    /// Whether the disk is slow beside those of other nodes.
+    /// Sets whether the disk is slow compared to those of other nodes.
     pub fn disk_slow(&self, is_slow: bool) {
         self.disk_slow.set(is_slow.into());
     }
@@ -154,24 +154,24 @@ impl Metrics {
         self.engine_failures.inc();
     }
 
-    /// The engine was made durable, which took so long.
+    /// Records the duration of an engine flush.
     pub fn engine_flush(&self, took: Duration) {
         self.engine_flush_seconds.observe(took.as_secs_f64());
     }
 
-    /// So much space is free where the data directory is.
+    /// Sets the free space of the data directory's file system.
     pub fn disk_free(&self, bytes: u64) {
         self.disk_free_bytes.set(bytes);
     }
 
-    /// So many events wait for a host; one that the node was not said to have is not counted.
+    /// Sets the length of a host's mailbox. Ignores unknown hosts.
     pub fn mailbox(&self, host: usize, waiting: usize) {
         if let Some(level) = self.mailboxes.get(host) {
             level.set(waiting as u64);
         }
     }
 
-    /// So many jobs wait to be applied.
+    /// Sets the number of jobs that wait to be applied.
     pub fn apply_backlog(&self, jobs: usize) {
         self.apply_waiting.set(jobs as u64);
     }
@@ -185,27 +185,27 @@ impl Metrics {
         }
     }
 
-    /// So many replicas here are of groups that were found to differ.
+    /// Sets the number of local replicas in groups whose replicas differ.
     pub fn differing(&self, replicas: u64) {
         self.differing.set(replicas);
     }
 
-    /// So many bytes of items were read to verify them.
+    /// Counts bytes of items that were read for verification.
     pub fn scrubbed_items(&self, bytes: u64) {
         self.scrubbed_items_bytes.inc_by(bytes);
     }
 
-    /// So many bytes of the log were read again.
+    /// Counts bytes of the log that were read for verification.
     pub fn scrubbed_log(&self, bytes: u64) {
         self.scrubbed_log_bytes.inc_by(bytes);
     }
 
-    /// The change logs of all replicas here take so many bytes.
+    /// Sets the total size of the change logs on this node.
     pub fn change_logs(&self, bytes: u64) {
         self.change_log_bytes.set(bytes);
     }
 
-    /// So many items that were queued to expire were seen to, so late.
+    /// Counts processed items of the expiry queue, and sets the expiry lag.
     pub fn expired(&self, items: usize, late: Duration) {
         self.expired.inc_by(items as u64);
         self.expiry_lag_seconds.set(late.as_secs());
@@ -217,13 +217,13 @@ impl Metrics {
         self.clocks_agree.set(is_agreed.into());
     }
 
-    /// A message to a peer found no room.
+    /// Counts a message to a peer that was dropped because the queue was full.
     pub fn peer_dropped(&self) {
         self.peer_dropped.inc();
     }
 }
 
-/// Raises a counter to what somebody else has counted.
+/// Raises a counter to a total that another component maintains.
 fn raise(counter: &Counter, to: u64) {
     counter.inner().fetch_max(to, Ordering::Relaxed);
 }

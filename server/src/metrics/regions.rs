@@ -1,4 +1,4 @@
-//! Tables of several regions, and global indexes. Their series are few: there is one for each such table and region or index, which people have made one by one.
+//! Metrics of multi-region tables and global indexes. There is one series per table and region or index, so their number stays small.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -65,7 +65,7 @@ impl Regions {
 }
 
 impl super::Metrics {
-    /// How far each table's other regions and global indexes are behind what was written here, in milliseconds.
+    /// Sets the lag of each table's other regions and global indexes, in milliseconds.
     pub(crate) fn lags(&self, lags: BTreeMap<(String, Receiver), u64>) {
         // A table may have left a region.
         self.regions.lag.clear();
@@ -84,14 +84,14 @@ impl super::Metrics {
         }
     }
 
-    /// So many writes of another region, or of this one, have lost to one of the other that knew nothing of them.
+    /// Counts writes that lost a conflict with a concurrent write in the other region.
     pub fn conflicts(&self, table: &str, region: &str, count: u32) {
         if count > 0 {
             self.regions.conflicts.get_or_create(&labels(table, region)).inc_by(count.into());
         }
     }
 
-    /// The clock of another region is so far ahead, in milliseconds.
+    /// Sets how far another region's clock is ahead, in milliseconds.
     pub fn clock_ahead(&self, region: &str, ms: u64) {
         let labels = [("region", region.to_owned())];
         self.regions.clock_ahead.get_or_create(&labels).set(seconds(ms));

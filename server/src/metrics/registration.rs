@@ -45,7 +45,7 @@ impl Registration<'_> {
         level
     }
 
-    /// Times of disks: from 50 us, doubled 16 times, to 1.6 s.
+    /// A histogram of disk latencies, with 16 doubling buckets from 50 us to 1.6 s.
     pub(super) fn seconds(&mut self, name: &str, help: &str) -> Histogram {
         let histogram = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
         self.0.register_with_unit(name, help, Unit::Seconds, histogram.clone());

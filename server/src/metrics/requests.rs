@@ -10,7 +10,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use stator_model::{Error, ErrorKind, Request};
 
-/// Gives an enum of plain variants the list of them and their names.
+/// Adds the list of variants and their label values to an enum without fields.
 macro_rules! named {
     ($(#[$doc:meta])* $type:ident { $($(#[$variant_doc:meta])* $variant:ident = $name:literal,)+ }) => {
         $(#[$doc])*
@@ -18,7 +18,7 @@ macro_rules! named {
         pub enum $type { $($(#[$variant_doc])* $variant,)+ }
 
         impl $type {
-            /// All of them, in the order of their numbers.
+            /// All variants, ordered by discriminant.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
             const COUNT: usize = Self::ALL.len();
 
@@ -34,9 +34,9 @@ macro_rules! named {
 named! {
     /// The operation of a request.
     RequestKind {
-        /// Makes a table.
+        /// Creates a table.
         CreateTable = "CreateTable",
-        /// Tells what a table is.
+        /// Describes a table.
         DescribeTable = "DescribeTable",
         /// Lists tables.
         ListTables = "ListTables",
@@ -62,21 +62,21 @@ named! {
         BatchWriteItem = "BatchWriteItem",
         /// Lists streams.
         ListStreams = "ListStreams",
-        /// Tells what a stream is.
+        /// Describes a stream.
         DescribeStream = "DescribeStream",
-        /// Gives a place in a shard.
+        /// Returns a shard iterator.
         GetShardIterator = "GetShardIterator",
         /// Reads changes.
         GetRecords = "GetRecords",
-        /// Tells of items and changes.
+        /// Returns items and their changes.
         Watch = "Watch",
-        /// Has items expire.
+        /// Enables or disables expiry.
         UpdateTimeToLive = "UpdateTimeToLive",
-        /// Tells by what items expire.
+        /// Describes the expiry settings.
         DescribeTimeToLive = "DescribeTimeToLive",
-        /// Takes in what another region has written.
+        /// Merges the writes of another region.
         MergeItems = "MergeItems",
-        /// One that was added to the API and not yet here.
+        /// An operation without its own label.
         Other = "Other",
     }
 }
@@ -113,25 +113,25 @@ impl RequestKind {
 }
 
 named! {
-    /// How a request ended: whose affair it is.
+    /// The outcome of a request, by cause.
     Outcome {
         /// It was answered.
         Ok = "ok",
         /// Its condition did not hold.
         ConditionFailed = "condition_failed",
-        /// It was refused for what it asks.
+        /// It was refused because of a client error.
         Refused = "refused",
-        /// It was refused because something was full.
+        /// It was throttled.
         Throttled = "throttled",
-        /// Nobody was found to serve it.
+        /// No node could serve it.
         Unavailable = "unavailable",
-        /// Its time was over.
+        /// Its deadline passed.
         DeadlineExceeded = "deadline_exceeded",
-        /// Its fate was lost sight of.
+        /// It may or may not have been applied.
         Uncertain = "uncertain",
         /// The database failed.
         Fault = "fault",
-        /// The caller went away before it ended.
+        /// The caller cancelled it.
         Cancelled = "cancelled",
     }
 }
@@ -143,7 +143,7 @@ impl Outcome {
         result.as_ref().map_or_else(|error| Self::of_kind(error.kind()), |_| Self::Ok)
     }
 
-    /// How a request ended that failed with such an error.
+    /// The outcome for this kind of error.
     #[must_use]
     pub const fn of_kind(kind: ErrorKind) -> Self {
         match kind {
@@ -161,7 +161,7 @@ impl Outcome {
             | ErrorKind::ExpiredIterator
             | ErrorKind::TrimmedDataAccess
             | ErrorKind::UnknownOperation => Self::Refused,
-            // One that is not known here is looked into rather than overlooked.
+            // Unknown errors count as failures of the database, so that operators notice them.
             _ => Self::Fault,
         }
     }
@@ -181,7 +181,7 @@ pub(super) struct Requests {
 impl Requests {
     pub(super) fn new(registry: &mut Registry) -> Self {
         let ended = Family::<[(&str, &str); 2], Counter>::default();
-        // From 50 us, doubled 17 times, to 3.3 s: deadlines are counted by their outcome.
+        // 17 doubling buckets, from 50 us to 3.3 s. Timeouts have their own outcome.
         let buckets = || Histogram::new(exponential_buckets(0.000_05, 2.0, 17));
         let seconds = Family::<super::Label, Histogram, _>::new_with_constructor(buckets);
         let in_flight = Gauge::default();
@@ -204,7 +204,7 @@ impl Requests {
 
     pub(super) fn begin(&self, kind: RequestKind) -> RequestGuard<'_> {
         self.in_flight.inc();
-        // The handles lie in the order of the kinds.
+        // The handles are indexed by operation.
         let handles = &self.by_kind[kind as usize];
         RequestGuard { handles, in_flight: &self.in_flight, ended: None }
     }
@@ -214,7 +214,7 @@ impl Requests {
     }
 }
 
-/// A request being worked on. Dropped without [`RequestGuard::end`], it counts as cancelled: its caller went away.
+/// A request in flight. It counts as cancelled if this is dropped without [`RequestGuard::end`].
 pub struct RequestGuard<'a> {
     handles: &'a Handles,
     in_flight: &'a Gauge<u64, AtomicU64>,
@@ -223,7 +223,7 @@ pub struct RequestGuard<'a> {
 }
 
 impl RequestGuard<'_> {
-    /// The request ended so, and took so long.
+    /// Records the outcome and duration of the request.
     pub fn end(mut self, outcome: Outcome, took: Duration) {
         self.ended = Some((outcome, took));
     }

@@ -66,7 +66,7 @@ fn every_kind_and_outcome_has_its_own_counter() {
 }
 
 #[test]
-fn results_tell_whose_affair_a_failure_is() {
+fn results_are_classified_by_cause() {
     assert_eq!(Outcome::of(&Ok::<_, Error>(())), Outcome::Ok);
     let failed = |kind| Outcome::of(&Err::<(), _>(Error::new(kind, "")));
     assert_eq!(failed(ErrorKind::Validation), Outcome::Refused);
@@ -160,7 +160,7 @@ fn each_function_has_its_metric() {
     ] {
         assert_eq!(value(&text, &format!("stator_{series}")), expected, "{series}");
     }
-    assert!(!text.contains("host=\"2\""), "hosts are those the node was said to have");
+    assert!(!text.contains("host=\"2\""), "unknown hosts should have no series");
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn two_nodes_in_a_process_do_not_mix() {
 }
 
 #[test]
-fn the_process_is_told_under_the_usual_names() {
+fn process_metrics_have_the_standard_names() {
     let text = new().encode();
     assert_eq!(value(&text, "process_start_time_seconds"), "1700000000.25");
     let version = env!("CARGO_PKG_VERSION");
@@ -200,7 +200,7 @@ fn the_process_is_told_under_the_usual_names() {
     }
 }
 
-/// No label can take a value from outside, so what is there at first is what there will be.
+/// No label value comes from a request, so all series exist from the start.
 #[test]
 fn the_number_of_series_is_fixed_and_small() {
     let text = new().encode();
@@ -215,7 +215,7 @@ fn the_number_of_series_is_fixed_and_small() {
 /// `cargo test -p stator-server --release -- --ignored --nocapture counting_costs`
 #[test]
 #[ignore = "a measurement"]
-#[expect(clippy::print_stdout, reason = "the figure is what this is for")]
+#[expect(clippy::print_stdout, reason = "the benchmark prints its result")]
 fn counting_costs() {
     const EACH: u32 = 2_000_000;
     let metrics = new();

@@ -35,7 +35,7 @@ impl Node {
         summed.await.map_err(|_| stator_storage::Error::Engine("a reader panicked".into()))?
     }
 
-    /// The node's figures.
+    /// The node's metrics.
     #[must_use]
     pub fn metrics(&self) -> &Metrics {
         &self.inner.metrics

@@ -15,7 +15,7 @@ struct Share<T> {
     /// The table's name, as the request has it.
     name: String,
     table: Arc<Table>,
-    /// Of the table's partitions.
+    /// The index of the partition in the table.
     index: usize,
     part: T,
 }

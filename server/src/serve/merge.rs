@@ -71,8 +71,8 @@ fn merge(request: &MergeItems, versions: Vec<PreparedVersion>) -> Result<Merge> 
     let region = |name: &str| {
         Region::new(name).ok_or_else(|| Error::validation(format!("Invalid region name {name}")))
     };
-    let versions = request.versions.iter().zip(versions).map(|(told, prepared)| {
-        let stamp = Stamp { time: told.time, region: region(&told.region_name)? };
+    let versions = request.versions.iter().zip(versions).map(|(received, prepared)| {
+        let stamp = Stamp { time: received.time, region: region(&received.region_name)? };
         Ok(Version { key: prepared.key, stamp, item: prepared.item })
     });
     Ok(Merge {

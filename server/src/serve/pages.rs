@@ -19,6 +19,7 @@ use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::read::{Page, PageBuilder, PreparedQuery, PreparedScan};
 use stator_model::schema::{KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, Error, Item, Number, Result};
+use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::{Expired, ReadError};
 use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
@@ -29,7 +30,6 @@ use crate::routing::{Attempt, Located, PartitionCall, not_here};
 use crate::runtime::run_blocking;
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
-use stator_replicas::Replica;
 
 impl Service {
     /// Reads a page of items with one partition key. It fits into one answer.
@@ -57,7 +57,7 @@ impl Service {
         let locate = || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
             let (table, prepared) = self.prepare_for_schema(&source.name, cx, prepare).await?;
-            // After the key condition, as in the service.
+            // After the key condition, as in DynamoDB.
             self.check_selection(&request.into(), cx).await?;
             let hidden = source.hidden.clone();
             let hidden = hidden.or_else(|| table.hidden(self.time.agreed_ms()));

@@ -41,13 +41,13 @@ mod tests {
 
     const RATE: u64 = 1_000_000;
 
-    /// How long it takes until so many bytes may leave, and all that were let go before them are gone.
+    /// Measures how long the rate limit takes to pass these bytes and all earlier ones.
     async fn time_for(pace: &Pace, frames: usize, bytes: usize) -> Duration {
         let begun = Instant::now();
         for _ in 0..frames {
             pace.take(bytes).await;
         }
-        // A frame leaves when its time comes, and the time that it takes is waited for by the next one.
+        // A frame is sent at the start of its time slot, and the next frame waits for the end of that slot.
         pace.take(0).await;
         begun.elapsed()
     }
@@ -59,7 +59,7 @@ mod tests {
         for (frames, bytes) in [(1, 500_000), (20, 100_000), (1, 3_000_000)] {
             let wanted = Duration::from_micros((frames * bytes) as u64);
             let took = time_for(&pace, frames, bytes).await;
-            // Timers go by whole milliseconds.
+            // Timers have a resolution of one millisecond.
             assert!(took >= wanted && took <= wanted + Duration::from_millis(1), "{took:?}");
         }
     }

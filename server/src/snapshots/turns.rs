@@ -92,10 +92,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_receiver_that_gets_on_keeps_its_turn() {
+    async fn a_fast_receiver_keeps_its_turn() {
         let turns = Turns::new(1, Duration::from_secs(60));
         let mut turn = turns.turn();
-        turn.take(Duration::from_secs(1)).await.expect("nobody has it");
+        turn.take(Duration::from_secs(1)).await.expect("the turn should be free");
         let _waiting = Waiting::among(&turns.waiting);
         for _ in 0..1000 {
             turn.taken(FRAME_TIME - Duration::from_millis(1));

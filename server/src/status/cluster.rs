@@ -146,7 +146,7 @@ fn known_nodes(node: &Inner) -> Vec<NodeRecord> {
     nodes.into_iter().filter_map(record).collect()
 }
 
-/// Sets the metrics that are levels.
+/// Refreshes the gauges.
 #[cfg(feature = "server")]
 pub(crate) fn gather(node: &Inner) {
     let replicas = node.replicas.all();

@@ -1,4 +1,4 @@
-//! Reports the state of replicas, tables and the cluster, and sets the metrics that are levels.
+//! Reports the state of replicas, tables and the cluster, and refreshes the gauges.
 //!
 //! Each node reports its own replicas ([`statuses_here`]). [`cluster`] asks all nodes, and [`partitions`] combines their answers.
 

@@ -30,20 +30,20 @@ pub(super) fn partitions<'a>(
     for table in tables.filter(|table| table.status != TableStatus::Deleting) {
         for partition in &table.partitions {
             let status_on = |node: NodeId| by_place.get(&(partition.group.0, node)).copied();
-            let told = describe(&table.name, partition, status_on);
-            let is_right = told.leader_node_id.is_some()
-                && told
+            let summary = describe(&table.name, partition, status_on);
+            let is_right = summary.leader_node_id.is_some()
+                && summary
                     .replicas
                     .iter()
                     .all(|replica| replica.behind == Some(0) && !replica.lacking)
-                && told.differs_at == 0;
-            if is_right { right.push(told) } else { wrong.push(told) }
+                && summary.differs_at == 0;
+            if is_right { right.push(summary) } else { wrong.push(summary) }
         }
     }
     let count = wrong.len() + right.len();
     wrong.append(&mut right);
     wrong.truncate(PARTITIONS_MAX);
-    wrong.sort_by_key(|told| told.group);
+    wrong.sort_by_key(|summary| summary.group);
     (wrong, count)
 }
 
@@ -104,35 +104,39 @@ mod tests {
         }
     }
 
-    fn told(statuses: &[(u64, wire::GroupStatus)]) -> (Option<u64>, Vec<Option<u64>>) {
+    fn summary(statuses: &[(u64, wire::GroupStatus)]) -> (Option<u64>, Vec<Option<u64>>) {
         let table = Table::catalog(&[1, 2, 3].map(NodeId)).record;
         let statuses =
             statuses.iter().map(|(node, status)| (NodeId(*node), vec![status.clone()])).collect();
-        let (told, count) = partitions([&table].into_iter(), &statuses);
-        assert_eq!((told.len(), count), (1, 1));
-        let behind = told[0].replicas.iter().map(|replica| replica.behind);
-        (told[0].leader_node_id, behind.collect())
+        let (summary, count) = partitions([&table].into_iter(), &statuses);
+        assert_eq!((summary.len(), count), (1, 1));
+        let behind = summary[0].replicas.iter().map(|replica| replica.behind);
+        (summary[0].leader_node_id, behind.collect())
     }
 
     #[test]
-    fn replicas_are_behind_what_their_leader_knows() {
+    fn replica_lag_is_measured_against_the_leader() {
         use wire::ReplicaRole::{Follower, Leader, Stopped};
         let leader = (1, own(Leader, 5, 90, 100));
         let seen =
-            told(&[leader.clone(), (2, own(Follower, 5, 100, 98)), (3, own(Follower, 5, 7, 7))]);
+            summary(&[leader.clone(), (2, own(Follower, 5, 100, 98)), (3, own(Follower, 5, 7, 7))]);
         assert_eq!(seen, (Some(1), vec![Some(0), Some(2), Some(93)]));
         let seen =
-            told(&[leader.clone(), (2, own(Follower, 5, 120, 101)), (3, own(Stopped, 0, 0, 0))]);
-        assert_eq!(seen, (Some(1), vec![Some(0), Some(0), None]), "one is ahead of what is told");
-        let seen = told(&[leader, (3, own(Leader, 6, 110, 100))]);
+            summary(&[leader.clone(), (2, own(Follower, 5, 120, 101)), (3, own(Stopped, 0, 0, 0))]);
+        assert_eq!(
+            seen,
+            (Some(1), vec![Some(0), Some(0), None]),
+            "a follower is ahead of the leader's report"
+        );
+        let seen = summary(&[leader, (3, own(Leader, 6, 110, 100))]);
         assert_eq!(seen, (Some(3), vec![Some(10), None, Some(10)]), "the later term leads");
-        let seen = told(&[(2, own(Follower, 5, 50, 40)), (3, own(Follower, 5, 45, 45))]);
+        let seen = summary(&[(2, own(Follower, 5, 50, 40)), (3, own(Follower, 5, 45, 45))]);
         assert_eq!(seen, (None, vec![None, Some(10), Some(5)]));
-        assert_eq!(told(&[]), (None, vec![None; 3]));
+        assert_eq!(summary(&[]), (None, vec![None; 3]));
     }
 
     #[test]
-    fn whoever_knows_the_last_comparison_tells_what_it_came_to() {
+    fn the_latest_comparison_on_any_node_is_reported() {
         use wire::ReplicaRole::{Follower, Leader};
         let table = Table::catalog(&[1, 2, 3].map(NodeId)).record;
         let compared = |role, compared_at, suspects| wire::GroupStatus {
@@ -144,17 +148,21 @@ mod tests {
         let described = |second| {
             let statuses = [(1, compared(Leader, 80, 0b100)), (2, second)];
             let statuses = statuses.map(|(node, status)| (NodeId(node), vec![status])).into();
-            let (told, _) = partitions([&table].into_iter(), &statuses);
-            let suspects = told[0].replicas.iter().map(|replica| replica.suspect);
-            (told[0].differs_at, suspects.collect::<Vec<_>>())
+            let (summary, _) = partitions([&table].into_iter(), &statuses);
+            let suspects = summary[0].replicas.iter().map(|replica| replica.suspect);
+            (summary[0].differs_at, suspects.collect::<Vec<_>>())
         };
         let differs = (80, vec![false, false, true]);
-        assert_eq!(described(compared(Follower, 0, 0)), differs, "it was down when it was told");
+        assert_eq!(
+            described(compared(Follower, 0, 0)),
+            differs,
+            "the node missed the comparison's result"
+        );
         assert_eq!(described(compared(Follower, 85, 0)), (0, vec![false; 3]), "equal since");
     }
 
     #[test]
-    fn what_is_wrong_is_told_before_what_is_not() {
+    fn unhealthy_partitions_are_listed_first() {
         let mut table = Table::catalog(&[1].map(NodeId)).record;
         let first = table.partitions[0].clone();
         table.partitions = (0..PARTITIONS_MAX as u64 + 5)
@@ -165,9 +173,9 @@ mod tests {
             .collect();
         let leads = |group| wire::GroupStatus { group, ..own(wire::ReplicaRole::Leader, 1, 1, 1) };
         let statuses = [(NodeId(1), (0..PARTITIONS_MAX as u64 + 4).map(leads).collect())].into();
-        let (told, count) = partitions([&table].into_iter(), &statuses);
-        assert_eq!((told.len(), count), (PARTITIONS_MAX, PARTITIONS_MAX + 5));
-        let last = told.last().expect("some");
+        let (summary, count) = partitions([&table].into_iter(), &statuses);
+        assert_eq!((summary.len(), count), (PARTITIONS_MAX, PARTITIONS_MAX + 5));
+        let last = summary.last().expect("some");
         assert_eq!((last.group, last.leader_node_id), (PARTITIONS_MAX as u64 + 4, None));
         table.status = TableStatus::Deleting;
         assert_eq!(partitions([&table].into_iter(), &statuses).1, 0);

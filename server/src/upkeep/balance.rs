@@ -16,7 +16,6 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use stator_consensus::{Event, NodeId, ReplicaId};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
-
 use stator_replicas::Replica;
 
 use crate::node::Inner;
@@ -98,11 +97,11 @@ impl Pass<'_> {
                 return;
             }
             let Some((at, target)) = first_ranked(self.node, &replica) else { continue };
-            let told = self.statuses(vec![at], replica.spec.group.0).await;
+            let reports = self.statuses(vec![at], replica.spec.group.0).await;
             let may = |own: &GroupStatus| {
                 can_lead_again(own, replica.spec.replica, replica.view.applied())
             };
-            if told.iter().any(|own| own.group == replica.spec.group.0 && may(own)) {
+            if reports.iter().any(|own| own.group == replica.spec.group.0 && may(own)) {
                 hand_over(&replica, target).await;
             }
         }
@@ -118,16 +117,17 @@ impl Pass<'_> {
             let group = replica.spec.group;
             let compared = replica.compared.last();
             let members = (0..).zip(&replica.spec.members);
-            let sound = members.filter(|(rank, _)| !compared.suspects(*rank));
-            let sound = sound.map(|(_, member)| NodeId(member.node));
+            let healthy = members.filter(|(rank, _)| !compared.suspects(*rank));
+            let healthy = healthy.map(|(_, member)| NodeId(member.node));
             let own = self.node.id();
             // Before the nodes are asked. Otherwise they would always lag behind the writes that are committed meanwhile.
             let committed = self.node.replicas.state(group).map_or(0, |state| state.committed);
             let needed = committed.max(replica.view.applied());
-            let told = self.statuses(sound.filter(|node| *node != own).collect(), group.0).await;
-            if let Some(to) = best_successor(&told, group.0, replica.spec.replica, needed, why) {
-                let (group, heir) = (group.0, to.0);
-                tracing::warn!(group, to = heir, disk = ?why, "handing leadership to another node");
+            let reports =
+                self.statuses(healthy.filter(|node| *node != own).collect(), group.0).await;
+            if let Some(to) = best_successor(&reports, group.0, replica.spec.replica, needed, why) {
+                let (group, target) = (group.0, to.0);
+                tracing::warn!(group, to = target, disk = ?why, "handing leadership to another node");
                 hand_over(&replica, to).await;
             }
         }
@@ -136,10 +136,10 @@ impl Pass<'_> {
     /// Asks these nodes for the states of their replicas, except nodes that have not answered before.
     async fn statuses(&mut self, mut nodes: Vec<NodeId>, group: u64) -> Vec<GroupStatus> {
         nodes.retain(|node| !self.silent.contains(node));
-        let told = join_all(nodes.iter().map(|node| (self.get_status)(*node, group))).await;
-        let silent = nodes.iter().zip(&told).filter(|(_, told)| told.is_none());
+        let reports = join_all(nodes.iter().map(|node| (self.get_status)(*node, group))).await;
+        let silent = nodes.iter().zip(&reports).filter(|(_, reports)| reports.is_none());
         self.silent.extend(silent.map(|(node, _)| *node));
-        told.into_iter().flatten().flatten().collect()
+        reports.into_iter().flatten().flatten().collect()
     }
 }
 
@@ -151,13 +151,13 @@ async fn hand_over(replica: &Replica, to: ReplicaId) {
 /// Chooses the new leader for a node with a full or slow disk: a follower that can apply entries and has applied all committed ones, or nearly all. A node with a slow
 /// disk can replace only one with a full disk.
 fn best_successor(
-    told: &[GroupStatus],
+    reports: &[GroupStatus],
     group: u64,
     leader: u64,
     committed: u64,
     why: Reason,
 ) -> Option<ReplicaId> {
-    let able = told.iter().filter(|status| {
+    let able = reports.iter().filter(|status| {
         status.group == group
             && follows(status, leader)
             && !status.cannot_apply
@@ -219,11 +219,11 @@ mod tests {
         }
     }
 
-    /// A node in memory that leads so many partitions of others, as far as it can tell; what their host is told comes there.
+    /// An in-memory node that appears to lead partitions with replicas on other nodes. The returned inbox gets their host's events.
     async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
         let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
         node.wait_ready(Duration::from_secs(30)).await.expect("ready");
-        let catalog = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
+        let catalog = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
         let (host, inbox) = mailbox(1000);
         for (number, home) in (0..).zip(homes) {
             let mut spec = Arc::unwrap_or_clone(spec(1));
@@ -251,7 +251,7 @@ mod tests {
         handed_over.collect()
     }
 
-    /// Whom a look asks, if node 2 does not answer, and what else comes of each question.
+    /// Runs a pass in which node 2 does not answer, and returns the polled nodes. Calls `then` at each poll.
     async fn asked(node: &Node, leaves: bool, then: impl Fn() + Send + Sync) -> Vec<u64> {
         let asked = Mutex::new(Vec::new());
         let get_status = |at: NodeId, group: u64| {
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_does_not_answer_is_asked_once_in_a_look() {
+    async fn an_unresponsive_node_is_polled_once_per_pass() {
         let homes = [2, 2, 2, 3];
         let (node, mut inbox) = leader_of(&homes).await;
         assert_eq!(asked(&node, false, || {}).await, [2, 3]);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_disk_that_is_full_by_now_comes_before_going_home() {
+    async fn a_full_disk_interrupts_the_rebalancing_of_leaders() {
         let (node, mut inbox) = leader_of(&[3, 3, 3]).await;
         let fills = || node.inner.disk_space.note_waited_for(true);
         assert_eq!(asked(&node, false, fills).await, [3]);
@@ -295,12 +295,12 @@ mod tests {
     }
 
     #[test]
-    fn who_relieves_a_leader_has_applied_everything_and_can_go_on() {
-        let successor = |told: &[GroupStatus]| {
-            best_successor(told, 7, 1, 100, Reason::Full).map(|replica| replica.0)
+    fn the_successor_for_a_full_disk_is_caught_up_and_can_apply() {
+        let successor = |reports: &[GroupStatus]| {
+            best_successor(reports, 7, 1, 100, Reason::Full).map(|replica| replica.0)
         };
         assert_eq!(successor(&[]), None);
-        assert_eq!(successor(&[follower(2, 99), follower(3, 98)]), None, "they lack something");
+        assert_eq!(successor(&[follower(2, 99), follower(3, 98)]), None, "the followers lag");
         assert_eq!(successor(&[follower(2, 100), follower(3, 99)]), Some(2));
         assert_eq!(successor(&[follower(2, 100), follower(3, 101)]), Some(3), "the one ahead");
         let full = GroupStatus { cannot_apply: true, ..follower(3, 101) };
@@ -311,14 +311,22 @@ mod tests {
         let stopped = GroupStatus { role: ReplicaRole::Stopped.into(), ..follower(2, 100) };
         assert_eq!(successor(&[others, estranged, stopped]), None);
         let slow = GroupStatus { slow_disk: true, ..follower(3, 101) };
-        assert_eq!(successor(&[follower(2, 100), slow.clone()]), Some(2), "rather the quick one");
-        assert_eq!(successor(&[follower(2, 99), slow]), Some(3), "rather slow than not at all");
+        assert_eq!(
+            successor(&[follower(2, 100), slow.clone()]),
+            Some(2),
+            "a fast disk is preferred"
+        );
+        assert_eq!(
+            successor(&[follower(2, 99), slow]),
+            Some(3),
+            "a slow disk is better than a full one"
+        );
     }
 
     #[test]
-    fn who_relieves_a_slow_leader_is_quick_and_nearly_there() {
-        let successor = |told: &[GroupStatus]| {
-            best_successor(told, 7, 1, 100, Reason::Slow).map(|replica| replica.0)
+    fn the_successor_for_a_slow_disk_is_fast_and_nearly_caught_up() {
+        let successor = |reports: &[GroupStatus]| {
+            best_successor(reports, 7, 1, 100, Reason::Slow).map(|replica| replica.0)
         };
         assert_eq!(successor(&[follower(2, 100 - LAG_MAX), follower(3, 0)]), Some(2));
         assert_eq!(successor(&[follower(2, 99 - LAG_MAX)]), None);
@@ -333,13 +341,19 @@ mod tests {
         asked(&node, true, || {}).await;
         let all: Vec<_> = (0..2).map(|number| (group(number).0, 3)).collect();
         assert_eq!(handed_over(&mut inbox), all);
-        assert!(asked(&node, false, || {}).await.is_empty(), "nor does anything go home from it");
+        assert!(
+            asked(&node, false, || {}).await.is_empty(),
+            "a slow node does not rebalance leaders"
+        );
         node.inner.disk_pace.note(false);
-        assert!(asked(&node, true, || {}).await.is_empty(), "it keeps what it leads again");
+        assert!(
+            asked(&node, true, || {}).await.is_empty(),
+            "a recovered node keeps its leaderships"
+        );
     }
 
     #[test]
-    fn nobody_goes_home_to_a_full_disk_or_a_slow_one() {
+    fn leadership_does_not_return_to_a_full_or_slow_disk() {
         let home = follower(2, 100);
         assert!(
             can_lead_again(&home, 1, 100 + LAG_MAX) && !can_lead_again(&home, 1, 101 + LAG_MAX)

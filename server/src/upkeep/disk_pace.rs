@@ -232,8 +232,8 @@ async fn times_on_others(node: &Inner) -> Vec<Duration> {
     }
     in_common.remove(&node.id());
     let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {
-        let told = replica_statuses(node, at, &[group], ANSWER_TIMEOUT).await.ok()?;
-        told.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
+        let statuses = replica_statuses(node, at, &[group], ANSWER_TIMEOUT).await.ok()?;
+        statuses.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
     });
     join_all(asked).await.into_iter().flatten().map(Duration::from_micros).collect()
 }

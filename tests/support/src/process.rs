@@ -113,7 +113,7 @@ pub fn finish_within(patience: Duration, mut command: Command, input: &str) -> C
     let (out, err) = (out.join().expect("read"), err.join().expect("read"));
     match code {
         Some(code) => CommandResult { code, out, err },
-        None => panic!("{command:?} did not end in time; it said: {out}{err}"),
+        None => panic!("{command:?} did not end in time; its output: {out}{err}"),
     }
 }
 
@@ -185,10 +185,10 @@ impl Running {
     pub fn start(mut command: Command) -> Self {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the program starts");
-        let told = lines(child.stdout.take().expect("a pipe"));
+        let stdout = lines(child.stdout.take().expect("a pipe"));
         let err = drain(child.stderr.take().expect("a pipe"));
         let pipe = child.stdin.take();
-        match told.recv_timeout(PATIENCE) {
+        match stdout.recv_timeout(PATIENCE) {
             Ok(text) => {
                 let ready = serde_json::from_str(&text).expect("a line of JSON");
                 Self { child, pipe, ready, err }
@@ -196,7 +196,7 @@ impl Running {
             Err(_) => {
                 let _ = child.kill();
                 let _ = child.wait();
-                panic!("{command:?} was not ready; it said: {}", err.join().expect("read"));
+                panic!("{command:?} was not ready; its output: {}", err.join().expect("read"));
             }
         }
     }

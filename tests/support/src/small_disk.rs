@@ -49,7 +49,7 @@ impl SmallDisk {
 
     /// How many bytes are free.
     pub fn free(&self) -> u64 {
-        let found = statvfs(self.path()).expect("it is there");
+        let found = statvfs(self.path()).expect("it should exist");
         found.f_bavail * found.f_frsize
     }
 

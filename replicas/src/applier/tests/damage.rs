@@ -6,19 +6,19 @@ use super::*;
 use crate::comparison::Compared;
 use crate::registry::Replica;
 
-fn damage(lab: &Lab) {
+fn damage(fixture: &Fixture) {
     let near = EngineKey::Settings { group: GROUP }.encode();
     let message = "a block is not what was written".to_owned();
     let damage = Damage { file: "engine/data/tables/7".into(), near, message };
-    *lab.engine.script.damage.lock().expect("no panic") = Some(damage);
+    *fixture.engine.script.damage.lock().expect("no panic") = Some(damage);
 }
 
 /// Adds a replica whose partition has other members.
-fn share(lab: &Lab) -> Arc<PartitionSpec> {
+fn share(fixture: &Fixture) -> Arc<PartitionSpec> {
     let spec = spec(2);
     assert!(spec.members.len() > 1);
-    let applier = PartitionApplier::open(lab.engine.clone(), spec.clone()).expect("opens");
-    lab.replicas.insert(Arc::new(Replica {
+    let applier = PartitionApplier::open(fixture.engine.clone(), spec.clone()).expect("opens");
+    fixture.replicas.insert(Arc::new(Replica {
         spec: spec.clone(),
         view: Arc::new(ReplicaView::default()),
         data: applier.data_generation(),
@@ -29,24 +29,24 @@ fn share(lab: &Lab) -> Arc<PartitionSpec> {
 }
 
 /// Applies two entries. The engine fails each time, and has a damaged file.
-fn fail_twice(lab: &mut Lab) {
-    damage(lab);
-    append(&lab.log, &[entry(11), entry(12)]);
-    lab.fail_next(Fails::Before);
-    lab.apply(11);
+fn fail_twice(fixture: &mut Fixture) {
+    damage(fixture);
+    append(&fixture.log, &[entry(11), entry(12)]);
+    fixture.fail_next(Fails::Before);
+    fixture.apply(11);
     // The files are not checked after a single failure.
-    lab.await_applied(11);
-    assert_eq!(lab.reopened(), 1);
-    lab.fail_next(Fails::Before);
-    lab.apply(12);
+    fixture.await_applied(11);
+    assert_eq!(fixture.reopened(), 1);
+    fixture.fail_next(Fails::Before);
+    fixture.apply(12);
 }
 
 #[test]
 fn a_damaged_file_ends_a_node_whose_data_others_have() {
-    let mut lab = Lab::start(true);
-    let spec = share(&lab);
-    fail_twice(&mut lab);
-    let why = lab.end();
+    let mut fixture = Fixture::start(true);
+    let spec = share(&fixture);
+    fail_twice(&mut fixture);
+    let why = fixture.end();
     let partition = format!("partition {} of table {}", GROUP.0, spec.table_name);
     for part in
         ["engine/data/tables/7", &partition, "is not what was written", "start the node again"]
@@ -59,20 +59,20 @@ fn a_damaged_file_ends_a_node_whose_data_others_have() {
 fn damage_that_keeps_the_engine_from_being_replayed_is_named() {
     for (is_shared, end) in [(true, "start the node again"), (false, "no other node has the data")]
     {
-        let mut lab = Lab::start(true);
+        let mut fixture = Fixture::start(true);
         if is_shared {
-            share(&lab);
+            share(&fixture);
         }
-        damage(&lab);
-        lab.engine.flush().expect("flushed");
-        append(&lab.log, &[entry(11), entry(12)]);
-        lab.apply(11);
-        lab.await_applied(11);
+        damage(&fixture);
+        fixture.engine.flush().expect("flushed");
+        append(&fixture.log, &[entry(11), entry(12)]);
+        fixture.apply(11);
+        fixture.await_applied(11);
         // Every write fails, including the replay of the entry that the engine had not flushed.
-        *lab.engine.script.each.lock().expect("no panic") = vec![1];
-        lab.engine.script.written.store(0, Ordering::SeqCst);
-        lab.apply(12);
-        let why = lab.end();
+        *fixture.engine.script.each.lock().expect("no panic") = vec![1];
+        fixture.engine.script.written.store(0, Ordering::SeqCst);
+        fixture.apply(12);
+        let why = fixture.end();
         assert!(why.contains("engine/data/tables/7") && why.contains(end), "{why}");
     }
 }
@@ -80,12 +80,12 @@ fn damage_that_keeps_the_engine_from_being_replayed_is_named() {
 #[test]
 fn a_node_alone_with_a_damaged_file_refuses_writes_and_goes_on() {
     let room = Arc::new(DiskSpace::new(None, 0, Arc::new(RealClock)));
-    let mut lab = Lab::start_in(room.clone(), true, None);
-    fail_twice(&mut lab);
-    lab.await_applied(12);
+    let mut fixture = Fixture::start_in(room.clone(), true, None);
+    fail_twice(&mut fixture);
+    fixture.await_applied(12);
     let why = room.refusal().expect("writes are refused");
     assert!(why.contains("engine/data/tables/7") && why.contains("stator dump"), "{why}");
-    assert!(lab.ends.lock().expect("no panic").is_empty());
-    lab.mailbox.0.close();
-    lab.thread.join().expect("without a panic");
+    assert!(fixture.ends.lock().expect("no panic").is_empty());
+    fixture.mailbox.0.close();
+    fixture.thread.join().expect("the thread should not panic");
 }

@@ -11,10 +11,10 @@ use crate::ApplyEvent;
 use crate::lifecycle::tests::{self as replicas, TestNode};
 
 const GROUP: GroupId = replicas::group(0);
-/// The term that the replica has voted in last: no entry has it.
+/// The term of the replica's last vote. No entry has this term.
 const TERM: u64 = 9;
 
-/// What the log of a replica knows: four entries behind a mark, of which three are committed.
+/// A recovered log with four entries after a mark, of which three are committed.
 fn known(mark: (u64, u64)) -> GroupRecovery {
     GroupRecovery {
         hard_state: HardState { term: TERM, vote: 2, commit: mark.0 + 3 },
@@ -24,7 +24,7 @@ fn known(mark: (u64, u64)) -> GroupRecovery {
     }
 }
 
-/// A replica of three.
+/// A replica of a group with three members.
 fn spec() -> PartitionSpec {
     let members = (1..=3).map(|id| Member { replica: id, node: id }).collect();
     PartitionSpec { members, ..replicas::spec(0) }
@@ -47,7 +47,7 @@ fn a_replica_keeps_its_votes_and_its_entries_and_has_data_only_if_its_log_has_al
 async fn wait_for(what: &str, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(30);
     while !holds() {
-        assert!(Instant::now() < deadline, "{what} does not come");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -59,7 +59,7 @@ fn rebuilding_node() -> TestNode {
 }
 
 #[tokio::test]
-async fn nobody_reads_a_replica_before_it_is_where_it_was() {
+async fn a_rebuilt_replica_serves_no_reads_until_it_has_caught_up() {
     let lifecycle = rebuilding_node();
     let known = known(FIRST_MARK);
     let mut records = vec![Record::Reset { group: GROUP, mark: known.mark }];
@@ -78,31 +78,31 @@ async fn nobody_reads_a_replica_before_it_is_where_it_was() {
     lifecycle.rebuild.lost().insert(GROUP, known);
     assert_eq!(lifecycle.replicas_without_data(), Some(1), "it has not begun");
 
-    // Nothing is applied for now.
+    // Block the applier.
     let (go_on, wait) = mpsc::channel::<()>();
     let hold = move |_: Option<&_>| {
-        // Its other side is dropped.
+        // Blocks until the sender is dropped.
         let _ = wait.recv();
     };
     lifecycle.applier.0.push(ApplyEvent::With { group: CATALOG_GROUP, act: Box::new(hold) });
     lifecycle.create_replicas(vec![spec()], true).await.expect("begun");
     let replica = lifecycle.node.replicas.get(GROUP).expect("it runs");
-    assert!(replica.data.note().is_none(), "what it holds is older than what was read here");
+    assert!(replica.data.note().is_none(), "its data is older than earlier reads");
     assert_eq!(lifecycle.replicas_without_data(), Some(1));
     drop(go_on);
     wait_for("its data", || replica.data.note().is_some()).await;
     assert_eq!(lifecycle.replicas_without_data(), Some(0));
-    // The host of a follower hears of it with the next thing that it has to do.
-    wait_for("word of it", || replica.view.applied() == FIRST_MARK.0 + 3).await;
+    // A follower's host learns the applied index in its next turn.
+    wait_for("the applied index", || replica.view.applied() == FIRST_MARK.0 + 3).await;
     wait_for("its state", || lifecycle.node.replicas.state(GROUP).is_some()).await;
-    let state = lifecycle.node.replicas.state(GROUP).expect("it was told");
-    assert_eq!((state.term, state.last_index), (TERM, FIRST_MARK.0 + 4), "its word holds");
+    let state = lifecycle.node.replicas.state(GROUP).expect("the host should report the state");
+    assert_eq!((state.term, state.last_index), (TERM, FIRST_MARK.0 + 4), "the vote should survive");
     let entries = lifecycle.node.log.entries(GROUP, FIRST_MARK.0 + 1..FIRST_MARK.0 + 5, u64::MAX);
     assert_eq!(entries.expect("the log has them still").len(), 4);
 }
 
 #[tokio::test]
-async fn it_is_not_over_while_a_replica_has_failed_or_not_begun() {
+async fn a_rebuild_waits_for_failed_and_unstarted_replicas() {
     let lifecycle = rebuilding_node();
     assert_eq!(lifecycle.replicas_without_data(), Some(0));
     lifecycle.rebuild.lost().insert(GROUP, known(FIRST_MARK));

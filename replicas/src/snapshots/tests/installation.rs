@@ -182,7 +182,7 @@ fn jobs_behind_a_snapshot_wait_for_it() -> Result<()> {
 }
 
 #[test]
-fn an_engine_that_fails_before_or_after_an_installation_has_it_done_again() {
+fn an_installation_is_repeated_after_an_engine_failure() {
     for before in [true, false] {
         for draw in [0, 3, 100] {
             let files = open(&CrashDisk::new());
@@ -212,7 +212,7 @@ fn an_engine_that_fails_before_or_after_an_installation_has_it_done_again() {
 }
 
 #[test]
-fn a_snapshot_whose_file_is_gone_is_told_lost_and_the_next_one_installed() {
+fn a_missing_snapshot_is_reported_lost_and_the_next_one_is_installed() {
     let files = open(&CrashDisk::new());
     let mut thread = Thread::start(&files, &reset_log());
     thread.install();
@@ -227,7 +227,7 @@ fn a_snapshot_whose_file_is_gone_is_told_lost_and_the_next_one_installed() {
 }
 
 #[test]
-fn a_replica_is_brought_to_its_log_before_it_is_started() {
+fn a_pending_snapshot_is_installed_before_the_replica_starts() {
     let mut further = reset_log();
     further.push(Record::Reset { group: GROUP, mark: Mark { index: S + 10, term: TERM } });
     // The snapshot is missing; it is here; the log was reset to a later one.

@@ -24,7 +24,7 @@ fn named(name: &str) -> CreateTable {
     CreateTable { partitions: None, ..new_table(name) }
 }
 
-/// Refused, and worth another try later.
+/// Asserts that a limit refused the request, and that it can be retried later.
 fn assert_limit(refused: &Error, message: &str) {
     assert_eq!((refused.kind(), refused.message()), (ErrorKind::LimitExceeded, message));
     assert_eq!(refused.applied(), Applied::No);
@@ -35,7 +35,7 @@ async fn there_are_2500_tables_and_no_more() {
     let node = one_node().await;
     let cx = node.inner.background_context(PATIENCE);
     let of_catalog = cx.to_catalog();
-    // Their records alone: they are said to be on a node that there is not, and so nobody makes their replicas.
+    // Write only the records. They name a node that does not exist, so no replicas are created.
     let elsewhere = Candidate {
         node: NodeId(77),
         zone: String::new(),
@@ -72,7 +72,7 @@ async fn there_are_2500_tables_and_no_more() {
         &refused,
         "Subscriber limit exceeded: There is a limit of 2500 tables per subscriber",
     );
-    // What exists is said to exist, and what goes makes room.
+    // At the limit, a duplicate name is still reported as such. Deleting a table frees a slot.
     let refused = create_table(&node.inner, &named("table-0"), &cx).await.expect_err("it exists");
     assert_eq!(refused.kind(), ErrorKind::ResourceInUse);
     node.inner.service.records(&cx).delete(record_key("table", "table-0")).await.expect("deleted");
@@ -84,7 +84,7 @@ async fn there_are_2500_tables_and_no_more() {
 async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
     let node = one_node().await;
     let cx = node.inner.background_context(PATIENCE);
-    // The node writes its own record again now and then, so that a try may come too late.
+    // The node periodically rewrites its own record, so an attempt may come too late.
     let refused = loop {
         let own = record_key("node", &node.id().to_string());
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
@@ -103,7 +103,7 @@ async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
     let cx = node.inner.background_context(PATIENCE);
     create_table(&node.inner, &named("one"), &cx).await.expect("made");
     let record = loop {
-        let record = existing_table(&node.inner, "one", &cx).await.expect("it is there");
+        let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
         if record.status == TableStatus::Active {
             break record;
         }
@@ -115,7 +115,7 @@ async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
     assert!(!node.inner.service.records(&cx).change(&record, &protected).await.expect("an answer"));
 }
 
-/// As an older version does, which does not know them.
+/// Older versions do not know the options, and change the record without them.
 #[tokio::test]
 async fn options_stay_when_a_node_without_them_changes_a_table() {
     let node = one_node().await;
@@ -125,7 +125,7 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     let made = create_table_with(&node.inner, &create, |first| first, options.clone(), &cx).await;
     assert_eq!(made.expect("made").options, options);
     let record = loop {
-        let record = existing_table(&node.inner, "one", &cx).await.expect("it is there");
+        let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
         if record.status == TableStatus::Active {
             break record;
         }
@@ -135,9 +135,9 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     let known = TableRecord { options: None, ..record.clone() };
     let protected = TableRecord { deletion_protection: true, ..known.clone() };
     assert!(node.inner.service.records(&cx).change(&known, &protected).await.expect("an answer"));
-    let record = existing_table(&node.inner, "one", &cx).await.expect("it is there");
+    let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
     assert_eq!((record.deletion_protection, &record.options), (true, &options));
-    // Of two who change them at once one is refused.
+    // One of two concurrent changes of the options is refused.
     let tagged = |tags: &str| TableRecord { options: Some(tags.to_owned()), ..record.clone() };
     assert!(
         node.inner.service.records(&cx).change(&record, &tagged("{}")).await.expect("an answer")
@@ -154,7 +154,7 @@ async fn a_table_is_changed_though_its_record_has_changed_meanwhile() {
     let node = one_node().await;
     let cx = node.inner.background_context(PATIENCE);
     create_table(&node.inner, &named("one"), &cx).await.expect("made");
-    while existing_table(&node.inner, "one", &cx).await.expect("it is there").describe().status
+    while existing_table(&node.inner, "one", &cx).await.expect("it should exist").describe().status
         != TableStatus::Active
     {
         tokio::time::sleep(Duration::from_millis(5)).await;

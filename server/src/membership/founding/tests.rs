@@ -1,4 +1,4 @@
-//! Two founders that come and go, one of them with a directory of an older version; and what the catalog says of a cluster.
+//! Restarts of two founders, including one with a data directory of an older version, and checks of the cluster's record.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::status::cluster::describe_cluster;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A founder of several on these addresses, by its place.
+/// Configures the founder at a position in this list of addresses.
 fn founder(directory: &Path, addresses: &[String], place: usize) -> NodeConfig {
     let timing = stator_consensus::Config {
         tick: Duration::from_millis(20),
@@ -30,7 +30,7 @@ fn founder(directory: &Path, addresses: &[String], place: usize) -> NodeConfig {
     }
 }
 
-/// Tries until it is done: a former life may not have let go yet.
+/// Retries until it succeeds, because the previous run may still hold its port or directory.
 async fn again<T, E: std::fmt::Display>(attempt: impl AsyncFn() -> std::result::Result<T, E>) -> T {
     let begun = Instant::now();
     loop {
@@ -42,7 +42,7 @@ async fn again<T, E: std::fmt::Display>(attempt: impl AsyncFn() -> std::result::
     }
 }
 
-/// What a node's own file knows: the lengths, and the directories of those that hold the catalog.
+/// Reads from `node.toml` the election and lease durations, and the incarnations of the catalog's nodes.
 fn known(node: &Node) -> (Option<Lengths>, Vec<Option<u64>>) {
     let identity = node.inner.dir.as_ref().expect("a directory").identity();
     let directories = identity.catalog.iter().map(|member| member.incarnation);
@@ -103,7 +103,7 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
         nodes.insert(place, restart(directory.path(), &addresses, place, newest).await);
     }
     assert_eq!(written(&nodes).await, [old, old]);
-    // The older program can have started after the poll that let the format rise: then nobody writes it yet.
+    // The older program may have started after the poll that raised the required format. No node writes the new format then.
     let newer = &nodes[1].inner;
     let cx = newer.background_context(PATIENCE);
     newer.service.write(&raise_format(old), &cx.to_catalog()).await.expect("raised");
@@ -166,7 +166,7 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
     for (place, sockets) in sockets.into_iter().enumerate() {
         let config = founder(directory.path(), &addresses, place);
         nodes.push(Node::serve(config, sockets).await.expect("starts"));
-        // Alone it waits for the other one.
+        // The node waits for the other founder.
         if let [alone] = &nodes[..] {
             let why = known_by_another_directory(&alone.inner);
             assert!(
@@ -194,7 +194,7 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
     for node in &nodes {
         learns(node).await;
     }
-    // Whatever the one that leads the catalog has been told, the other one's replica knows, too.
+    // The catalog's follower gets the same records as its leader.
     let begun = Instant::now();
     loop {
         let first = nodes[0].checksums().await.expect("checksums");
@@ -219,7 +219,7 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
     });
     forgotten.expect("written");
     drop(dir);
-    // Alone it hears nothing of the catalog; but its own replica knows the other's directory.
+    // Without the other node, the catalog has no leader. But the local replica contains the other node's incarnation.
     let serve = async |place| {
         let config = founder(directory.path(), &addresses, place);
         let sockets = Sockets::bind(&config).await?;
@@ -243,8 +243,8 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     let cx = node.inner.background_context(PATIENCE);
     let key = record_key("cluster", "cluster");
     let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
-    let told = describe_cluster(&node.inner, &cx).await;
-    assert_eq!(told.format_version, format::NEWEST);
+    let description = describe_cluster(&node.inner, &cx).await;
+    assert_eq!(description.format_version, format::NEWEST);
     record.insert("format_version".into(), AttributeValue::from(5));
     node.inner.service.records(&cx).put(&record).await.expect("written");
     node.shutdown().await;
@@ -258,7 +258,7 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
 }
 
 #[test]
-fn the_catalog_knows_what_leases_rest_on() {
+fn lease_and_election_durations_must_match_the_catalog() {
     let own = Lengths { election_us: 800_000, lease_us: 725_000 };
     let mut cluster = record_key("cluster", "cluster");
     assert_eq!(agreed_lengths(&cluster), None, "an older record");
@@ -269,8 +269,9 @@ fn the_catalog_knows_what_leases_rest_on() {
         cluster.extend(as_attributes([(name, length + 1)]));
         let agreed = agreed_lengths(&cluster).expect("known");
         let why = own.refusal("this build", agreed, "the cluster").expect("another length");
-        let said = format!("this build has {name} = {length}, and the cluster has {}", length + 1);
-        assert!(why.starts_with(&said) && !why.contains('\n'), "{why}");
+        let expected =
+            format!("this build has {name} = {length}, and the cluster has {}", length + 1);
+        assert!(why.starts_with(&expected) && !why.contains('\n'), "{why}");
         cluster.extend(as_attributes([(name, length)]));
     }
 }

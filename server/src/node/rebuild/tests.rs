@@ -1,7 +1,7 @@
 use super::*;
 
-/// What is told of one partition, on these nodes: how far behind each replica is, and whether it lacks its data.
-fn told(replicas: &[(u64, Option<u64>, bool)]) -> v1::DescribeClusterResponse {
+/// Describes a cluster with one partition. Each replica has a node, a lag, and whether it lacks its data.
+fn description(replicas: &[(u64, Option<u64>, bool)]) -> v1::DescribeClusterResponse {
     let node = |id| v1::NodeDescription {
         node_id: id,
         version: "1".to_owned(),
@@ -31,26 +31,29 @@ fn told(replicas: &[(u64, Option<u64>, bool)]) -> v1::DescribeClusterResponse {
 type State = (Option<u64>, bool);
 
 #[test]
-fn who_is_suspected_gives_nobody_its_data() {
-    let mut told = told(&[(1, Some(0), false), (2, Some(0), false), (3, Some(0), false)]);
-    assert_eq!(check(&told, 1), Ok(()));
-    told.partitions[0].replicas[2].suspect = true;
-    assert!(check(&told, 3).is_ok(), "the suspect itself is to be made anew");
-    assert!(check(&told, 1).is_ok(), "node 2 has what is needed");
-    told.partitions[0].replicas[1].suspect = true;
-    let Err(Objection::Permanent(why)) = check(&told, 1) else { panic!("nobody is left") };
+fn a_suspect_replica_is_not_a_source_for_a_rebuild() {
+    let mut description =
+        description(&[(1, Some(0), false), (2, Some(0), false), (3, Some(0), false)]);
+    assert_eq!(check(&description, 1), Ok(()));
+    description.partitions[0].replicas[2].suspect = true;
+    assert!(check(&description, 3).is_ok(), "the suspect itself may be rebuilt");
+    assert!(check(&description, 1).is_ok(), "node 2 has what is needed");
+    description.partitions[0].replicas[1].suspect = true;
+    let Err(Objection::Permanent(why)) = check(&description, 1) else {
+        panic!("no healthy replica is left")
+    };
     assert!(why.contains("the other replicas differ from the majority"), "{why}");
 }
 
 #[test]
-fn a_quorum_of_others_has_to_be_there_with_its_data() {
+fn a_rebuild_needs_a_quorum_of_other_complete_replicas() {
     let (up, down, empty) = ((Some(3), false), (None, false), (Some(900), true));
     let case = |states: &[State]| {
         let numbered = (1..).zip(states).map(|(node, &(behind, lacking))| (node, behind, lacking));
         let mut replicas: Vec<_> = numbered.collect();
-        // The node that asks is down while it does.
+        // The requesting node is reported as down.
         replicas.push((9, None, false));
-        check(&told(&replicas), 9)
+        check(&description(&replicas), 9)
     };
     assert_eq!(case(&[up, up]), Ok(()));
     assert_eq!(case(&[up]), Ok(()), "a group of two");
@@ -63,32 +66,33 @@ fn a_quorum_of_others_has_to_be_there_with_its_data() {
         (&[up, up, up, empty], "node 4 is missing its own data"),
     ];
     for (states, why) in refused {
-        let kind = |said: &Objection| match said {
+        let kind = |message: &Objection| match message {
             Objection::Temporary(_) => "reachable",
             Objection::Rebuilding(_) => "missing",
             Objection::Permanent(_) => "no replica",
         };
         let objection = case(states).expect_err(why);
         assert!(why.contains(kind(&objection)), "{objection:?}");
-        let (Objection::Temporary(said) | Objection::Rebuilding(said) | Objection::Permanent(said)) =
-            objection;
-        assert!(said.contains("partition 7 of table music"), "{said}");
-        assert!(said.contains(why), "{said}");
+        let (Objection::Temporary(message)
+        | Objection::Rebuilding(message)
+        | Objection::Permanent(message)) = objection;
+        assert!(message.contains("partition 7 of table music"), "{message}");
+        assert!(message.contains(why), "{message}");
     }
 }
 
 #[test]
-fn what_other_nodes_hold_does_not_matter() {
-    assert_eq!(check(&told(&[(1, None, false), (2, Some(1), true)]), 4), Ok(()));
+fn partitions_without_a_local_replica_are_ignored() {
+    assert_eq!(check(&description(&[(1, None, false), (2, Some(1), true)]), 4), Ok(()));
 }
 
 #[test]
-fn who_does_not_know_the_catalog_is_not_believed() {
-    let mut without = told(&[(1, Some(0), false), (4, None, false)]);
+fn a_description_without_the_catalog_is_rejected() {
+    let mut without = description(&[(1, Some(0), false), (4, None, false)]);
     without.catalog_leader_node_id = None;
     check(&without, 4).expect_err("no leader of the catalog");
-    let mut without = told(&[(1, Some(0), false), (4, None, false)]);
+    let mut without = description(&[(1, Some(0), false), (4, None, false)]);
     without.nodes.iter_mut().for_each(|node| node.version.clear());
-    check(&without, 4).expect_err("it was told without the catalog");
-    check(&told(&[(1, Some(0), false)]), 10).expect_err("nobody knows this node");
+    check(&without, 4).expect_err("the description lacks the catalog");
+    check(&description(&[(1, Some(0), false)]), 10).expect_err("the node is unknown");
 }

@@ -9,11 +9,11 @@ async fn node() -> Node {
 }
 
 async fn end_of(node: &Node) -> String {
-    tokio::time::timeout(PATIENCE, node.failed()).await.expect("the node is told to end")
+    tokio::time::timeout(PATIENCE, node.failed()).await.expect("the node should fail")
 }
 
 #[tokio::test]
-async fn a_task_that_panics_takes_the_node_with_it() {
+async fn a_task_that_panics_stops_the_node() {
     let mut node = node().await;
     node.until_stopped("nothing", async {});
     let asleep = async {
@@ -25,7 +25,7 @@ async fn a_task_that_panics_takes_the_node_with_it() {
 }
 
 #[tokio::test]
-async fn a_door_that_ends_takes_the_node_with_it() {
+async fn a_listener_that_ends_stops_the_node() {
     let mut node = node().await;
     let inner = node.inner.clone();
     node.while_serving("the first", async move { inner.state.stopping().await });

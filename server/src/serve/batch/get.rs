@@ -144,7 +144,7 @@ impl Service {
         &self,
         share: &Share<KeysAndAttributes>,
         cx: &CallContext,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<ShareItems>> {
         let Share { name, table, part, .. } = share;
         let freshness = Freshness::of(part.consistent_read);
         let hidden = table.hidden(self.time.agreed_ms());
@@ -153,8 +153,9 @@ impl Service {
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (prepared, space) = (prepared.clone(), self.admission.answer_space());
-                let gets =
-                    move || Found::read(&prepared, space, |key| get(engine.as_ref(), &spec, key));
+                let gets = move || {
+                    ShareItems::read(&prepared, space, |key| get(engine.as_ref(), &spec, key))
+                };
                 self.read_many(part.keys.len(), gets, cx)
             };
             self.read_here(&replica, freshness, cx, read).await.then(|found| {
@@ -173,7 +174,7 @@ impl Service {
                 let mut answer = answer_of::<BatchGetItem>(answer)?;
                 let items = answer.responses.remove(name).unwrap_or_default();
                 let left = answer.unprocessed_keys.remove(name);
-                Ok(Some(Found::sent(
+                Ok(Some(ShareItems::sent(
                     items,
                     left.map(|left| left.keys),
                     self.admission.answer_space(),
@@ -210,7 +211,7 @@ fn add_keys(
 }
 
 /// The items of a share.
-pub(super) struct Found {
+pub(super) struct ShareItems {
     pub(super) items: Vec<EncodedItem>,
     pub(super) left: Left,
     /// Whether the node had no memory for more.
@@ -238,7 +239,7 @@ impl Left {
     }
 }
 
-impl Found {
+impl ShareItems {
     /// Reads one item after another, until the share is large enough or there is no memory.
     pub(super) fn read(
         prepared: &PreparedGets,

@@ -12,7 +12,7 @@ use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item};
 use stator_storage::partition::{WriteAnswer, WriteError};
 
-use super::get::{Found, Left};
+use super::get::{Left, ShareItems};
 use super::write::{KEY_BYTES_MAX, all_done};
 use crate::admission::Capacity;
 use crate::catalog::operations::create_table;
@@ -25,7 +25,7 @@ fn refused() -> WriteError {
 }
 
 #[test]
-fn a_share_of_which_some_is_done_is_never_said_to_be_undone() {
+fn a_partly_applied_share_is_never_reported_as_not_applied() {
     for failed in [refused(), WriteError::Moved { generation: 2 }] {
         for outcomes in [
             vec![Ok(WriteAnswer::default()), Err(failed.clone())],
@@ -38,7 +38,7 @@ fn a_share_of_which_some_is_done_is_never_said_to_be_undone() {
 }
 
 #[test]
-fn a_share_of_which_nothing_is_done_may_be_tried_elsewhere() {
+fn an_unapplied_share_may_be_retried_on_another_node() {
     let moved = all_done(vec![Err(WriteError::Moved { generation: 2 })]);
     assert!(matches!(moved, Attempt::StaleRoute));
     let Attempt::Done(Err(error)) = all_done(vec![Err(refused())]) else { panic!("an error") };
@@ -51,24 +51,28 @@ fn a_share_of_which_nothing_is_done_may_be_tried_elsewhere() {
 fn the_largest_key_is_no_larger_than_what_a_delete_counts() {
     let attribute = |name: &str| KeyAttribute { name: name.into(), key_type: KeyType::B };
     let schema = KeySchema::new(attribute("a"), Some(attribute("b")));
-    // A zero is what takes two bytes.
+    // A zero byte is escaped as two bytes.
     let zeros = |count| AttributeValue::B(vec![0; count].into());
     let key = Item::from([
         ("a".to_owned(), zeros(PARTITION_KEY_BYTES_MAX)),
         ("b".to_owned(), zeros(SORT_KEY_BYTES_MAX)),
     ]);
-    let key = Key::of_key_attributes(&schema, &key).expect("as long as it may be");
+    let key = Key::of_key_attributes(&schema, &key).expect("a key of the maximum length");
     assert!(key.bytes().len() <= KEY_BYTES_MAX, "{}", key.bytes().len());
 }
 
-/// Reads a batch of 100 items of 399 KB each: what was found, and how many were looked at for it.
-fn read_large(capacity: &Capacity, projection: Option<&str>) -> (Found, usize) {
+/// Reads a batch of 100 items of 399 KB each. Returns the result and the number of items read.
+fn read_large(capacity: &Capacity, projection: Option<&str>) -> (ShareItems, usize) {
     let value = AttributeValue::from("x".repeat(399_000));
     read_all(capacity, projection, &EncodedItem::encode(&Item::from([("value".to_owned(), value)])))
 }
 
-/// The same for 100 times one item.
-fn read_all(capacity: &Capacity, projection: Option<&str>, item: &EncodedItem) -> (Found, usize) {
+/// The same with 100 copies of this item.
+fn read_all(
+    capacity: &Capacity,
+    projection: Option<&str>,
+    item: &EncodedItem,
+) -> (ShareItems, usize) {
     let schema = KeySchema::new(KeyAttribute { name: "id".into(), key_type: KeyType::S }, None);
     let key = |n: usize| Item::from([("id".to_owned(), AttributeValue::from(n.to_string()))]);
     let wanted = KeysAndAttributes {
@@ -78,7 +82,7 @@ fn read_all(capacity: &Capacity, projection: Option<&str>, item: &EncodedItem) -
     };
     let looked = std::cell::Cell::new(0);
     let prepared = wanted.prepare(&schema).expect("sound");
-    let found = Found::read(&prepared, capacity.answer_space(), |_| {
+    let found = ShareItems::read(&prepared, capacity.answer_space(), |_| {
         looked.set(looked.get() + 1);
         Ok(Some(item.clone()))
     });
@@ -91,7 +95,7 @@ fn a_batch_reads_1_mb_of_a_partition_and_leaves_the_rest() {
     let (found, looked) = read_large(&Capacity::new(1, 64 << 20), None);
     assert_eq!((found.items.len(), looked), (3, 3));
     assert!(found.left == Left::From(3) && !found.is_short);
-    // It is what is read that counts, and not what is left of it.
+    // The limit applies to the bytes read, before the projection.
     let (found, looked) = read_large(&Capacity::new(1, 64 << 20), Some("absent"));
     assert_eq!((found.items.len(), looked), (3, 3));
     assert!(found.items.iter().all(|item| item.as_bytes().len() < 100));
@@ -99,7 +103,7 @@ fn a_batch_reads_1_mb_of_a_partition_and_leaves_the_rest() {
 
 #[test]
 fn a_batch_counts_the_bytes_that_a_page_does() {
-    // Encoded, each name and each value takes something for its length, which is no part of the item's size.
+    // The encoding adds a length to each name and value, which the item's size does not include.
     let value = |n: u32| (format!("{n:06}"), AttributeValue::from(""));
     let item = EncodedItem::encode(&(0..66_000).map(value).collect());
     let size = item.check().expect("an item").size;
@@ -111,9 +115,10 @@ fn a_batch_counts_the_bytes_that_a_page_does() {
 }
 
 #[test]
-fn what_batches_find_has_room_or_is_left() {
+fn keys_stay_unprocessed_without_memory_for_their_items() {
     let capacity = Capacity::new(1, 16 << 20);
-    let bytes = |found: &Found| found.items.iter().map(|item| item.as_bytes().len()).sum::<usize>();
+    let bytes =
+        |found: &ShareItems| found.items.iter().map(|item| item.as_bytes().len()).sum::<usize>();
     let held: Vec<_> = (0..20).map(|_| read_large(&capacity, None).0).collect();
     let sum: usize = held.iter().map(bytes).sum();
     assert!(sum > 15 << 20 && sum <= 16 << 20, "{sum}");
@@ -121,14 +126,14 @@ fn what_batches_find_has_room_or_is_left() {
     assert!(last.is_short && last.items.is_empty() && last.left == Left::From(0));
     let items =
         vec![EncodedItem::encode(&Item::from([("a".to_owned(), "x".repeat(900_000).into())]))];
-    let sent = Found::sent(items.clone(), None, capacity.answer_space());
-    assert!(sent.is_short && sent.items.is_empty(), "nor is there room for what another sends");
+    let sent = ShareItems::sent(items.clone(), None, capacity.answer_space());
+    assert!(sent.is_short && sent.items.is_empty(), "items from another node need memory, too");
     drop((held, sent));
-    let sent = Found::sent(items, None, capacity.answer_space());
+    let sent = ShareItems::sent(items, None, capacity.answer_space());
     assert!(!sent.is_short && sent.items.len() == 1 && sent.left == Left::Keys(Vec::new()));
 }
 
-/// How long a batch may take of which a part cannot be served; the rest of it has long been served then.
+/// The timeout of a batch with an unavailable partition. It leaves ample time for the other partition.
 const TIME: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -136,7 +141,7 @@ fn item(id: &str) -> Item {
     Item::from([("id".to_owned(), AttributeValue::from(id))])
 }
 
-/// A node alone with a table of two partitions, of which the second one's replica is gone; and ids of either partition.
+/// Starts a single node with a table of two partitions, and removes the second one's replica. Also returns ids in each partition.
 async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     let config = NodeConfig { table_partitions: 2, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
@@ -179,7 +184,7 @@ fn sorted(items: &[Item]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_nobody_serves_in_time_is_left_and_the_rest_is_done() {
+async fn only_the_share_of_an_unavailable_partition_stays_unprocessed() {
     let (node, [served, lost]) = with_half_a_table().await;
     let write = |ids: &[&Vec<String>]| {
         let put = |id: &String| WriteRequest::Put(EncodedItem::encode(&item(id)));
@@ -196,7 +201,7 @@ async fn what_nobody_serves_in_time_is_left_and_the_rest_is_done() {
     };
     let context = || node.inner.background_context(TIME);
 
-    // What is not there has been read, too.
+    // A key without an item counts as processed.
     let answer = node.inner.service.batch_get_item(&read(&[&lost, &served]), &context()).await;
     let answer = answer.expect("some of it was read");
     assert!(answer.responses["music"].is_empty());
@@ -218,7 +223,7 @@ async fn what_nobody_serves_in_time_is_left_and_the_rest_is_done() {
     let left = &answer.unprocessed_keys["music"];
     assert!(left.consistent_read && sorted(&left.keys) == lost);
 
-    // An error only where nothing at all could be done.
+    // A batch fails only if no part of it was processed.
     let refused = node.inner.service.batch_get_item(&read(&[&lost]), &context()).await;
     assert_eq!(refused.expect_err("nothing was read").kind(), ErrorKind::Unavailable);
     let refused = node.inner.service.batch_write_item(&write(&[&lost]), &context()).await;

@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use stator_replicas::comparison::Compared;
 use stator_storage::engine::memory::MemoryEngine;
 use stator_storage::machine::AppliedMark;
 use stator_storage::partition::{PartitionApplier, initialise};
@@ -14,15 +15,14 @@ use crate::node::{Inner, Node};
 use crate::routing::Attempt;
 use crate::runtime::run_blocking;
 use crate::testing::{TERM, new_table, spec, start_cluster};
-use stator_replicas::comparison::Compared;
 
 async fn node() -> Node {
     Node::embedded(NodeConfig::default(), true).await.expect("a node in memory")
 }
 
-/// The catalog's replica as it would be if its host said nothing to anybody: it has no lease, and a read of it is never confirmed.
+/// A copy of the catalog's replica whose host never answers: it has no lease, and its reads are never confirmed.
 fn silenced(node: &Inner) -> (Replica, Inbox<HostEvent>) {
-    let real = node.replicas.get(CATALOG_GROUP).expect("it is there");
+    let real = node.replicas.get(CATALOG_GROUP).expect("it should exist");
     let (host, inbox) = mailbox(16);
     let (spec, data) = (real.spec.clone(), real.data.clone());
     let (view, compared) = (Arc::default(), Compared::default());
@@ -34,20 +34,21 @@ async fn read(node: &Inner, replica: &Replica, time: Duration) -> Result<u32> {
     let read = || async { Ok::<_, ReadError>(7) };
     match node.service.read_here(replica, Freshness::Strong, &cx, read).await {
         Attempt::Done(result) => result,
-        _ => panic!("nobody else was to be asked"),
+        _ => panic!("the read should not be redirected"),
     }
 }
 
-/// As long as no test takes.
+/// A timeout that no passing test reaches.
 const LONG: Duration = Duration::from_secs(600);
 
 #[tokio::test]
-async fn a_read_that_needs_what_cannot_be_applied_is_refused_before_its_time_is_over() {
+async fn a_read_blocked_by_a_full_disk_is_refused_before_its_deadline() {
     let node = node().await;
     let (replica, _inbox) = silenced(&node.inner);
     node.inner.disk_space.note_waited_for(true);
     let refused = tokio::time::timeout(LONG / 10, read(&node.inner, &replica, LONG)).await;
-    let error = refused.expect("its own time is not waited for").expect_err("not confirmed");
+    let error =
+        refused.expect("the read should fail before its deadline").expect_err("not confirmed");
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert_eq!(error.applied(), Applied::No);
     assert_eq!(error.retry(), Retry::After(RETRY_AFTER));
@@ -60,18 +61,18 @@ async fn a_read_that_waits_is_refused_when_the_disk_fills_up_meanwhile() {
     let (replica, mut inbox) = silenced(&node.inner);
     let room = node.inner.disk_space.clone();
     let filled = async {
-        // It waits once its host has been asked.
+        // The read is waiting once the host has received its event.
         let mut asked = Vec::new();
         while asked.is_empty() {
             inbox.drain(&mut asked, Some(Duration::ZERO));
             tokio::task::yield_now().await;
         }
         room.note_waited_for(true);
-        // Whoever asks is gone if these are dropped.
+        // Dropping these events would end the read.
         asked
     };
     let both = async { tokio::join!(read(&node.inner, &replica, LONG), filled) };
-    let (refused, _) = tokio::time::timeout(LONG / 10, both).await.expect("not for ever");
+    let (refused, _) = tokio::time::timeout(LONG / 10, both).await.expect("it should end in time");
     assert_eq!(refused.expect_err("not confirmed").kind(), ErrorKind::Unavailable);
 }
 
@@ -80,19 +81,23 @@ async fn a_read_is_refused_for_a_full_disk_only() {
     let node = node().await;
     let (replica, _inbox) = silenced(&node.inner);
     let error = read(&node.inner, &replica, 3 * APPLY_TIMEOUT).await.expect_err("not confirmed");
-    assert_eq!(error.kind(), ErrorKind::DeadlineExceeded, "there is room: it just takes its time");
+    assert_eq!(
+        error.kind(),
+        ErrorKind::DeadlineExceeded,
+        "with free space, the read should time out"
+    );
 }
 
 #[tokio::test]
 async fn other_reads_go_on() {
     let node = node().await;
     node.inner.disk_space.note_waited_for(true);
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
+    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
     assert_eq!(read(&node.inner, &replica, LONG).await.expect("nothing is missing"), 7);
 }
 
 #[tokio::test]
-async fn a_write_whose_fate_is_not_known_is_counted() {
+async fn a_write_with_an_unknown_outcome_is_counted() {
     let node = node().await;
     let (replica, mut inbox) = silenced(&node.inner);
     let count = || {
@@ -112,7 +117,7 @@ async fn a_write_whose_fate_is_not_known_is_counted() {
                 tokio::task::yield_now().await;
             }
             if begins && let Some(Event::Submit { token, .. }) = asked.first() {
-                assert!(token.claim.take(), "the host begins with it");
+                assert!(token.claim.take(), "the host should claim the request");
             }
         };
         let (written, ()) = tokio::join!(written, dropped);
@@ -125,19 +130,19 @@ async fn a_write_whose_fate_is_not_known_is_counted() {
     }
 }
 
-/// The catalog's replica as it is, but for its data, which are in the hands of an applier of the test's own.
+/// A copy of the catalog's replica whose data is controlled by the test's own applier.
 fn applied_by(node: &Inner) -> (Replica, PartitionApplier) {
     let engine = Arc::new(MemoryEngine::new());
     let mark = AppliedMark { index: 10, term: TERM, voters: vec![1] };
     initialise(engine.as_ref(), &spec(1), Some(&mark)).expect("begun");
     let applier = PartitionApplier::open(engine, spec(1)).expect("opens");
-    let real = node.replicas.get(CATALOG_GROUP).expect("it is there");
+    let real = node.replicas.get(CATALOG_GROUP).expect("it should exist");
     let data = applier.data_generation();
     let (spec, view, host) = (real.spec.clone(), real.view.clone(), real.host.clone());
     (Replica { spec, view, data, host, compared: Compared::default() }, applier)
 }
 
-/// Reads, with something done while the engine is read for the nth time. Answers what came of it, and how often it was read.
+/// Reads, and runs a callback during each read of the engine. Returns the result and the number of engine reads.
 async fn read_while<F: Future<Output = ()> + Send>(
     node: &Inner,
     replica: &Replica,
@@ -160,9 +165,9 @@ async fn read_while<F: Future<Output = ()> + Send>(
 const FRESHNESSES: [Freshness; 2] = [Freshness::Strong, Freshness::Eventual];
 
 #[tokio::test]
-async fn what_was_read_while_the_data_were_replaced_does_not_count() {
+async fn a_read_is_discarded_if_the_data_was_replaced_meanwhile() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
+    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
     for freshness in FRESHNESSES {
         let read = read_while(&node.inner, &replica, freshness, async |this| {
             if this == 1 {
@@ -176,7 +181,7 @@ async fn what_was_read_while_the_data_were_replaced_does_not_count() {
 }
 
 #[tokio::test]
-async fn what_was_read_while_the_range_was_closed_does_not_count() {
+async fn a_read_is_discarded_if_the_range_was_closed_meanwhile() {
     let node = node().await;
     let (replica, applier) = applied_by(&node.inner);
     for freshness in FRESHNESSES {
@@ -196,9 +201,9 @@ async fn what_was_read_while_the_range_was_closed_does_not_count() {
 }
 
 #[tokio::test]
-async fn data_that_change_hands_all_the_time_are_read_elsewhere() {
+async fn a_read_moves_to_another_node_if_the_data_keeps_being_replaced() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
+    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
     for freshness in FRESHNESSES {
         let read = read_while(&node.inner, &replica, freshness, async |_| {
             replica.view.replace_data(0);
@@ -211,27 +216,28 @@ async fn data_that_change_hands_all_the_time_are_read_elsewhere() {
 }
 
 #[tokio::test]
-async fn what_was_read_while_the_lease_ended_is_no_strong_read() {
+async fn a_strong_read_is_discarded_if_the_lease_ended_meanwhile() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it is there");
+    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
     let has_lease = || replica.view.begin(node.inner.clock.monotonic_ns()).is_some();
     while !has_lease() {
         tokio::task::yield_now().await;
     }
     let read = read_while(&node.inner, &replica, Freshness::Strong, async |_| {
-        let reason = "as it was told".to_owned();
+        let reason = "injected failure".to_owned();
         replica.host.push(Event::Stop { group: CATALOG_GROUP, reason });
         while has_lease() {
             tokio::task::yield_now().await;
         }
     });
-    let (attempt, count) = tokio::time::timeout(LONG / 10, read).await.expect("not for ever");
+    let (attempt, count) =
+        tokio::time::timeout(LONG / 10, read).await.expect("it should end in time");
     assert!(matches!(attempt, Attempt::NotHere(_)), "nobody leads any more");
     assert_eq!(count, 1);
 }
 
 #[tokio::test]
-async fn what_is_known_of_the_catalog_here_is_looked_at_again_too() {
+async fn local_catalog_reads_are_validated_too() {
     let node = node().await;
     let (replica, applier) = applied_by(&node.inner);
     assert_eq!(replica.read(|| Some(7)), Some(7));
@@ -257,7 +263,7 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
         let request = new_table(&format!("table-{n}"));
         node.call(&request.into(), "test".into(), Some(LONG / 10)).await.map(|_| ())
     };
-    // Their rooms alone say so: what they are sent they take. Who follows may lead a little later: those meant are the same then.
+    // The followers only report full logs, and still accept entries. Choose them once, because the leader may change later.
     let followers = loop {
         let followers: Vec<_> =
             nodes.iter().filter(|node| !node.inner.service.leads_catalog()).collect();
@@ -276,7 +282,7 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
             }
         }
     });
-    let error = refused.await.expect("the leader is told");
+    let error = refused.await.expect("the leader should learn of the full logs");
     assert_eq!((error.kind(), error.applied()), (ErrorKind::Throttling, Applied::No), "{error}");
     assert_eq!(error.message(), LOGS_FULL);
     assert_eq!(error.retry(), Retry::After(RETRY_AFTER));
@@ -291,9 +297,9 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
     run_blocking(move || drop(nodes)).await.expect("dropped");
 }
 
-/// Each call in progress has its future moved about and kept, so that what only pages and batches need belongs into a box.
+/// Each request in flight stores and moves its future, so the state of pages and batches must be boxed.
 #[tokio::test]
-async fn a_call_about_one_item_takes_little_room() {
+async fn the_future_of_a_single_item_request_is_small() {
     let node = node().await;
     let cx = node.inner.background_context(LONG);
     let request = stator_model::api::GetItem::default().into();

@@ -34,18 +34,18 @@ fn there_is_a_key_in_each_of_a_thousand_partitions() {
     assert_eq!(
         key_within(&schema(KeyType::S, None), None, 5..6),
         None,
-        "where there is none it ends"
+        "the search should end if there is no key"
     );
 }
 
-/// As long as no test takes.
+/// A timeout that no passing test reaches.
 const LONG: Duration = Duration::from_secs(60);
 
 async fn call(node: &Node, request: impl Into<Request>) -> Answer {
     node.call(&request.into(), "test".into(), Some(LONG)).await.expect("answered")
 }
 
-/// A node with a table of so many partitions, with so many items.
+/// Starts a node with a table that has these numbers of partitions and items.
 async fn node_with(partitions: u32, items: usize) -> (Node, BTreeSet<String>) {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     node.wait_ready(LONG).await.expect("ready");
@@ -59,8 +59,8 @@ async fn node_with(partitions: u32, items: usize) -> (Node, BTreeSet<String>) {
     };
     call(&node, create).await;
     let is_active = async || {
-        let told = call(&node, DescribeTable { table_name: TABLE.to_owned() }).await;
-        matches!(told, Answer::DescribeTable(told) if told.table.status == TableStatus::Active)
+        let described = call(&node, DescribeTable { table_name: TABLE.to_owned() }).await;
+        matches!(described, Answer::DescribeTable(described) if described.table.status == TableStatus::Active)
     };
     while !is_active().await {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -90,7 +90,7 @@ fn ids_of(page: &ScanAnswer) -> impl Iterator<Item = String> {
 }
 
 #[tokio::test]
-async fn a_scan_without_time_goes_on_by_a_partition_with_each_page() {
+async fn a_scan_without_time_advances_one_partition_per_page() {
     let (node, ids) = node_with(24, 12).await;
     let mut request =
         Scan { table_name: TABLE.to_owned(), consistent_read: Some(true), ..Scan::default() };
@@ -98,9 +98,9 @@ async fn a_scan_without_time_goes_on_by_a_partition_with_each_page() {
     loop {
         let cx = node.inner.background_context(LONG);
         let page = node.inner.service.scan_partitions(&request, &cx, || true).await.expect("read");
-        let page = page.expect("the table is what it was");
+        let page = page.expect("the table is unchanged");
         pages += 1;
-        assert!(pages <= 48, "every page goes on");
+        assert!(pages <= 48, "every page should make progress");
         found.extend(ids_of(&page));
         let Some(key) = page.last_evaluated_key else { break };
         empty_ends += usize::from(!ids.contains(id_of(&key)));
@@ -111,18 +111,21 @@ async fn a_scan_without_time_goes_on_by_a_partition_with_each_page() {
     assert!(found.iter().eq(&ids), "each item once: {found:?}");
 }
 
-/// All pages of a scan: how many, what they count, and what is in them.
+/// Reads all pages of a scan. Returns their number, their counts and their items.
 async fn all_pages(node: &Node, mut request: Scan) -> (usize, u32, u32, Vec<String>) {
     let (mut pages, mut count, mut scanned_count, mut found) = (0, 0, 0, Vec::new());
     loop {
         let cx = node.inner.background_context(LONG);
         let page = node.inner.service.scan_partitions(&request, &cx, || false).await.expect("read");
-        let page = page.expect("the table is what it was");
+        let page = page.expect("the table is unchanged");
         pages += 1;
         count += page.count;
         scanned_count += page.scanned_count;
         found.extend(ids_of(&page));
-        assert!(page.scanned_count > 0 || page.last_evaluated_key.is_none(), "every page goes on");
+        assert!(
+            page.scanned_count > 0 || page.last_evaluated_key.is_none(),
+            "every page should make progress"
+        );
         match page.last_evaluated_key {
             Some(key) => request.exclusive_start_key = Some(key),
             None => return (pages, count, scanned_count, found),
@@ -130,7 +133,7 @@ async fn all_pages(node: &Node, mut request: Scan) -> (usize, u32, u32, Vec<Stri
     }
 }
 
-/// All room that there is: there is none for anything from then on.
+/// Reserves all memory for answers.
 fn taken(node: &Node) -> AnswerSpace {
     let mut taken = node.inner.admission.answer_space();
     for bytes in (10..31).rev().map(|power| 1 << power) {
@@ -140,7 +143,7 @@ fn taken(node: &Node) -> AnswerSpace {
 }
 
 #[tokio::test]
-async fn a_scan_without_room_ends_with_a_partition_and_goes_on_behind_it() {
+async fn a_page_without_memory_ends_at_a_partition_boundary() {
     let (node, ids) = node_with(6, 60).await;
     let scan =
         || Scan { table_name: TABLE.to_owned(), consistent_read: Some(true), ..Scan::default() };
@@ -206,8 +209,8 @@ async fn a_page_that_is_read_again_is_as_large_as_it_was() {
         Scan { table_name: TABLE.to_owned(), consistent_read: Some(true), ..Scan::default() };
     let cx = node.inner.background_context(LONG);
     let page = node.inner.service.scan_partitions(&scan, &cx, || false).await.expect("read");
-    let page = page.expect("the table is what it was");
-    assert!(page.last_evaluated_key.is_some(), "there is no room to ask the other partition");
+    let page = page.expect("the table is unchanged");
+    assert!(page.last_evaluated_key.is_some(), "there is no memory to read the other partition");
     assert_eq!(ids_of(&page).collect::<BTreeSet<_>>(), ids, "900 KB are less than 1 MB");
     drop(no_room);
 }

@@ -14,7 +14,7 @@ use crate::testing::{new_table, replace_host};
 
 const TO: ReplicaId = ReplicaId(99);
 
-/// A node in memory with a table of one partition that comes to so many mebibytes.
+/// Starts an in-memory node with one partition of this size in MiB.
 async fn node(mib: usize) -> (Node, GroupId) {
     let config = NodeConfig { table_partitions: 1, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
@@ -53,7 +53,7 @@ fn observe_host(node: &Node, group: GroupId) -> Inbox<HostEvent> {
 }
 
 /// How many of these events report that the transfer continues.
-fn words(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
+fn progress_reports(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
     let mut events = Vec::new();
     inbox.drain(&mut events, Some(Duration::ZERO));
     let is_word = |event: &HostEvent| match event {
@@ -71,24 +71,24 @@ async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, Transfer, Source
 }
 
 #[tokio::test]
-async fn the_host_hears_of_what_is_sent_for_the_first_time() {
+async fn only_new_frames_are_reported_as_progress() {
     let (node, group) = node(20).await;
     let mut inbox = observe_host(&node, group);
     let (sender, transfer, mut source) = begin(&node, group).await;
     let stream = SnapshotStream { sender: &sender, transfer: &transfer };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
 
-    // Frame by frame: it is told while the transfer goes on, not at its end.
+    // Receive frame by frame, to check that the host gets reports during the transfer.
     let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
-    let mut told = Vec::new();
+    let mut reported_at = Vec::new();
     let taken = async {
         let mut last = 0;
         while let Some(wire::SnapshotFrame { frame: Some(frame) }) = sent.recv().await {
             if let Frame::Chunk(chunk) = frame {
                 last = chunk.number;
             }
-            let more = words(&mut inbox, group);
-            told.extend(std::iter::repeat_n(last, more));
+            let more = progress_reports(&mut inbox, group);
+            reported_at.extend(std::iter::repeat_n(last, more));
         }
         last
     };
@@ -98,18 +98,21 @@ async fn the_host_hears_of_what_is_sent_for_the_first_time() {
     let (fed, last) = tokio::join!(feed, taken);
     fed.expect("sent");
     assert!(last >= 2 * FRAMES_PER_REPORT, "{last} frames");
-    assert_eq!(told.len() as u64 + words(&mut inbox, group) as u64, last / FRAMES_PER_REPORT);
-    let first = told.first().expect("told before the end");
-    assert!((FRAMES_PER_REPORT..=FRAMES_PER_REPORT + 2).contains(first), "{told:?}");
+    assert_eq!(
+        reported_at.len() as u64 + progress_reports(&mut inbox, group) as u64,
+        last / FRAMES_PER_REPORT
+    );
+    let first = reported_at.first().expect("a report before the end");
+    assert!((FRAMES_PER_REPORT..=FRAMES_PER_REPORT + 2).contains(first), "{reported_at:?}");
 
-    // A stream that broke is resumed: what went once already is no way forward.
+    // Frames that a resumed stream repeats do not count as progress.
     for from in [0, FRAMES_PER_REPORT, last] {
         let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
         let taken = async { while sent.recv().await.is_some() {} };
         let feed = stream.feed(&mut source, &mut turn, frames, &header, from);
         let (fed, ()) = tokio::join!(feed, taken);
         fed.expect("sent once more");
-        assert_eq!(words(&mut inbox, group), 0, "from {from}");
+        assert_eq!(progress_reports(&mut inbox, group), 0, "from {from}");
     }
 }
 
@@ -119,13 +122,13 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     let (sender, transfer, mut source) = begin(&node, group).await;
     let stream = SnapshotStream { sender: &sender, transfer: &transfer };
     let header = frame(Frame::Header(wire::SnapshotHeader::default()));
-    // So that a receiver is slow at once.
+    // Makes the receiver count as slow at once.
     let turns = Turns::new(1, Duration::ZERO);
     let mut turn = turns.turn();
-    turn.take(TURN_TIMEOUT).await.expect("nobody has it");
+    turn.take(TURN_TIMEOUT).await.expect("the turn should be free");
     turn.stalled = Duration::from_secs(1000);
 
-    // As long as nobody waits it goes on.
+    // The transfer continues while no other one waits.
     let (frames, mut sent) = mpsc::channel(FRAMES_MAX);
     let taken = async { while sent.recv().await.is_some() {} };
     let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
@@ -142,14 +145,14 @@ async fn a_slow_receiver_lets_others_have_a_turn() {
     };
     let mut other = turns.turn();
     let other_has_it = async {
-        other.take(TURN_TIMEOUT).await.expect("it is given up");
+        other.take(TURN_TIMEOUT).await.expect("it should give up");
         other
     };
     let feed = stream.feed(&mut source, &mut turn, frames, &header, 0);
     let (other, fed, count) = tokio::join!(other_has_it, feed, taken);
-    fed.expect_err("it is to be resumed");
+    fed.expect_err("the transfer should be resumable");
     assert_eq!(count, 2, "the header and a frame");
-    // It comes again once the other has had its turn, and counts anew.
+    // The transfer resumes after the other one's turn, with its counters reset.
     drop(other);
     turn.take(NEXT_TURN_TIMEOUT).await.expect("its next turn");
     assert_eq!((turn.frames, turn.stalled), (0, Duration::ZERO));

@@ -217,12 +217,12 @@ impl CallLog {
     }
 
     /// Records the end of a call.
-    pub fn end(&self, places: &[usize], parts: &[Part], fates: &[PartResult]) {
+    pub fn end(&self, places: &[usize], parts: &[Part], part_results: &[PartResult]) {
         let state = &mut *self.state();
-        for ((place, part), fate) in places.iter().zip(parts).zip(fates) {
+        for ((place, part), part_result) in places.iter().zip(parts).zip(part_results) {
             let returned_ns = state.moment(self.begun);
             let known = &mut state.collections[part.collection].items[part.item];
-            match (*fate, part.input) {
+            match (*part_result, part.input) {
                 (PartResult::Answered(output), input) => {
                     known.last = last_after(input, output, known.last);
                     let record = &mut state.records[*place];

@@ -29,25 +29,30 @@ const CALLERS: usize = 8;
 pub struct Caller {
     number: usize,
     client: Client,
-    book: Arc<CallLog>,
+    call_log: Arc<CallLog>,
 }
 
 /// The running clients.
 pub struct Callers {
-    book: Arc<CallLog>,
+    call_log: Arc<CallLog>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
 }
 
 impl Callers {
     /// Starts the clients. Each pauses for up to `pause` between its calls.
-    pub fn start(endpoints: &[String], seed: u64, pause: Duration, book: &Arc<CallLog>) -> Self {
+    pub fn start(
+        endpoints: &[String],
+        seed: u64,
+        pause: Duration,
+        call_log: &Arc<CallLog>,
+    ) -> Self {
         let mut rng = Rng::new(seed);
         let task = |number| {
             let timeout = Duration::from_millis(rng.between(700, 4_000));
-            let caller = Caller::new(number, endpoints, timeout, book);
+            let caller = Caller::new(number, endpoints, timeout, call_log);
             tokio::spawn(caller.work(rng.fork(), pause))
         };
-        Self { book: book.clone(), tasks: (0..CALLERS).map(task).collect() }
+        Self { call_log: call_log.clone(), tasks: (0..CALLERS).map(task).collect() }
     }
 
     /// Waits until every client gets successful answers for every operation again, without reconnecting.
@@ -55,9 +60,9 @@ impl Callers {
     /// # Errors
     /// What was not answered in time.
     pub async fn are_served(&self) -> Result<(), String> {
-        let since_ns = self.book.now_ns();
+        let since_ns = self.call_log.now_ns();
         let deadline = Instant::now() + PATIENCE;
-        while let Err(why) = self.book.has_seen_enough(CALLERS, since_ns) {
+        while let Err(why) = self.call_log.has_seen_enough(CALLERS, since_ns) {
             if Instant::now() > deadline {
                 return Err(format!("after the last fault {why}"));
             }
@@ -68,7 +73,7 @@ impl Callers {
 
     /// Lets the clients finish their calls, and stops them.
     pub async fn stop(self) {
-        self.book.stop_clients();
+        self.call_log.stop_clients();
         for task in self.tasks {
             task.await.expect("callers do not panic");
         }
@@ -93,18 +98,18 @@ impl Caller {
         number: usize,
         endpoints: &[String],
         timeout: Duration,
-        book: &Arc<CallLog>,
+        call_log: &Arc<CallLog>,
     ) -> Self {
         let transport = GrpcTransport::builder().endpoints(endpoints.to_vec());
         let transport = transport.direct(number.is_multiple_of(2)).build().expect("endpoints");
         let client = Client::builder(transport).timeout(timeout).build();
-        Self { number, client, book: book.clone() }
+        Self { number, client, call_log: call_log.clone() }
     }
 
     async fn work(self, mut rng: Rng, pause: Duration) {
         let pause_us = u64::try_from(pause.as_micros()).unwrap_or(u64::MAX);
-        while !self.book.is_stopped() {
-            let (call, parts) = self.book.draw(&mut rng);
+        while !self.call_log.is_stopped() {
+            let (call, parts) = self.call_log.draw(&mut rng);
             let pad = if rng.chance(100) { rng.between(3_000, 9_000) } else { rng.below(120) };
             self.call(call, &parts, pad as usize).await;
             tokio::time::sleep(Duration::from_micros(rng.below(pause_us))).await;
@@ -113,7 +118,7 @@ impl Caller {
 
     /// Makes a call and records its result. Returns whether it got an answer.
     async fn call(&self, call: Call, parts: &[Part], pad: usize) -> bool {
-        let names = self.book.names(parts);
+        let names = self.call_log.names(parts);
         let keys: Vec<Item> = names.iter().map(|(name, item)| key(name, ITEMS[*item])).collect();
         let op = match (call, parts[0].input) {
             (Call::Query, _) => "Query",
@@ -124,32 +129,34 @@ impl Caller {
             (Call::One, Input::Add { .. }) => "UpdateItem",
             (Call::One, Input::Delete { .. } | Input::DeleteIf { .. }) => "DeleteItem",
         };
-        let places = self.book.begin(self.number, op, parts);
+        let places = self.call_log.begin(self.number, op, parts);
         let asked = match call {
-            Call::One => self.one(&keys[0], parts[0].input, pad).await.map(|fate| vec![fate]),
+            Call::One => {
+                self.one(&keys[0], parts[0].input, pad).await.map(|part_result| vec![part_result])
+            }
             Call::Query => self.query(&names).await,
             Call::BatchGet => self.batch_get(keys, &names).await,
             Call::BatchWrite => self.batch_write(&keys, &names, parts, pad).await,
         };
-        let fates = match asked {
-            Ok(fates) => fates,
-            Err(Failed::Told(error)) => vec![self.fate(&error); parts.len()],
+        let part_results = match asked {
+            Ok(part_results) => part_results,
+            Err(Failed::Database(error)) => vec![self.part_result(&error); parts.len()],
             Err(Failed::Wrong(what)) => {
-                self.book.report_violation(format!("{op} of {names:?}: {what}"));
+                self.call_log.report_violation(format!("{op} of {names:?}: {what}"));
                 vec![PartResult::Unknown; parts.len()]
             }
         };
-        self.book.end(&places, parts, &fates);
-        fates.iter().any(|fate| matches!(fate, PartResult::Answered(_)))
+        self.call_log.end(&places, parts, &part_results);
+        part_results.iter().any(|part_result| matches!(part_result, PartResult::Answered(_)))
     }
 
     /// Returns what an error means for a write.
-    fn fate(&self, error: &Error) -> PartResult {
+    fn part_result(&self, error: &Error) -> PartResult {
         if error.is_uncertain() {
             return PartResult::Unknown;
         }
         if !error.is_unavailable() && !error.is_throttled() {
-            self.book.report_violation(format!("a client got the error {error:?}"));
+            self.call_log.report_violation(format!("a client got the error {error:?}"));
         }
         PartResult::Void
     }
@@ -231,11 +238,11 @@ impl Caller {
             WriteRequest::Delete(key) => place_of(&EncodedItem::encode(key)),
         };
         let left: Vec<_> = left.iter().filter_map(place).collect();
-        let fate = |name| match left.contains(name) {
+        let part_result = |name| match left.contains(name) {
             true => PartResult::Void,
             false => PartResult::Answered(Output::Done),
         };
-        Ok(names.iter().map(fate).collect())
+        Ok(names.iter().map(part_result).collect())
     }
 
     /// Checks the table after the last fault: writes to every partition, using these partition keys, and reads every
@@ -244,12 +251,12 @@ impl Caller {
     /// # Errors
     /// What does not work.
     pub async fn finish(&self, of_each_partition: &[String]) -> Result<(), String> {
-        of_each_partition.iter().for_each(|name| self.book.add(name));
-        for (collection, name) in self.book.collections().into_iter().enumerate() {
+        of_each_partition.iter().for_each(|name| self.call_log.add(name));
+        for (collection, name) in self.call_log.collections().into_iter().enumerate() {
             let deadline = Instant::now() + PATIENCE;
             let is_late = || Instant::now() > deadline;
             while of_each_partition.contains(&name) {
-                let input = Input::Put { id: self.book.id(), old: false };
+                let input = Input::Put { id: self.call_log.id(), old: false };
                 if self.call(Call::One, &[Part { collection, item: 0, input }], 0).await {
                     break;
                 }
@@ -272,14 +279,14 @@ impl Caller {
 /// Why a call has no results.
 enum Failed {
     /// The database returned this error.
-    Told(Error),
+    Database(Error),
     /// The answer is wrong under any faults.
     Wrong(String),
 }
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
-        Self::Told(error)
+        Self::Database(error)
     }
 }
 
@@ -302,17 +309,17 @@ fn found(
         by_place.insert(place, content_of(Some(item))?);
     }
     let left: Vec<_> = left.iter().filter_map(|key| place_of(&EncodedItem::encode(key))).collect();
-    let fate = |name| match left.contains(name) {
+    let part_result = |name| match left.contains(name) {
         true => PartResult::Void,
         false => PartResult::Answered(Output::Now(by_place.get(name).copied().flatten())),
     };
-    Ok(names.iter().map(fate).collect())
+    Ok(names.iter().map(part_result).collect())
 }
 
 pub async fn create(endpoints: &[String], partitions: u32) {
     let client = Client::connect(endpoints.to_vec()).expect("endpoints");
     let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
     let create = create.sort_key("part", KeyType::S).partitions(partitions).timeout(PATIENCE);
-    create.send().await.expect("the table is made");
-    client.wait_until_active(TABLE).await.expect("and becomes active");
+    create.send().await.expect("the table should be created");
+    client.wait_until_active(TABLE).await.expect("the table should become active");
 }

@@ -96,7 +96,7 @@ pub fn try_checker(sound: &[Record]) -> Result<(), String> {
     let is_open = |record: &&Record| record.returned_ns.is_none();
     let open: BTreeSet<&str> = sound.iter().filter(is_open).map(|record| &*record.key).collect();
     let sample = sound.iter().find(|record| !open.contains(&*record.key));
-    let sample = sample.ok_or("of every item something is not known")?;
+    let sample = sample.ok_or("every item has a call with an unknown outcome")?;
     let end_ns = sound.iter().filter_map(|record| record.returned_ns).max().unwrap_or(0);
     let mut at = end_ns.max(sound.iter().map(|record| record.invoked_ns).max().unwrap_or(0));
     let mut call = |input, output| {
@@ -116,7 +116,7 @@ pub fn try_checker(sound: &[Record]) -> Result<(), String> {
         match check(&with) {
             Err(what) if what.contains(why) => Ok(()),
             Err(what) => Err(format!("{name} was refused for another reason: {what}")),
-            Ok(()) => Err(format!("{name} was taken for sound")),
+            Ok(()) => Err(format!("the checker accepted {name}")),
         }
     };
     let whole: Vec<_> = of_item.iter().chain([&first, &seen, &second, &fresh]).cloned().collect();
