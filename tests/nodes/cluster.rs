@@ -1,4 +1,4 @@
-//! The nodes of a simulated cluster, and the faults that they suffer.
+//! The nodes of a simulated cluster, and their faults.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator_server::config::{ByteSize, NodeConfig};
+use stator_server::metrics::Metrics;
 use stator_server::{Node, Sockets, Storage};
 use tokio::time::sleep;
 
+use crate::coverage::Coverage;
 use crate::machine::{Host, World, lock};
 use crate::storage::NodeStorage;
 
@@ -17,7 +19,7 @@ pub(crate) const NODES: u8 = 3;
 pub(crate) const OTHER_REGION: &str = "us";
 pub(crate) const NODE_OF_OTHER_REGION: u8 = 4;
 /// The time between two events of the plan.
-const EVENT_EVERY_MS: (u64, u64) = (300, 3_000);
+const EVENT_EVERY_MS: (u64, u64) = (300, 2_000);
 const HOUR_MS: i64 = 3_600_000;
 
 /// The host of the clients.
@@ -27,17 +29,27 @@ pub(crate) fn address(node: u8) -> String {
     format!("10.0.0.{node}:7400")
 }
 
-/// Why a node could not go on.
-type Failure = Arc<Mutex<Option<String>>>;
+/// The reports of all processes.
+#[derive(Default)]
+struct Reports {
+    /// Why a node has failed.
+    failure: Option<String>,
+    /// The metrics of each process that has started.
+    metrics: Vec<Arc<Metrics>>,
+    /// Whether a node waits for the others to agree to its rebuild. It gives up if they have faults for long.
+    awaits_agreement: bool,
+}
+
+type SharedReports = Arc<Mutex<Reports>>;
 
 pub(crate) struct Cluster {
     world: Arc<World>,
     nodes: Vec<SimulatedNode>,
-    failure: Failure,
+    reports: SharedReports,
     fault: Option<Fault>,
     next_ms: u64,
-    /// How many faults there were, by kind.
-    pub(crate) faults: [u32; 5],
+    has_lost_engine: bool,
+    coverage: Coverage,
 }
 
 struct SimulatedNode {
@@ -57,6 +69,9 @@ enum Fault {
     /// Only one direction of one link is cut.
     LinkCut(u8, u8),
     Paused(usize),
+    DiskFull(usize),
+    /// The node is killed, and starts again with an empty engine. This happens at most once, and not in the other region.
+    EngineLost(usize),
 }
 
 impl Cluster {
@@ -72,7 +87,12 @@ impl Cluster {
                 insecure: true,
                 log_segment: ByteSize::mib(8),
                 log_budget: ByteSize::mib(64),
-                min_free: ByteSize::mib(8),
+                min_free: ByteSize::mib(1),
+                // Logs are truncated early, so that replicas need snapshots.
+                timing: stator_consensus::Config {
+                    truncate_entries: 16,
+                    ..NodeConfig::default().timing
+                },
                 ..NodeConfig::default()
             },
             storage: Arc::default(),
@@ -84,13 +104,14 @@ impl Cluster {
         let mut cluster = Self {
             world: world.clone(),
             nodes: nodes.chain([node(other, OTHER_REGION, other..=other)]).collect(),
-            failure: Failure::default(),
+            reports: Arc::default(),
             fault: None,
-            next_ms: 4_000,
-            faults: [0; 5],
+            next_ms: 0,
+            has_lost_engine: false,
+            coverage: Coverage::default(),
         };
         for node in &mut cluster.nodes {
-            node.start(world, &cluster.failure);
+            node.start(world, &cluster.reports);
         }
         cluster
     }
@@ -101,12 +122,12 @@ impl Cluster {
 
     /// Why a node has failed. No fault may cause that.
     pub(crate) fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone()
+        lock(&self.reports).failure.clone()
     }
 
     /// Causes the next fault, or repairs the last one, if it is time. Nothing new breaks once the plan `is_over`.
-    pub(crate) fn suffer(&mut self, ms: u64, is_over: bool) {
-        if ms < self.next_ms && !is_over {
+    pub(crate) fn inject_faults(&mut self, ms: u64, is_over: bool) {
+        if (ms < self.next_ms || lock(&self.reports).awaits_agreement) && !is_over {
             return;
         }
         let (least, most) = EVENT_EVERY_MS;
@@ -123,9 +144,7 @@ impl Cluster {
             return self.nodes.iter_mut().for_each(|node| node.set_clock(0));
         }
         let at = self.world.below(self.nodes.len() as u64) as usize;
-        let kind = self.world.below(5) as usize;
-        self.faults[kind] += 1;
-        let fault = match kind {
+        let fault = match self.world.below(8) {
             0 => Fault::Killed(at),
             1 => Fault::CutOff(at),
             2 => {
@@ -134,8 +153,11 @@ impl Cluster {
                 Fault::LinkCut(self.nodes[at].number, self.nodes[other].number)
             }
             3 => Fault::Paused(at),
+            4 => Fault::DiskFull(at),
+            5 | 6 if !self.has_lost_engine => Fault::EngineLost(at % usize::from(NODES)),
+            5 | 6 => Fault::Killed(at),
             _ => {
-                // It stays wrong.
+                // The clock stays wrong until the faults end.
                 let offset_ms = (self.world.below(7) as i64 - 3) * HOUR_MS;
                 self.world.note(&format!("the clock of node {at} is wrong by {offset_ms} ms"));
                 return self.nodes[at].set_clock(offset_ms);
@@ -150,13 +172,25 @@ impl Cluster {
             Fault::CutOff(node) => self.cut_off(node, true),
             Fault::LinkCut(from, to) => self.world.network.cut((from, to), true),
             Fault::Paused(node) => self.nodes[node].pause(true),
+            Fault::DiskFull(node) => self.nodes[node].storage.fill(self.world.below(u64::MAX)),
+            Fault::EngineLost(node) => {
+                self.has_lost_engine = true;
+                let node = &mut self.nodes[node];
+                node.kill(false, 0);
+                node.storage.lose_engine();
+                node.config.rebuild_engine = true;
+            }
         }
         self.fault = Some(fault);
     }
 
     fn repair(&mut self, fault: Fault) {
         match fault {
-            Fault::Killed(node) => self.nodes[node].start(&self.world, &self.failure),
+            Fault::Killed(node) | Fault::EngineLost(node) => {
+                self.coverage.add("restarts", 1);
+                self.nodes[node].start(&self.world, &self.reports);
+            }
+            Fault::DiskFull(node) => self.nodes[node].storage.free(),
             Fault::CutOff(node) => self.cut_off(node, false),
             Fault::LinkCut(from, to) => self.world.network.cut((from, to), false),
             Fault::Paused(node) => self.nodes[node].pause(false),
@@ -173,15 +207,19 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn stop(self) {
+    /// Kills all nodes, and returns what they have reached.
+    pub(crate) fn stop(mut self) -> Coverage {
         self.nodes.into_iter().filter_map(|node| node.host).for_each(Host::kill);
+        lock(&self.reports).metrics.iter().for_each(|metrics| self.coverage.add_metrics(metrics));
+        self.coverage
     }
 }
 
 impl SimulatedNode {
-    fn start(&mut self, world: &Arc<World>, failure: &Failure) {
+    fn start(&mut self, world: &Arc<World>, reports: &SharedReports) {
         let serving =
-            serve(self.number, self.config.clone(), self.storage.clone(), failure.clone());
+            serve(self.number, self.config.clone(), self.storage.clone(), reports.clone());
+        lock(reports).awaits_agreement |= std::mem::take(&mut self.config.rebuild_engine);
         self.host = Some(Host::start(world, self.number, self.wall_offset_ms, serving));
     }
 
@@ -207,18 +245,21 @@ impl SimulatedNode {
 }
 
 /// The process of a node.
-async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, failure: Failure) {
+async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, reports: SharedReports) {
     let fail = |why: String| {
-        lock(&failure).get_or_insert(format!("node {number}: {why}"));
+        lock(&reports).failure.get_or_insert(format!("node {number}: {why}"));
     };
     let sockets = match Sockets::bind(&config).await {
         Ok(sockets) => sockets,
         Err(error) => return fail(error.to_string()),
     };
+    let is_rebuilt = config.rebuild_engine;
     match Node::serve_on(storage, config, sockets).await {
         Ok(node) => {
+            lock(&reports).metrics.push(node.metrics());
+            lock(&reports).awaits_agreement &= !is_rebuilt;
             fail(node.failed().await);
-            // The node stays as it is.
+            // Dropping the node would stop it, and add events to the trace.
             sleep(Duration::MAX).await;
         }
         Err(error) => fail(error.to_string()),

@@ -31,7 +31,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
 }
 
-/// Everything that happened, as a hash. The lines are only kept if somebody wants to read them.
+/// Everything that happened, as a hash. The lines are only kept for the commands `trace` and `replay`.
 #[derive(Default)]
 struct Trace {
     hash: DefaultHasher,

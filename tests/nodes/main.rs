@@ -4,11 +4,11 @@
 //!  seed ──▶ hosts that take turns in one thread: ──▶ checks, and a hash of everything that happened
 //!           three nodes, one of another region,
 //!           and a host with clients
-//!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks
+//!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks, full disks, lost engines
 //! ```
 //!
-//! The simulator in `sim/` runs the cores of nodes, and looks between any two operations on the disk. This one runs everything else, too: routing,
-//! forwarding, the catalog's controllers, feeds, expiry, gRPC and lanes.
+//! The simulator in `sim/` runs the replicas of nodes, and injects faults between any two operations on the disk. This one also runs the
+//! server around them: listeners, admission, routing, forwarding, membership, gRPC and lanes.
 //!
 //! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to find [planted bugs](mutations):
 //! ```text
@@ -25,6 +25,7 @@
 #![allow(clippy::print_stdout)]
 
 mod cluster;
+mod coverage;
 mod machine;
 mod mutations;
 mod network;
@@ -38,6 +39,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use crate::cluster::{CLIENTS, Cluster};
+use crate::coverage::Coverage;
 use crate::machine::{Host, World, lock};
 use crate::round::Progress;
 
@@ -54,7 +56,7 @@ pub(crate) struct Outcome {
     hash: u64,
     trace: Vec<String>,
     ms: u64,
-    faults: [u32; 5],
+    coverage: Coverage,
 }
 
 /// Runs a seed.
@@ -81,15 +83,14 @@ pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
         }
         if progress.has_begun && !progress.is_repaired {
             let until_ms = *until_ms.get_or_insert(ms + FAULTS_MS);
-            cluster.suffer(ms, ms > until_ms);
+            cluster.inject_faults(ms, ms > until_ms);
             progress.is_repaired = ms > until_ms;
         }
     };
-    let faults = cluster.faults;
     let (hash, trace) = world.trace();
     clients.kill();
-    cluster.stop();
-    Outcome { result, hash, trace, ms, faults }
+    let coverage = cluster.stop();
+    Outcome { result, hash, trace, ms, coverage }
 }
 
 /// Does something for each of these values, on as many threads as there are processors. Each thread has its own simulations.
@@ -112,14 +113,15 @@ pub(crate) fn on_all_processors<T: Send>(
 }
 
 /// Runs a seed and prints its result. Returns whether it passed.
-fn check(seed: u64) -> bool {
+fn check(seed: u64, total: &Mutex<Coverage>) -> bool {
     let begun = Instant::now();
-    let Outcome { result, hash, ms, faults, .. } = run(seed, false);
+    let Outcome { result, hash, ms, coverage, .. } = run(seed, false);
+    lock(total).merge(&coverage);
     let (s, took) = (ms / 1000, begun.elapsed().as_secs_f64());
     match &result {
-        Ok(calls) => println!(
-            "seed {seed}: {calls} calls in {s} s, faults {faults:?}, hash {hash:016x}, took {took:.1} s"
-        ),
+        Ok(calls) => {
+            println!("seed {seed}: {calls} calls in {s} s, hash {hash:016x}, took {took:.1} s")
+        }
         Err(why) => println!(
             "seed {seed} FAILED after {s} s: {why}\n  cargo test --workspace --profile sim --test nodes -- trace {seed} FILE"
         ),
@@ -127,15 +129,16 @@ fn check(seed: u64) -> bool {
     result.is_ok()
 }
 
-/// Runs seeds, and returns whether all passed.
+/// Runs seeds, and returns whether all passed and together reached every event.
 fn run_seeds(seeds: Range<u64>) -> bool {
-    let failed = AtomicUsize::new(0);
+    let (failed, total) = (AtomicUsize::new(0), Mutex::default());
     on_all_processors(seeds.clone(), |seed| {
-        failed.fetch_add(usize::from(!check(seed)), Relaxed);
+        failed.fetch_add(usize::from(!check(seed, &total)), Relaxed);
     });
     let failed = failed.into_inner();
+    let has_reached_all = lock(&total).report();
     println!("{} seeds, {failed} failed", seeds.count());
-    failed == 0
+    failed == 0 && has_reached_all
 }
 
 /// Checks that a seed passes, and always does the same.

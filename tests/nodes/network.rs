@@ -16,7 +16,7 @@ use tokio::time::{Sleep, sleep};
 
 use crate::machine::{World, lock};
 
-/// How many bytes can be on their way in one direction of a connection.
+/// How many bytes can be in flight in one direction of a connection.
 const CAPACITY: usize = 1 << 20;
 /// How long a connection can take to open. Then the client gives up.
 const CONNECT_MAX: Duration = Duration::from_secs(20);
@@ -168,7 +168,7 @@ struct Pipe {
 
 #[derive(Default)]
 struct PipeState {
-    /// Bytes on their way, with the time of their arrival. An empty chunk is the end.
+    /// Bytes in flight, with the time of their arrival. An empty chunk is the end.
     chunks: VecDeque<(u64, Bytes)>,
     bytes: usize,
     last_due_ns: u64,
@@ -263,7 +263,7 @@ impl SimulatedSocket for Socket {
             return Ok(read);
         }
         chunk.advance(read);
-        // The end stays.
+        // The empty chunk that marks the end is never removed.
         if read > 0 && chunk.is_empty() {
             state.chunks.pop_front();
         }

@@ -1,4 +1,4 @@
-//! A round: real clients use a cluster that suffers faults, and then everything is checked.
+//! A round: real clients use a cluster that has faults, and then everything is checked.
 //!
 //! - All items are linearizable, by what the callers of the chaos tests saw.
 //! - Every partition serves again soon after the last fault.
@@ -28,7 +28,7 @@ const PARTITIONS: u32 = 3;
 const EXPIRING: u64 = 20;
 const CALLERS_PAUSE: Duration = Duration::from_millis(60);
 
-/// What the clients have done, and whether the cluster still suffers faults.
+/// What the clients have done, and whether the cluster still has faults.
 #[derive(Default)]
 pub(crate) struct Progress {
     /// The clients have begun, so faults may come.
@@ -41,7 +41,7 @@ pub(crate) struct Progress {
 
 type Shared = Arc<Mutex<Progress>>;
 /// The items that a consumer has seen last, by key.
-type Seen = Arc<Mutex<BTreeMap<String, Item>>>;
+type ConsumedItems = Arc<Mutex<BTreeMap<String, Item>>>;
 
 /// Runs the clients of a round.
 pub(crate) async fn run(seed: u64, world: Arc<World>, progress: Shared) {
@@ -58,7 +58,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         .await?;
     lock(progress).has_begun = true;
 
-    let seen = Seen::default();
+    let seen = ConsumedItems::default();
     let consumer = Consumer::new(&client, TABLE, "simulation").lease(Duration::from_secs(2));
     let (stopper, seeing) = (consumer.stopper(), seen.clone());
     let consuming = tokio::spawn(consumer.run(move |changes| {
@@ -74,8 +74,8 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     }));
     let is_over = Arc::new(Mutex::new(false));
     let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
-    let book = CallLog::new();
-    let callers = Callers::start(&endpoints, Rng::new(seed).below(u64::MAX), CALLERS_PAUSE, &book);
+    let calls = CallLog::new();
+    let callers = Callers::start(&endpoints, Rng::new(seed).below(u64::MAX), CALLERS_PAUSE, &calls);
     for item in 0..EXPIRING {
         let ends = stator_machine::wall_ms() / 1000 + 2;
         let client = if item % 2 == 0 { &client } else { &other_region };
@@ -91,13 +91,13 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     callers.stop().await;
     *lock(&is_over) = true;
     changing.await.map_err(|error| error.to_string())??;
-    let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &book);
+    let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
     within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
     world.end_trace();
     stopper.stop();
     consuming.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-    let (records, wrong) = book.close();
+    let (records, wrong) = calls.close();
     if let Some(wrong) = wrong.into_iter().next() {
         return Err(wrong);
     }
@@ -191,7 +191,11 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
 }
 
 /// Compares the table with its copies, and looks for items that should have expired.
-async fn compare(client: &Client, other_region: &Client, seen: &Seen) -> Result<(), String> {
+async fn compare(
+    client: &Client,
+    other_region: &Client,
+    seen: &ConsumedItems,
+) -> Result<(), String> {
     let table = items(client, None).await?;
     if let Some(late) = table.iter().find(|item| item.contains("\"ends\"")) {
         return Err(format!("{late} has not expired"));

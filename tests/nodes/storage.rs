@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use stator_server::Storage;
@@ -17,6 +18,7 @@ use crate::machine::lock;
 pub(crate) struct NodeStorage {
     disks: Mutex<BTreeMap<PathBuf, CrashDisk>>,
     engine: Mutex<Arc<MemoryEngine>>,
+    is_full: AtomicBool,
 }
 
 impl NodeStorage {
@@ -28,12 +30,31 @@ impl NodeStorage {
         }
         lock(&self.engine).crash(draw);
     }
+
+    /// Uses up the free space. The engine cannot be flushed until it is reopened.
+    pub(crate) fn fill(&self, draw: u64) {
+        self.is_full.store(true, Relaxed);
+        let error = stator_storage::Error::Full("an injected fault".to_owned());
+        lock(&self.engine).fail_flushes(error, draw);
+    }
+
+    pub(crate) fn free(&self) {
+        self.is_full.store(false, Relaxed);
+    }
+
+    pub(crate) fn lose_engine(&self) {
+        *lock(&self.engine) = Arc::default();
+    }
 }
 
 impl Storage for NodeStorage {
     fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
         let mut disks = lock(&self.disks);
         Ok(Arc::new(disks.entry(dir.to_owned()).or_default().clone()))
+    }
+
+    fn free_bytes(&self, _: &Path) -> io::Result<u64> {
+        Ok(if self.is_full.load(Relaxed) { 0 } else { 1 << 40 })
     }
 
     fn inspect_engine(&self, _: &Path, _: EngineKind) -> stator_storage::Result<()> {

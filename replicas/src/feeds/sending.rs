@@ -220,14 +220,14 @@ impl Feeder {
         source: Source,
         mut versions: Vec<Version>,
     ) -> Result<Source> {
-        let mut source = Source { deliveries: known.deliveries + 1, ..source };
+        let mut source = Source { deliveries: known.deliveries.saturating_add(1), ..source };
         if versions.len() > 1 && planted(Mutation::VersionNotDelivered) {
             versions.pop();
         }
         loop {
             let (now, taken) = self.deliver(target, source.clone(), versions.clone()).await?;
             // An index counts each part of a delivery that it takes.
-            source.deliveries = now.deliveries + 1;
+            source.deliveries = now.deliveries.saturating_add(1);
             versions.drain(..taken.min(versions.len()));
             if versions.is_empty() || taken == 0 {
                 return Ok(now);

@@ -100,8 +100,8 @@ impl Faults {
         }
     }
 
-    pub(crate) fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        if self.now().disk_full { Ok(0) } else { crate::dir::free_bytes(dir) }
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.now().disk_full
     }
 
     fn now(&self) -> FaultSettings {

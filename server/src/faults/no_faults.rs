@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use stator_replicas::Fatal;
@@ -33,7 +32,7 @@ impl Faults {
 
     pub(crate) const fn before_sync(&self) {}
 
-    pub(crate) fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        crate::dir::free_bytes(dir)
+    pub(crate) const fn is_disk_full(&self) -> bool {
+        false
     }
 }

@@ -38,11 +38,11 @@ fn faults_follow_changes_of_the_file() {
     faults.follow(&fatal).expect("a thread");
     let clock = faults.clock();
     let behind = || RealClock.wall_ms().saturating_sub(clock.wall_ms());
-    assert!(behind() < 60_000 && faults.free_bytes(dir.path()).expect("asked") > 0);
+    assert!(behind() < 60_000 && !faults.is_disk_full());
     faults.before_create().expect("there is room");
 
     write_faults(&file, "sync_delay_ms = 80\ndisk_full = true\nwall_clock_offset_ms = -7200000");
-    eventually("the disk is full", || faults.free_bytes(dir.path()).expect("asked") == 0);
+    eventually("the disk is full", || faults.is_disk_full());
     assert!(behind() > 7_000_000);
     let full = faults.before_create().expect_err("no room");
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);

@@ -62,6 +62,7 @@ pub(super) struct OpenStorage {
     time: Arc<ClusterClock>,
     incarnation: u64,
     metrics: Arc<Metrics>,
+    disks: Arc<dyn Storage>,
     stores: Stores,
     dir: Option<DataDir>,
 }
@@ -93,6 +94,7 @@ pub(super) async fn open_storage(
     let clock: Arc<dyn Clock> = time.clone();
     let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
     let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
+    let disks = storage.clone();
     let opening = OpenContext {
         storage,
         salt: incarnation,
@@ -115,7 +117,7 @@ pub(super) async fn open_storage(
         refused("cannot open the data directory: an internal error occurred, see the log")
     })??;
     let config = Arc::new(config);
-    Ok((OpenStorage { config, faults, time, incarnation, metrics, stores, dir }, inventory))
+    Ok((OpenStorage { config, faults, time, incarnation, metrics, disks, stores, dir }, inventory))
 }
 
 /// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots to send.
@@ -124,9 +126,9 @@ pub(super) fn start_replication(
     identity: &NodeIdentity,
     has_peers: bool,
 ) -> Result<(Replication, UnboundedReceiver<Order>), StartError> {
-    let OpenStorage { config, faults, time, incarnation, metrics, stores, dir } = storage;
+    let OpenStorage { config, faults, time, incarnation, metrics, disks, stores, dir } = storage;
     let clock: Arc<dyn Clock> = time.clone();
-    let faults = faults.clone();
+    let (faults, disks) = (faults.clone(), disks.clone());
     let replicas = Arc::new(Replicas::default());
     let state = NodeState::new();
     let fatal = state.fatal();
@@ -135,7 +137,9 @@ pub(super) fn start_replication(
     let snapshots = stores.snapshots.take().map(Arc::new);
     let path = dir.as_ref().map(|dir| dir.path().to_owned());
     let disk_space = DiskSpace::new(path, config.min_free.bytes(), clock.clone());
-    let disk_space = disk_space.with_free_bytes(move |dir| faults.free_bytes(dir));
+    let disk_space = disk_space.with_free_bytes(move |dir| {
+        if faults.is_disk_full() { Ok(0) } else { disks.free_bytes(dir) }
+    });
     let disk_space = Arc::new(disk_space.for_merges_of(stores.engine.clone()));
     let peers = has_peers.then(|| {
         let own = OwnIdentity::new(identity.own, *incarnation, &identity.founders(config));

@@ -16,7 +16,7 @@ use super::metered_disk::MeteredDisk;
 use super::storage::Storage;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
-use crate::dir::{DataDir, free_bytes};
+use crate::dir::DataDir;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::upkeep::disk_pace::Syncs;
@@ -114,9 +114,9 @@ fn open_snapshots(dir: &DataDir, min_free: u64, cx: &OpenContext) -> Result<Snap
     let path = dir.snapshots();
     let opening = |error| Error::io(format!("opening {}", path.display()), &error);
     let disk = cx.storage.open_disk(&path).map_err(opening)?;
-    let of = path.clone();
+    let (storage, of) = (cx.storage.clone(), path.clone());
     // If the free space is unknown, try to write.
-    let has_room = move || free_bytes(&of).map_or(true, |free| free >= min_free);
+    let has_room = move || storage.free_bytes(&of).map_or(true, |free| free >= min_free);
     SnapshotFiles::open(disk, Box::new(has_room), cx.clock.clone()).map_err(opening)
 }
 

@@ -15,6 +15,12 @@ pub trait Storage: Send + Sync + 'static {
     /// The directory cannot be used.
     fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>>;
 
+    /// Returns the free space of a directory's disk, in bytes.
+    ///
+    /// # Errors
+    /// The state of the disk cannot be read.
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
+
     /// Checks the engine, without changing anything.
     ///
     /// # Errors
@@ -40,6 +46,10 @@ pub struct FileStorage;
 impl Storage for FileStorage {
     fn open_disk(&self, dir: &Path) -> io::Result<Arc<dyn Disk>> {
         Ok(Arc::new(RealDisk::open(dir)?))
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        crate::dir::free_bytes(dir)
     }
 
     fn inspect_engine(&self, dir: &Path, kind: EngineKind) -> stator_storage::Result<()> {

@@ -108,7 +108,9 @@ impl PartitionEvaluator {
         let known = known.filter(|known| known.epoch == source.epoch).cloned();
         let known = known.unwrap_or_else(|| Source { epoch: source.epoch, ..Source::default() });
         let mut merged = Merged { source: Some(known.clone()), ..Merged::default() };
-        if source.deliveries != known.deliveries + 1 && !planted(Mutation::DeliveredAgain) {
+        let is_repeated =
+            planted(Mutation::DeliveredAgain) && source.deliveries <= known.deliveries;
+        if source.deliveries != known.deliveries + 1 && !is_repeated {
             return Ok(merged);
         }
         // This comes first, because the deletion of an expired item has an old stamp, and its tombstone must stay until
