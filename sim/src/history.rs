@@ -1,11 +1,10 @@
-//! Histories: what callers asked of an item and what they were told, and whether one item could have answered so.
+//! Records the calls to an item, and checks that they are linearizable.
 //!
-//! An item is a register with a counter: the id of the last write that replaced it or stamped it, and a number that updates add
-//! to. Every write has an id of its own, so every value is unique. A call whose fate is not known gets its response at the end of
-//! time, with any result: it may take effect at any moment after it began, or never, which is the same as at the very end.
+//! The model is a register with two fields: the id of the last write, and a sum that updates add to. Write ids are unique. A call with an
+//! unknown result gets an arbitrary response at the end of the history, so it may take effect at any time after its start, or never.
 //!
-//! The checker is `todc-utils`' Wing-Gong-Lowe. It has no bound of its own; the specification counts the steps that it is asked
-//! for, and stops a check that takes too many. A check that is stopped is a failure of the run.
+//! The checker is Wing-Gong-Lowe from `todc-utils`. It has no time limit, so the model counts steps and aborts a long check. An aborted
+//! check is a failure.
 
 use std::cell::Cell;
 use std::panic::{catch_unwind, resume_unwind};
@@ -18,16 +17,16 @@ use todc_utils::specifications::Specification;
 /// The most steps that a check may take.
 const STEPS_MAX: u64 = 3_000_000;
 
-/// What is stored under a key.
+/// The value of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Content {
     /// The id of the last write.
     pub last: u64,
-    /// What updates have added up since the item was last replaced.
+    /// The sum of the amounts added since the item was last replaced.
     pub sum: i64,
 }
 
-/// What a caller asks of an item. Absent is `None`.
+/// An operation on an item. `expected: None` requires that the item does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Input {
@@ -37,46 +36,46 @@ pub enum Input {
     Put {
         /// The write's id.
         id: u64,
-        /// Whether to answer what was there.
+        /// Whether to return the old value.
         old: bool,
     },
-    /// Replaces the item if its last write was this one.
+    /// Replaces the item if its last write is `expected`.
     PutIf {
         /// The write's id.
         id: u64,
-        /// What the caller takes for the item's last write.
+        /// The expected id of the last write.
         expected: Option<u64>,
     },
-    /// Adds to the sum, making the item if it is absent, and answers what it is then.
+    /// Adds to the sum and returns the new value. Creates the item if necessary.
     Add {
         /// The write's id.
         id: u64,
-        /// How much.
+        /// The amount to add.
         amount: i64,
     },
     /// Deletes the item.
     Delete {
-        /// Whether to answer what was there.
+        /// Whether to return the old value.
         old: bool,
     },
-    /// Deletes the item if its last write was this one.
+    /// Deletes the item if its last write is `expected`.
     DeleteIf {
-        /// What the caller takes for the item's last write.
+        /// The expected id of the last write.
         expected: Option<u64>,
     },
 }
 
-/// What a caller is told.
+/// The result of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Output {
-    /// Only that it is done.
+    /// Success, without a value.
     Done,
-    /// What was there before.
+    /// The value before the write.
     Old(Option<Content>),
-    /// What is there now.
+    /// The current value.
     Now(Option<Content>),
-    /// The condition did not hold on what is there.
+    /// The condition failed on this value.
     Failed(Option<Content>),
 }
 
@@ -84,36 +83,36 @@ pub enum Output {
 #[derive(Clone, Debug)]
 struct Call {
     input: Input,
-    /// `None` is a call whose fate is not known.
+    /// `None` if the result is unknown.
     output: Option<Output>,
     invoked: u64,
     returned: Option<u64>,
-    /// It is certain that nothing came of it.
-    void: bool,
+    /// The call definitely had no effect.
+    aborted: bool,
 }
 
-/// What was asked of one item, and answered.
+/// The calls to one item, and their results.
 #[derive(Clone, Debug, Default)]
 pub struct ItemHistory {
     calls: Vec<Call>,
 }
 
 impl ItemHistory {
-    /// A call begins; times only order. Gives its number.
+    /// Records the start of a call, and returns its index. Only the order of the times matters.
     pub fn invoke(&mut self, at: u64, input: Input) -> usize {
-        self.calls.push(Call { input, output: None, invoked: at, returned: None, void: false });
+        self.calls.push(Call { input, output: None, invoked: at, returned: None, aborted: false });
         self.calls.len() - 1
     }
 
-    /// A call is answered.
+    /// Records the result of a call.
     pub fn answer(&mut self, call: usize, at: u64, output: Output) {
         self.calls[call].returned = Some(at);
         self.calls[call].output = Some(output);
     }
 
-    /// A call has certainly come to nothing.
+    /// Excludes a call that definitely had no effect from the check.
     pub fn forget(&mut self, call: usize) {
-        self.calls[call].void = true;
+        self.calls[call].aborted = true;
     }
 
     /// How many calls there were.
@@ -122,16 +121,16 @@ impl ItemHistory {
         self.calls.len()
     }
 
-    /// Whether nothing was ever asked.
+    /// Whether the history has no calls.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.calls.is_empty()
     }
 
-    /// Whether some order of the calls, each at one moment between its beginning and its answer, explains all answers.
+    /// Checks that the history is linearizable.
     ///
     /// # Errors
-    /// In words, that there is none, or that none was found in time.
+    /// The history is not linearizable, or the check exceeds its step limit.
     pub fn check(&self) -> Result<(), String> {
         let actions = self.actions();
         if actions.is_empty() {
@@ -149,11 +148,11 @@ impl ItemHistory {
         }
     }
 
-    /// As the checker wants it: every call is a process of its own, for the response of an uncertain one comes after its caller
-    /// has gone on.
+    /// Converts the calls for the checker. Each call is a separate process, because one with an unknown result overlaps its caller's later
+    /// calls.
     fn actions(&self) -> Vec<(usize, Action<Observed>)> {
         let mut timed = Vec::new();
-        for (process, call) in self.calls.iter().filter(|call| !call.void).enumerate() {
+        for (process, call) in self.calls.iter().filter(|call| !call.aborted).enumerate() {
             let observed = Observed { input: call.input, output: call.output };
             timed.push((call.invoked, process, Action::Call(observed)));
             let returned = call.returned.unwrap_or(u64::MAX);
@@ -170,7 +169,7 @@ struct Observed {
     output: Option<Output>,
 }
 
-/// What unwinds out of a check that takes too long.
+/// The panic payload that aborts a check at the step limit.
 struct OutOfSteps;
 
 thread_local! {
@@ -195,13 +194,13 @@ impl Specification for ItemModel {
         STEPS_LEFT.set(left - 1);
         let (output, after) = step(observed.input, *state);
         match observed.output {
-            Some(told) if told != output => (false, *state),
+            Some(actual) if actual != output => (false, *state),
             _ => (true, after),
         }
     }
 }
 
-/// What an item answers, and what it is after that.
+/// Applies an operation to the model. Returns its output and the new value.
 fn step(input: Input, now: Option<Content>) -> (Output, Option<Content>) {
     let last = now.map(|content| content.last);
     match input {

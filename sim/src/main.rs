@@ -5,14 +5,14 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use stator_sim::{Outcome, Reached, Sink, all_cores, run, run_many};
+use stator_sim::{Coverage, Outcome, Sink, all_cores, run, run_many};
 
 fn main() -> ExitCode {
     match Arguments::read(std::env::args().skip(1)) {
         Ok(arguments) => arguments.run(),
-        Err(what) => {
+        Err(message) => {
             println!(
-                "{what}\nusage: stator-sim --seeds COUNT [--from SEED] [--threads COUNT] [--first] | --seed SEED [--trace]"
+                "{message}\nusage: stator-sim --seeds COUNT [--from SEED] [--threads COUNT] [--first] | --seed SEED [--trace]"
             );
             ExitCode::FAILURE
         }
@@ -35,9 +35,9 @@ struct Arguments {
     trace: bool,
     count: u64,
     from: u64,
-    /// All cores are used unless it is said how many.
+    /// Defaults to the number of cores.
     threads: Option<usize>,
-    /// Whether the first failure ends it.
+    /// Whether to stop at the first failure.
     first: bool,
     planted: bool,
 }
@@ -81,7 +81,7 @@ impl Arguments {
     fn run_one(&self, seed: u64) -> ExitCode {
         let print: Sink = Box::new(|line| println!("{line}"));
         let outcome = run(seed, self.trace.then_some(print));
-        println!("{}", outcome.reached);
+        println!("{}", outcome.coverage);
         println!("seed {seed}: {} events, hash {:016x}", outcome.events, outcome.hash);
         match outcome.failure {
             None => ExitCode::SUCCESS,
@@ -94,16 +94,16 @@ impl Arguments {
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "how long the seeds took is for who runs them, and for no seed"
+        reason = "the elapsed time is only printed and affects no run"
     )]
     fn run_many(&self) -> ExitCode {
         let begun = Instant::now();
-        let mut reached = Reached::default();
+        let mut coverage = Coverage::default();
         let (mut run, mut failed, mut fewest) = (0, 0, u64::MAX);
         let each = |outcome: Outcome| {
             run += 1;
-            reached.merge(&outcome.reached);
-            fewest = fewest.min(outcome.reached.count("operations"));
+            coverage.merge(&outcome.coverage);
+            fewest = fewest.min(outcome.coverage.count("operations"));
             let Some(failure) = outcome.failure else { return true };
             failed += 1;
             let seed = outcome.seed;
@@ -114,11 +114,11 @@ impl Arguments {
         // A bug is planted in one thread only.
         let threads = if self.planted { 1 } else { self.threads.unwrap_or_else(all_cores) };
         run_many(self.from..self.from.saturating_add(self.count), threads, each);
-        println!("{reached}");
+        println!("{coverage}");
         println!(
             "{run} seeds of {fewest} operations or more, {failed} failed, {:.1} s; never reached: {:?}",
             begun.elapsed().as_secs_f64(),
-            reached.missing()
+            coverage.missing()
         );
         if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     }

@@ -1,5 +1,4 @@
-//! What an input of a history is as a request, and what an answer is as an output: the simulator asks partitions so, and the tests of
-//! real processes ask clusters so.
+//! Converts a history's inputs to API requests, and responses to outputs. The tests of real processes use this too.
 
 use stator_model::api::{DeleteItem, PutItem, ReturnValues, UpdateItem};
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
@@ -12,9 +11,9 @@ const LAST: &str = "last";
 /// The attribute that updates add to.
 const SUM: &str = "sum";
 
-/// What a caller asks next of an item whose last write it takes to be this one. `id` is for its write, if it is one.
+/// Draws an operation. `id` is its write id, and `last` is the id of the item's last known write.
 pub fn draw(rng: &mut Rng, id: u64, last: Option<u64>) -> Input {
-    // Now and then a caller is wrong about what is there.
+    // Sometimes use a condition that probably fails.
     let expected = match rng.below(10) {
         0 => None,
         1 => Some(1),
@@ -33,15 +32,15 @@ pub fn draw(rng: &mut Rng, id: u64, last: Option<u64>) -> Input {
 /// A write of one item.
 #[derive(Clone, Debug)]
 pub enum Write {
-    /// Of a whole item.
+    /// Replaces the item.
     Put(PutItem),
-    /// Of some attributes.
+    /// Updates some attributes.
     Update(UpdateItem),
-    /// Of its absence.
+    /// Deletes the item.
     Delete(DeleteItem),
 }
 
-/// The write that an input stands for, of the item with this key; `None` for a read. `pad` is how many bytes larger a put is.
+/// Builds the write request for an input, or returns `None` for a read. A put gets `pad` bytes of padding.
 #[must_use]
 pub fn write(table_name: &str, key: &Item, input: Input, pad: usize) -> Option<Write> {
     let names = || [("#last".to_owned(), LAST.to_owned())].into();
@@ -121,10 +120,10 @@ fn number(id: u64) -> AttributeValue {
     Number::from(id).into()
 }
 
-/// What is stored, as a history has it.
+/// Converts an item to its value in a history.
 ///
 /// # Errors
-/// In words, that no caller has written it.
+/// The item has no write id, or cannot be decoded.
 pub fn content_of(item: Option<&EncodedItem>) -> Result<Option<Content>, String> {
     let Some(item) = item else { return Ok(None) };
     let last = last_write(item).ok_or("an item without the id of its last write")?;
@@ -133,10 +132,10 @@ pub fn content_of(item: Option<&EncodedItem>) -> Result<Option<Content>, String>
     Ok(Some(Content { last, sum }))
 }
 
-/// What a write that was done says, with the attributes that it answers.
+/// Converts the attributes that a successful write returned to its output.
 ///
 /// # Errors
-/// As of [`content_of`], or that the input is a read.
+/// The input is a read, or [`content_of`] fails.
 pub fn output_of(input: Input, attributes: Option<&EncodedItem>) -> Result<Output, String> {
     let content = content_of(attributes);
     Ok(match input {
@@ -149,13 +148,13 @@ pub fn output_of(input: Input, attributes: Option<&EncodedItem>) -> Result<Outpu
     })
 }
 
-/// The id of the write that left an item so, if it has one.
+/// Returns the id of an item's last write.
 #[must_use]
 pub fn last_write(item: &EncodedItem) -> Option<u64> {
     item.attribute(LAST).ok()??.as_n()?.to_u64()
 }
 
-/// The id that a write leaves in its item, if it leaves one.
+/// Returns the write id that an operation stores in its item.
 #[must_use]
 pub const fn id_of(input: Input) -> Option<u64> {
     match input {
@@ -164,7 +163,7 @@ pub const fn id_of(input: Input) -> Option<u64> {
     }
 }
 
-/// What a caller takes for an item's last write after an answer.
+/// Returns the id of an item's last known write after an operation.
 #[must_use]
 pub fn last_after(input: Input, output: Output, before: Option<u64>) -> Option<u64> {
     match output {

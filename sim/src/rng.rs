@@ -1,14 +1,13 @@
 //! The random numbers of a run: xoshiro256++, seeded by splitmix64, both by Blackman and Vigna and in the public domain.
 //!
-//! A generator of our own, because a seed has to mean the same run for as long as the code that draws from it is the same: a
-//! crate's generator may change with its version.
+//! It is implemented here so that a dependency update cannot change the run of a seed.
 
 /// A generator. Equal seeds give equal numbers.
 #[derive(Clone, Debug)]
 pub struct Rng([u64; 4]);
 
 impl Rng {
-    /// That of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut state = seed;
@@ -22,7 +21,7 @@ impl Rng {
         Self([next(), next(), next(), next()])
     }
 
-    /// A generator of its own, so that one part of a run does not shift the numbers of another.
+    /// Derives an independent generator, so that one part of a run does not shift the numbers of another.
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())
     }
@@ -52,12 +51,12 @@ impl Rng {
         self.below(1000) < per_mille
     }
 
-    /// One of these.
+    /// Picks a random element.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.below(from.len() as u64) as usize]
     }
 
-    /// One of so many places.
+    /// Picks a random index below `len`.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize
     }

@@ -1,4 +1,4 @@
-//! Histories that must be accepted, and planted ones that must be refused.
+//! Tests the checker with valid and invalid histories.
 
 use super::*;
 
@@ -6,8 +6,8 @@ fn content(last: u64) -> Option<Content> {
     Some(Content { last, sum: 0 })
 }
 
-/// A long history of eight callers who take turns, answered by one item.
-fn sound() -> ItemHistory {
+/// A long linearizable history of eight concurrent callers.
+fn valid_history() -> ItemHistory {
     let mut history = ItemHistory::default();
     let mut state = None;
     let mut at = 0;
@@ -41,14 +41,14 @@ fn sound() -> ItemHistory {
 }
 
 #[test]
-fn a_sound_history_is_accepted() {
-    sound().check().unwrap();
+fn a_linearizable_history_is_accepted() {
+    valid_history().check().unwrap();
 }
 
 #[test]
 fn a_planted_stale_read_is_refused() {
-    let mut history = sound();
-    // In the middle: a read that answers what the round before had overwritten when it ended.
+    let mut history = valid_history();
+    // Make a read in the middle return a value that the previous round overwrote.
     let read = 60 * 8 + 7;
     history.calls[read].output = Some(Output::Now(content(58 * 10 + 3)));
     history.check().unwrap_err();
@@ -56,14 +56,14 @@ fn a_planted_stale_read_is_refused() {
 
 #[test]
 fn a_planted_lost_write_is_refused() {
-    let mut history = sound();
+    let mut history = valid_history();
     let mut at = 1_000_000;
     let mut call = |input, output| {
         let call = history.invoke(at, input);
         history.answer(call, at + 1, output);
         at += 2;
     };
-    // Acknowledged, seen once, and then everything is as if it had never been.
+    // These writes are acknowledged and read. The final read misses the last of them.
     call(Input::Put { id: 5001, old: false }, Output::Done);
     call(Input::Put { id: 5002, old: false }, Output::Done);
     call(Input::Get, Output::Now(content(5002)));
@@ -83,7 +83,7 @@ fn an_uncertain_write_may_take_effect_late_or_never() {
         let read = history.invoke(5, Input::Get);
         history.answer(read, 6, Output::Now(seen));
         history.check().unwrap();
-        // Once seen it stays.
+        // After a read has returned the write, later reads must return it too.
         let read = history.invoke(7, Input::Get);
         history.answer(read, 8, Output::Now(None));
         assert_eq!(history.check().is_ok(), seen.is_none());
@@ -91,7 +91,7 @@ fn an_uncertain_write_may_take_effect_late_or_never() {
 }
 
 #[test]
-fn what_certainly_came_to_nothing_explains_nothing() {
+fn reading_an_aborted_write_is_refused() {
     let mut history = ItemHistory::default();
     let put = history.invoke(1, Input::Put { id: 1, old: false });
     let read = history.invoke(2, Input::Get);
@@ -104,7 +104,7 @@ fn what_certainly_came_to_nothing_explains_nothing() {
 #[test]
 fn a_check_that_takes_too_long_is_a_failure() {
     let mut history = ItemHistory::default();
-    // Sums of which none comes out, in any of too many orders.
+    // No order of these writes explains the read, and there are too many orders to try.
     for power in 0..24u64 {
         history.invoke(power, Input::Add { id: power, amount: 1 << power });
     }

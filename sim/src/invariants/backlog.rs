@@ -1,13 +1,13 @@
-//! What waits for an applier is bounded, however long the engine stalls (R11): no job is handed out while more than that waits.
+//! A group's apply backlog is bounded, however long the engine stalls (R11): the host dispatches no job while the backlog exceeds the limit.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::{ApplyJob, GroupId, InstallJob};
 use stator_storage::machine::Committed;
 
-use super::Holds;
+use super::CheckResult;
 
-/// The bytes of entries that were handed out and are not applied, by group.
+/// The bytes of dispatched but unapplied entries, by group.
 #[derive(Default)]
 pub(crate) struct Backlog(BTreeMap<GroupId, usize>);
 
@@ -16,13 +16,13 @@ fn bytes_of(entries: &[Committed]) -> usize {
 }
 
 impl Backlog {
-    /// Jobs are handed out. What waited before a snapshot is void.
-    pub(crate) fn hand_out(
+    /// Records dispatched jobs. A snapshot clears its group's backlog.
+    pub(crate) fn dispatch(
         &mut self,
         install: &[InstallJob],
         apply: &[ApplyJob],
         bytes_max: usize,
-    ) -> Holds {
+    ) -> CheckResult {
         for job in install {
             self.0.remove(&job.group);
         }
@@ -30,7 +30,7 @@ impl Backlog {
             let waiting = self.0.entry(job.group).or_default();
             if *waiting > bytes_max {
                 return Err(format!(
-                    "{waiting} bytes of group {} wait to be applied, and more is handed out",
+                    "{waiting} bytes of group {} wait to be applied, and more are dispatched",
                     job.group.0
                 ));
             }

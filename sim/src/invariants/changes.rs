@@ -1,5 +1,5 @@
-//! The change log tells what happened: as long as somebody follows a partition, each change of an item once, with the item as it was and
-//! as it is, and nothing that changed nothing. And it is as large as it is said to be.
+//! While a partition has a change log, it records each change of an item once, with the right images, and no write that changes nothing. Its
+//! recorded size is exact.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,29 @@ use stator_storage::key::EngineKey;
 use stator_storage::partition::entry::Write;
 use stator_storage::partition::{ChangeLog, ChangePosition, Settings, change_log};
 
-use super::Holds;
+use super::CheckResult;
 
-/// What partitions come to by their entries.
+/// A model of each partition, built from its committed entries.
 #[derive(Default)]
-pub(crate) struct Changes(BTreeMap<GroupId, Followed>);
+pub(crate) struct Changes(BTreeMap<GroupId, PartitionModel>);
 
 #[derive(Default)]
-struct Followed {
+struct PartitionModel {
     settings: Settings,
     items: BTreeMap<Bytes, EncodedItem>,
 }
 
 impl Changes {
-    /// An entry is committed with this write.
-    pub(crate) fn committed(&mut self, group: GroupId, write: &Write) -> Holds {
-        let followed = self.0.entry(group).or_default();
+    /// Applies a committed write to the model, and checks its change record.
+    pub(crate) fn committed(&mut self, group: GroupId, write: &Write) -> CheckResult {
+        let model = self.0.entry(group).or_default();
         let Some(change) = write.change() else { return Ok(()) };
         let key = change.key();
-        let fault = |error: stator_storage::Error| error.to_string();
-        match EngineKey::decode(key).map_err(fault)? {
+        let to_message = |error: stator_storage::Error| error.to_string();
+        match EngineKey::decode(key).map_err(to_message)? {
             EngineKey::Settings { .. } => {
                 if let Change::Put(_, value) = change {
-                    followed.settings = Settings::decode(group, value).map_err(fault)?;
+                    model.settings = Settings::decode(group, value).map_err(to_message)?;
                 }
                 return Ok(());
             }
@@ -42,63 +42,71 @@ impl Changes {
             _ => return Ok(()),
         }
         let new = match change {
-            Change::Put(_, value) => Some(StoredItem::open(value, key).map_err(fault)?.item),
+            Change::Put(_, value) => Some(StoredItem::open(value, key).map_err(to_message)?.item),
             Change::Delete(_) => None,
         };
         let old = match &new {
-            Some(new) => followed.items.insert(key.clone(), new.clone()),
-            None => followed.items.remove(key),
+            Some(new) => model.items.insert(key.clone(), new.clone()),
+            None => model.items.remove(key),
         };
         if matches!(write, Write::Logged(_, note) if note.is_conflict) {
             let is_kept = new == old;
-            let what = format!("a version that lost changes {key:x} of group {}", group.0);
-            return if is_kept { Ok(()) } else { Err(what) };
+            let message = format!("a conflict record changes {key:x} of group {}", group.0);
+            return if is_kept { Ok(()) } else { Err(message) };
         }
-        // Another region writes, too: it may have written the same, and what it writes is told to nobody but streams.
-        let is_alone = followed.settings.regions.is_none();
+        // With several regions, merged writes are exempt: they may leave the item unchanged, and only streams need them logged.
+        let is_single_region = model.settings.regions.is_none();
         let is_merged = match write {
             Write::Logged(_, note) => note.is_silent || !note.stamp.region.is_local(),
             _ => true,
         };
-        if !is_alone && is_merged {
+        if !is_single_region && is_merged {
             return Ok(());
         }
         if new == old {
             return Err(format!("a write of {key:x} in group {} changes nothing", group.0));
         }
-        let told = match write {
+        let logged = match write {
             Write::Logged(_, note) => Some((note.existed, note.old.clone(), note.keeps_new)),
             _ => None,
         };
-        // Where no stream wants all of it, indexes want what they find it by.
-        let settings = &followed.settings;
-        let is = match (settings.images(), old) {
+        // If no stream needs the whole old item, only its index keys are logged.
+        let settings = &model.settings;
+        let expected = match (settings.images(), old) {
             (None, _) => None,
             (Some(images), None) => Some((false, None, images.new)),
             (Some(images), Some(old)) if images.old => Some((true, Some(old), images.new)),
             (Some(images), Some(old)) => {
-                Some((true, settings.index_keys_of(&old).map_err(fault)?, images.new))
+                Some((true, settings.index_keys_of(&old).map_err(to_message)?, images.new))
             }
         };
-        if told == is {
+        if logged == expected {
             return Ok(());
         }
-        Err(format!("{key:x} of group {} changes as {is:?}, and {told:?} is told", group.0))
+        Err(format!(
+            "{key:x} of group {} must be logged as {expected:?}, but is logged as {logged:?}",
+            group.0
+        ))
     }
 }
 
-/// Whether a change log is as large as it is said to be.
-pub(crate) fn sized(engine: &dyn Engine, group: GroupId, node: usize, through: u64) -> Holds {
+/// Checks the recorded count and size of a change log against its contents.
+pub(crate) fn check_size(
+    engine: &dyn Engine,
+    group: GroupId,
+    node: usize,
+    through: u64,
+) -> CheckResult {
     let from = ChangePosition::default();
-    let told = ChangeLog::read(engine, group).and_then(|log| {
+    let logged = ChangeLog::read(engine, group).and_then(|log| {
         let read = change_log::read(engine, group, from, through, usize::MAX, usize::MAX)?;
         Ok((log, read.changes))
     });
-    let (log, changes) = told.map_err(|error| error.to_string())?;
+    let (log, changes) = logged.map_err(|error| error.to_string())?;
     let size_bytes = changes.iter().map(|(_, change)| change.stored_bytes()).sum();
     let found = ChangeLog { changes: changes.len() as u64, size_bytes, ..log };
     if found == log {
         return Ok(());
     }
-    Err(format!("node {node} says {log:?} of group {}, and there is {found:?}", group.0))
+    Err(format!("node {node} records {log:?} for group {}, but stores {found:?}", group.0))
 }

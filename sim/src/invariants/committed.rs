@@ -1,14 +1,14 @@
-//! What was committed stays: no node ever applies another entry in its place, and a quorum's logs hold it, over crashes.
+//! A committed entry is permanent: no node applies a different entry at its index, and it survives crashes in a quorum of logs.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 use stator_storage::machine::Committed as Entry;
 
-use super::Holds;
-use crate::items::short;
+use super::CheckResult;
+use crate::world::layout::hash_bytes;
 
-/// What was applied first, by group and index.
+/// The term and hash of each applied entry, by group and index.
 #[derive(Default)]
 pub(crate) struct Committed {
     entries: BTreeMap<(GroupId, u64), (u64, u64)>,
@@ -16,9 +16,9 @@ pub(crate) struct Committed {
 }
 
 impl Committed {
-    /// A node applies an entry. Answers whether it is the first to do so.
+    /// Records an applied entry. Returns whether it is applied for the first time.
     pub(crate) fn applied(&mut self, group: GroupId, entry: &Entry) -> Result<bool, String> {
-        let this = (entry.term, short(&entry.data));
+        let this = (entry.term, hash_bytes(&entry.data));
         let mut is_new = false;
         let first = *self.entries.entry((group, entry.index)).or_insert_with(|| {
             is_new = true;
@@ -26,7 +26,7 @@ impl Committed {
         });
         if first != this {
             return Err(format!(
-                "entry {} of group {} was committed in term {} and is now another, of term {}",
+                "entry {} of group {} was committed in term {} but a different entry is applied, of term {}",
                 entry.index, group.0, first.0, this.0
             ));
         }
@@ -34,7 +34,7 @@ impl Committed {
             let last = self.last.insert(group, entry.index);
             if last.is_some_and(|last| last + 1 != entry.index) {
                 return Err(format!(
-                    "entry {} of group {} is applied before those in between",
+                    "entry {} of group {} is applied out of order",
                     entry.index, group.0
                 ));
             }
@@ -48,9 +48,9 @@ impl Committed {
         Some((index, self.entries.get(&(group, index))?.0))
     }
 
-    /// With all nodes up: whether a quorum of their logs holds the last committed entry. Each tells whether it does.
-    pub(crate) fn held(&self, group: GroupId, holders: &[bool]) -> Holds {
-        let count = holders.iter().filter(|holds| **holds).count();
+    /// Checks that a quorum has the last committed entry. `holders` has one flag for each replica.
+    pub(crate) fn check_quorum(&self, group: GroupId, holders: &[bool]) -> CheckResult {
+        let count = holders.iter().filter(|has_entry| **has_entry).count();
         if 2 * count > holders.len() {
             return Ok(());
         }

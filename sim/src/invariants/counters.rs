@@ -1,16 +1,16 @@
-//! Counters are exact: what the applied record says of a partition's items is what is there.
+//! The counters in a partition's applied record match its items exactly.
 
 use stator_consensus::GroupId;
 use stator_storage::partition::PartitionChecksum;
 
-use super::Holds;
+use super::CheckResult;
 
-pub(crate) fn exact(group: GroupId, node: usize, found: &PartitionChecksum) -> Holds {
+pub(crate) fn check_exact(group: GroupId, node: usize, found: &PartitionChecksum) -> CheckResult {
     if found.counted == found.recorded {
         return Ok(());
     }
     Err(format!(
-        "node {node} counts {:?} in group {} at index {}, and there is {:?}",
+        "node {node} records {:?} in group {} at index {}, but stores {:?}",
         found.recorded, group.0, found.index, found.counted
     ))
 }

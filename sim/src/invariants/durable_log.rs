@@ -1,38 +1,35 @@
-//! What the log promises is there after a crash: everything that was completed, and of what was staged after that a prefix, in
-//! the order of staging. Nothing else, nothing less.
-//!
-//! The log is followed by a shadow that keeps what each group would recover to.
+//! After a crash, the log contains exactly its completed writes, plus a prefix of the records staged after them.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use stator_consensus::GroupId;
 use stator_storage::log::{GroupRecovery, Record};
 
-use super::Holds;
+use super::CheckResult;
 
 type State = BTreeMap<GroupId, GroupRecovery>;
 
-/// What a log has promised.
+/// A model of the states that a log may recover to.
 #[derive(Clone, Default)]
-pub(crate) struct Shadow {
-    /// As of the write before the last one that was completed: what a later write vouches for. `None` as long as the last write is
-    /// recovery's own copy of what it found, for which nothing vouches.
-    vouched: Option<State>,
-    /// As of the last write that was completed.
+pub(crate) struct LogModel {
+    /// The state before the last completed write. Recovery must detect damage to it, because a later write follows. `None` until the first
+    /// write after recovery completes.
+    confirmed: Option<State>,
+    /// The state after the last completed write.
     completed: State,
-    /// What was staged since, with the number of the write it goes with.
+    /// Records staged after that, each with the number of its write.
     staged: VecDeque<(u64, Record)>,
-    /// Of these, what has been completed and is not vouched for.
-    unvouched: Vec<Record>,
+    /// The records that are in `completed` but not in `confirmed`.
+    unconfirmed: Vec<Record>,
 }
 
-impl Shadow {
-    /// The shadow of a log that has just been recovered.
-    pub(crate) fn of(recovered: &State) -> Self {
+impl LogModel {
+    /// Creates the model of a log that has just been recovered.
+    pub(crate) fn from_recovered(recovered: &State) -> Self {
         Self { completed: recovered.clone(), ..Self::default() }
     }
 
-    /// A batch is staged. Hard states go behind the rest of it, and tombstones behind those.
+    /// Stages a batch in the log's order: other records, then hard states, then tombstones.
     pub(crate) fn stage(&mut self, write: u64, batch: &[Record]) {
         let rank = |record: &&Record| match record {
             Record::HardState { .. } => 1,
@@ -44,44 +41,51 @@ impl Shadow {
         self.staged.extend(ordered.into_iter().map(|record| (write, record.clone())));
     }
 
-    /// Whether a write under way has such a record.
-    pub(crate) fn is_under_way(&self, write: u64, is_one: impl Fn(&Record) -> bool) -> bool {
-        self.staged.iter().take_while(|(of, _)| *of <= write).any(|(_, record)| is_one(record))
+    /// Whether a staged record, up to write number `write`, matches the predicate.
+    pub(crate) fn has_staged(&self, write: u64, predicate: impl Fn(&Record) -> bool) -> bool {
+        self.staged
+            .iter()
+            .take_while(|(number, _)| *number <= write)
+            .any(|(_, record)| predicate(record))
     }
 
-    /// A write is completed.
+    /// Records that a write has completed.
     pub(crate) fn complete(&mut self, write: u64) {
-        let vouched = self.vouched.get_or_insert_with(|| self.completed.clone());
-        for record in self.unvouched.drain(..) {
-            apply(vouched, &record);
+        let confirmed = self.confirmed.get_or_insert_with(|| self.completed.clone());
+        for record in self.unconfirmed.drain(..) {
+            apply(confirmed, &record);
         }
-        while self.staged.front().is_some_and(|(of, _)| *of <= write) {
+        while self.staged.front().is_some_and(|(number, _)| *number <= write) {
             let Some((_, record)) = self.staged.pop_front() else { break };
             apply(&mut self.completed, &record);
-            self.unvouched.push(record);
+            self.unconfirmed.push(record);
         }
     }
 
-    /// Whether this is a state that a crash may leave.
-    pub(crate) fn allows(&self, recovered: &State) -> Holds {
+    /// Checks the state recovered after a crash.
+    pub(crate) fn check_recovered(&self, recovered: &State) -> CheckResult {
         let staged = self.staged.iter().map(|(_, record)| record);
-        follows(&self.completed, staged, recovered)
+        is_reachable(&self.completed, staged, recovered)
             .then_some(())
-            .ok_or_else(|| differs("completed", &self.completed, recovered))
+            .ok_or_else(|| describe_mismatch("completed", &self.completed, recovered))
     }
 
-    /// Whether this is a state that damage to the last write may leave: damage before that must be refused.
-    pub(crate) fn allows_damaged(&self, recovered: &State) -> Holds {
-        let Some(vouched) = &self.vouched else { return Ok(()) };
+    /// Checks the state recovered from a damaged log. Of the completed writes, only the last may be lost.
+    pub(crate) fn check_damaged(&self, recovered: &State) -> CheckResult {
+        let Some(confirmed) = &self.confirmed else { return Ok(()) };
         let staged = self.staged.iter().map(|(_, record)| record);
-        follows(vouched, self.unvouched.iter().chain(staged), recovered)
+        is_reachable(confirmed, self.unconfirmed.iter().chain(staged), recovered)
             .then_some(())
-            .ok_or_else(|| differs("vouched for", vouched, recovered))
+            .ok_or_else(|| describe_mismatch("confirmed", confirmed, recovered))
     }
 }
 
-/// Whether `found` is `from`, brought on by some of the records.
-fn follows<'a>(from: &State, records: impl Iterator<Item = &'a Record>, found: &State) -> bool {
+/// Whether applying some prefix of `records` to `from` gives `found`.
+fn is_reachable<'a>(
+    from: &State,
+    records: impl Iterator<Item = &'a Record>,
+    found: &State,
+) -> bool {
     let mut state = from.clone();
     if state == *found {
         return true;
@@ -105,8 +109,8 @@ fn apply(state: &mut State, record: &Record) {
         Record::HardState { state, .. } => group.hard_state = *state,
         Record::Truncate { mark, .. } => {
             if mark.index > group.mark.index {
-                let gone = (mark.index - group.mark.index) as usize;
-                group.terms.drain(..gone.min(group.terms.len()));
+                let truncated = (mark.index - group.mark.index) as usize;
+                group.terms.drain(..truncated.min(group.terms.len()));
                 group.mark = *mark;
             }
         }
@@ -120,13 +124,16 @@ fn apply(state: &mut State, record: &Record) {
     }
 }
 
-fn differs(what: &str, promised: &State, found: &State) -> String {
+fn describe_mismatch(label: &str, expected: &State, found: &State) -> String {
     let brief = |state: &State| {
         let groups = state.iter().map(|(group, it)| {
             let last = (it.last_index(), it.terms.last().copied().unwrap_or(it.mark.term));
-            format!("group {}: {:?} behind {:?}, last {last:?}", group.0, it.hard_state, it.mark)
+            format!(
+                "group {}: {:?}, truncated at {:?}, last {last:?}",
+                group.0, it.hard_state, it.mark
+            )
         });
         groups.collect::<Vec<_>>().join("; ")
     };
-    format!("the log had {what} [{}] and came back with [{}]", brief(promised), brief(found))
+    format!("the log had {label} [{}] but recovered [{}]", brief(expected), brief(found))
 }

@@ -1,4 +1,5 @@
-//! What expires is queued: each item under the time that it says, or an earlier one, or under the present if that had passed when it was written.
+//! Every expiring item is in the expiry queue, no later than its expiry time. An item that had already expired may be queued at the time of
+//! its write.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -9,9 +10,9 @@ use stator_storage::engine::{Direction, Engine};
 use stator_storage::item::{StoredItem, WALL_SHIFT};
 use stator_storage::partition::{AppliedRecord, Expiry, PartitionSpec, Settings, expiry};
 
-use super::Holds;
+use super::CheckResult;
 
-pub(crate) fn queued(engine: &dyn Engine, spec: &PartitionSpec, node: usize) -> Holds {
+pub(crate) fn check_queued(engine: &dyn Engine, spec: &PartitionSpec, node: usize) -> CheckResult {
     let missing = missing(engine, spec).map_err(|error| error.to_string())?;
     missing.map_or(Ok(()), |key| {
         Err(format!(
@@ -27,10 +28,10 @@ fn missing(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Bytes>> {
     let Some(Expiry { attribute, is_queued: true }) = settings.expiry else { return Ok(None) };
     let mut first: BTreeMap<Bytes, u64> = BTreeMap::new();
     for due in expiry::due(engine, spec.group, 0, u64::MAX, usize::MAX)? {
-        // In the order of their times.
+        // The queue is sorted by time, so this keeps the earliest.
         first.entry(due.item_key(spec.table_id)).or_insert(due.at);
     }
-    // No clock that a leader wrote by was ahead of that.
+    // The highest stamp is an upper bound for the leaders' clocks at all writes.
     let stamp = AppliedRecord::read(engine, spec.group)?.map_or(0, |record| record.highest_stamp);
     let latest = (stamp >> WALL_SHIFT) / 1000;
     let mut missing = None;

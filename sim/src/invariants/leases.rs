@@ -1,24 +1,23 @@
-//! While a lease on a group holds, nobody else has one, and nobody leads a later term: only so may a read be answered without
-//! asking. Judged by each node's own clock, after every turn of any node; leases begin nowhere else.
+//! While a node has a lease on a group, no other node has one or leads a later term. Each lease is evaluated on its node's clock.
 
 use stator_consensus::GroupId;
 
-use super::Holds;
+use super::CheckResult;
 
 /// A node's view of a group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stand {
+pub(crate) struct LeaseState {
     pub(crate) node: usize,
     /// The term led, if it leads.
     pub(crate) leads: Option<u64>,
-    /// Whether a read under the lease would begin, or be answered, now.
+    /// Whether its lease is valid.
     pub(crate) leased: bool,
     pub(crate) term: u64,
 }
 
-pub(crate) fn exclusive(group: GroupId, stands: &[Stand]) -> Holds {
-    for holder in stands.iter().filter(|stand| stand.leased) {
-        for other in stands.iter().filter(|other| other.node != holder.node) {
+pub(crate) fn check_exclusive(group: GroupId, states: &[LeaseState]) -> CheckResult {
+    for holder in states.iter().filter(|state| state.leased) {
+        for other in states.iter().filter(|other| other.node != holder.node) {
             if other.leased {
                 return Err(format!(
                     "nodes {} and {} both hold a lease on group {}",

@@ -1,45 +1,45 @@
-//! Logs match: where two logs of a group have an entry of the same index and term, it is the same entry, behind one of the same
-//! term, and so they are the same all the way back (Raft's Log Matching, section 5.3 of its paper).
+//! Log Matching (section 5.3 of the Raft paper): entries with the same index and term are equal, and so are the terms of their predecessors.
 //!
-//! It is looked at as entries are staged, committed or not, so that logs that part are seen before anything is applied from them.
+//! Entries are checked when they are staged, so diverging logs are detected before they are applied.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 use stator_storage::log::Record;
 
-use super::Holds;
-use crate::items::short;
+use super::CheckResult;
+use crate::world::layout::hash_bytes;
 
-/// An entry as some log has it: the term of the one before it, its kind, and its data.
-type Shape = (u64, u8, u64);
+/// The previous entry's term, and this entry's kind and data hash.
+type Fingerprint = (u64, u8, u64);
 
-/// What each entry looked like first, by group, index and term.
+/// The first fingerprint of each entry, by group, index and term.
 #[derive(Default)]
 pub(crate) struct Matching {
-    entries: BTreeMap<(GroupId, u64, u64), Shape>,
+    entries: BTreeMap<(GroupId, u64, u64), Fingerprint>,
 }
 
 impl Matching {
-    /// A batch is given to a log, whose terms until then are told.
+    /// Checks a staged batch. `term` looks up terms in the log as it was before the batch.
     pub(crate) fn staged<'a>(
         &mut self,
         batch: impl IntoIterator<Item = &'a Record>,
         term: impl Fn(GroupId, u64) -> Option<u64>,
-    ) -> Holds {
-        // Where each group's log would end if the batch ended here: index and term.
+    ) -> CheckResult {
+        // The last index and term of each group, so far in the batch.
         let mut ends = BTreeMap::new();
         for record in batch {
             let group = record.group();
             match record {
                 Record::Entry { entry, .. } => {
                     let before = entry.index - 1;
-                    let behind = match ends.get(&group) {
+                    let previous_term = match ends.get(&group) {
                         Some(&(index, term)) if index == before => Some(term),
                         _ => term(group, before),
                     };
-                    let shape = (behind.unwrap_or(0), entry.kind, short(&entry.data));
-                    self.judge((group, entry.index, entry.term), shape)?;
+                    let fingerprint =
+                        (previous_term.unwrap_or(0), entry.kind, hash_bytes(&entry.data));
+                    self.check_entry((group, entry.index, entry.term), fingerprint)?;
                     ends.insert(group, (entry.index, entry.term));
                 }
                 Record::Reset { mark, .. } => {
@@ -51,14 +51,14 @@ impl Matching {
         Ok(())
     }
 
-    fn judge(&mut self, at: (GroupId, u64, u64), shape: Shape) -> Holds {
-        let first = *self.entries.entry(at).or_insert(shape);
-        if first == shape {
+    fn check_entry(&mut self, at: (GroupId, u64, u64), fingerprint: Fingerprint) -> CheckResult {
+        let first = *self.entries.entry(at).or_insert(fingerprint);
+        if first == fingerprint {
             return Ok(());
         }
         let (group, index, term) = at;
         Err(format!(
-            "entry {index} of term {term} of group {} is {shape:?} in one log (term before it, kind, data) and {first:?} in another",
+            "entry {index} of term {term} of group {} is {fingerprint:?} in one log (term before it, kind, data) and {first:?} in another",
             group.0
         ))
     }
@@ -95,11 +95,11 @@ mod tests {
     }
 
     #[test]
-    fn another_entry_of_the_same_term_and_another_before_it_are_found() {
+    fn different_data_or_previous_term_is_detected() {
         let mut logs = Matching::default();
         logs.staged(&[entry(1, 1, b"a"), entry(2, 2, b"b")], ones(0)).expect("the first");
-        let told = logs.staged(&[entry(1, 1, b"x")], ones(0)).expect_err("other data");
-        assert!(told.starts_with("entry 1 of term 1 of group 7 is "), "{told}");
+        let error = logs.staged(&[entry(1, 1, b"x")], ones(0)).expect_err("other data");
+        assert!(error.starts_with("entry 1 of term 1 of group 7 is "), "{error}");
         logs.staged(&[entry(2, 2, b"b")], ones(1)).expect("the same");
         logs.staged(&[entry(2, 2, b"b")], |_, _| Some(2)).expect_err("behind one of another term");
     }

@@ -1,44 +1,48 @@
-//! What must hold at every moment of a run, one file each. A violation is a text that says what does not hold.
+//! The invariants of a run, one per file. `observed` in `node`, `checks` and `comparison` call most of them.
 
 use std::fmt;
 
 pub(crate) mod acknowledged;
 pub(crate) mod backlog;
 pub(crate) mod changes;
+mod checks;
 pub(crate) mod committed;
+pub(crate) mod comparison;
 pub(crate) mod counters;
 pub(crate) mod durable_log;
+pub(crate) mod eventual_reads;
 pub(crate) mod expiry;
+pub(crate) mod indexes;
 pub(crate) mod leaders;
 pub(crate) mod leases;
 pub(crate) mod matching;
+pub(crate) mod regions;
 pub(crate) mod replicas;
-pub(crate) mod shown;
 pub(crate) mod stamps;
 pub(crate) mod tables;
 
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The file that it is in, or `histories` (no order of the calls explains their answers), `liveness` (after the last fault not
-    /// everything comes to rest), `no_fault` (something stops that no fault of a run may stop).
+    /// The invariant's module, or `histories` (not linearizable), `liveness` (no recovery after the last fault) or `no_fault` (an error that
+    /// no injected fault explains).
     pub invariant: &'static str,
     /// When, in milliseconds of virtual time.
     pub at_ms: u64,
-    /// What does not hold.
-    pub what: String,
+    /// A description of the violation.
+    pub message: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at {} ms, {}: {}", self.at_ms, self.invariant, self.what)
+        write!(f, "at {} ms, {}: {}", self.at_ms, self.invariant, self.message)
     }
 }
 
-/// Whether an invariant holds, or what does not.
-pub(crate) type Holds = Result<(), String>;
+/// The result of a check. The error describes the violation.
+pub(crate) type CheckResult = Result<(), String>;
 
-/// The invariants that remember something.
+/// The invariants that keep state.
 #[derive(Default)]
 pub(crate) struct Invariants {
     pub(crate) leaders: leaders::Leaders,
@@ -46,10 +50,10 @@ pub(crate) struct Invariants {
     pub(crate) committed: committed::Committed,
     pub(crate) replicas: replicas::Replicas,
     pub(crate) acknowledged: acknowledged::Acknowledged,
-    pub(crate) shown: shown::Shown,
+    pub(crate) eventual_reads: eventual_reads::EventualReads,
     pub(crate) stamps: stamps::Stamps,
     pub(crate) tables: tables::Tables,
     pub(crate) changes: changes::Changes,
-    /// How many items were taken from another region.
+    /// The number of items merged from another region.
     pub(crate) merged: u64,
 }

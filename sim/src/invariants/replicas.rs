@@ -1,22 +1,22 @@
-//! Replicas at one applied index are equal, byte by byte, and so is what they keep beside the items.
+//! Replicas at the same applied index have the same data and metadata.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 use stator_storage::partition::{AppliedRecord, Counters, PartitionChecksum};
 
-use super::Holds;
+use super::CheckResult;
 
-/// What the first replica had at an index.
+/// The states that replicas have reported, by group and index.
 #[derive(Default)]
 pub(crate) struct Replicas {
-    images: BTreeMap<(GroupId, u64), Image>,
-    /// Sums as of entries that asked for them.
+    summaries: BTreeMap<(GroupId, u64), ReplicaSummary>,
+    /// The checksums that checksum entries requested.
     sums: BTreeMap<(GroupId, u64), (u64, Counters)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Image {
+struct ReplicaSummary {
     sum: u64,
     term: u64,
     highest_stamp: u64,
@@ -25,7 +25,7 @@ struct Image {
 }
 
 impl Replicas {
-    /// A replica is at an index. Answers whether another was there before.
+    /// Compares a replica with an earlier report for the same index. Returns whether there was one.
     pub(crate) fn compare(
         &mut self,
         group: GroupId,
@@ -33,25 +33,25 @@ impl Replicas {
         found: &PartitionChecksum,
         record: &AppliedRecord,
     ) -> Result<bool, String> {
-        let image = Image {
+        let summary = ReplicaSummary {
             sum: found.sum,
             term: record.mark.term,
             highest_stamp: record.highest_stamp,
             item_count: found.counted.item_count,
             size_bytes: found.counted.size_bytes,
         };
-        match self.images.insert((group, found.index), image) {
+        match self.summaries.insert((group, found.index), summary) {
             None => Ok(false),
-            Some(first) if first == image => Ok(true),
+            Some(first) if first == summary => Ok(true),
             Some(first) => Err(format!(
-                "node {node} holds {image:?} of group {} at index {}, another held {first:?}",
+                "node {node} holds {summary:?} of group {} at index {}, another held {first:?}",
                 group.0, found.index
             )),
         }
     }
 
-    /// A replica has summed up what it had at an entry. Returns whether another had done so before.
-    pub(crate) fn compare_sums(
+    /// Compares a requested checksum with an earlier one for the same entry. Returns whether there was one.
+    pub(crate) fn compare_checksums(
         &mut self,
         group: GroupId,
         node: usize,
@@ -62,17 +62,17 @@ impl Replicas {
             None => Ok(false),
             Some(first) if first == sum => Ok(true),
             Some(first) => Err(format!(
-                "node {node} sums up group {} at entry {} to {sum:?}, another to {first:?}",
+                "node {node} has, for group {} at entry {}, checksum {sum:?}, but another replica has {first:?}",
                 group.0, found.index
             )),
         }
     }
 }
 
-/// In the end all replicas of a group are at one index.
-pub(crate) fn settled(group: GroupId, applied: &[u64]) -> Holds {
+/// Checks that all replicas of a group have the same applied index.
+pub(crate) fn check_settled(group: GroupId, applied: &[u64]) -> CheckResult {
     if applied.windows(2).all(|pair| pair[0] == pair[1]) {
         return Ok(());
     }
-    Err(format!("the replicas of group {} do not come together: {applied:?}", group.0))
+    Err(format!("the replicas of group {} do not converge: {applied:?}", group.0))
 }

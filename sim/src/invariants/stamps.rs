@@ -1,18 +1,18 @@
-//! Stamps grow strictly within a partition, over all changes of its leader.
+//! The stamps of a partition increase strictly, also across leader changes.
 
 use std::collections::BTreeMap;
 
 use stator_consensus::GroupId;
 
-use super::Holds;
+use super::CheckResult;
 
 /// The greatest stamp of each group's committed entries.
 #[derive(Default)]
 pub(crate) struct Stamps(BTreeMap<GroupId, u64>);
 
 impl Stamps {
-    /// An item in a committed entry has a stamp; in the order of entries, and of writes within.
-    pub(crate) fn stamped(&mut self, group: GroupId, time: u64) -> Holds {
+    /// Checks the stamp of a committed write. Must be called in log order.
+    pub(crate) fn check_stamp(&mut self, group: GroupId, time: u64) -> CheckResult {
         let before = self.0.insert(group, time).unwrap_or_default();
         if before < time {
             return Ok(());

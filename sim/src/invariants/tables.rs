@@ -1,80 +1,86 @@
-//! Tables and replicas are as the catalog says: a replica that a node has said to be rid of is never made there again (R8), a new
-//! table is empty, and in the end no table is half made or half deleted, and nodes hold what there is a table for, and no more.
+//! Replicas match the catalog. A removed replica is never recreated on the same node (R8). At the end of a run, all tables are active, and
+//! each node has exactly its assigned replicas.
 
 use std::collections::BTreeSet;
 
+use stator_catalog::records::TableRecord;
 use stator_consensus::GroupId;
 use stator_model::schema::TableStatus;
 use stator_storage::partition::spec::list_specs;
 use stator_storage::partition::{self, AppliedRecord, PartitionSpec, ReplicaState};
 
-use super::Holds;
-use crate::items::{Shape, founded, node_id};
+use super::CheckResult;
 use crate::world::World;
-use stator_catalog::records::TableRecord;
+use crate::world::layout::{Layout, initial_groups, node_id};
 
-/// Who is rid of what for good.
+/// The removed replicas, by node and group.
 #[derive(Default)]
 pub(crate) struct Tables(BTreeSet<(usize, GroupId)>);
 
 impl Tables {
-    /// A node has said that it is rid of its replica of a group.
+    /// Records that a node has confirmed the removal of a replica.
     pub(crate) fn removed(&mut self, node: usize, group: GroupId) {
         self.0.insert((node, group));
     }
 
-    /// A node begins with a replica, or goes on with it after a crash.
-    pub(crate) fn made(&self, node: usize, group: GroupId) -> Holds {
+    /// Checks that a running replica was not removed earlier.
+    pub(crate) fn check_not_removed(&self, node: usize, group: GroupId) -> CheckResult {
         if !self.0.contains(&(node, group)) {
             return Ok(());
         }
-        Err(format!("node {node} begins with a replica of group {} that it was rid of", group.0))
+        Err(format!("node {node} runs a replica of group {} that it had removed", group.0))
     }
 }
 
-/// In the end.
-fn settled(node: usize, shape: Shape, held: &[PartitionSpec], tables: &[TableRecord]) -> Holds {
+/// Checks that all tables are active, and that the node stores exactly its assigned replicas.
+fn check_settled(
+    node: usize,
+    layout: Layout,
+    stored: &[PartitionSpec],
+    tables: &[TableRecord],
+) -> CheckResult {
     if let Some(table) = tables.iter().find(|table| table.status != TableStatus::Active) {
         return Err(format!("table {} of id {} stays {:?}", table.name, table.id, table.status));
     }
     let ids: BTreeSet<u32> = tables.iter().map(|table| table.id).collect();
     if ids.len() != tables.len() {
-        return Err("two tables have one id".to_owned());
+        return Err("two tables have the same id".to_owned());
     }
     let of_tables = tables.iter().flat_map(|table| &table.partitions);
-    let mine = of_tables
+    let assigned = of_tables
         .filter(|partition| partition.members.iter().any(|member| member.node == node_id(node)));
-    let founded = founded().filter(|group| shape.members(*group).contains(&node));
-    let wanted: BTreeSet<GroupId> = founded.chain(mine.map(|partition| partition.group)).collect();
-    let held: BTreeSet<GroupId> = held.iter().map(|spec| spec.group).collect();
-    if wanted == held {
+    let initial_groups = initial_groups().filter(|group| layout.members(*group).contains(&node));
+    let wanted: BTreeSet<GroupId> =
+        initial_groups.chain(assigned.map(|partition| partition.group)).collect();
+    let stored: BTreeSet<GroupId> = stored.iter().map(|spec| spec.group).collect();
+    if wanted == stored {
         return Ok(());
     }
-    Err(format!("node {node} holds replicas of {held:?}, and the catalog says {wanted:?}"))
+    Err(format!("node {node} holds replicas of {stored:?}, and the catalog says {wanted:?}"))
 }
 
 impl World {
-    /// In the end each node holds what the catalog says, and nothing else.
-    pub(crate) fn table_holds(&self) -> Holds {
+    /// Checks that the replicas of each node match the catalog.
+    pub(crate) fn check_tables(&self) -> CheckResult {
         for node in 0..self.nodes.len() {
             let engine = self.nodes[node].engine.as_ref();
-            let mut held = list_specs(engine).map_err(|error| error.to_string())?;
-            // The last steps of a deletion are lost with an engine that fails before it was flushed: the node's next start goes on.
-            held.retain(|spec| {
+            let mut stored = list_specs(engine).map_err(|error| error.to_string())?;
+            // An engine failure can lose the unflushed end of a deletion. The node's next start completes it.
+            stored.retain(|spec| {
                 let record = AppliedRecord::read(engine, spec.group);
                 !record.is_ok_and(|it| it.is_some_and(|it| it.state == ReplicaState::Deleting))
             });
-            let tables = self.tables_in_the_end(node);
-            let tables = tables.map_err(|what| format!("on node {node}: {what}"))?;
-            settled(node, self.plan.shape, &held, &tables)?;
+            let tables = self.read_final_tables(node);
+            let tables = tables.map_err(|message| format!("on node {node}: {message}"))?;
+            check_settled(node, self.plan.layout, &stored, &tables)?;
         }
         Ok(())
     }
 
-    /// The tables that the catalog's replica on a node knows in the end.
-    fn tables_in_the_end(&self, node: usize) -> Result<Vec<TableRecord>, String> {
+    /// Reads the tables from a node's catalog replica. Fails if a deletion is unfinished.
+    fn read_final_tables(&self, node: usize) -> Result<Vec<TableRecord>, String> {
         let engine = self.nodes[node].engine.as_ref();
-        let spec = crate::items::catalog_spec(node, self.plan.shape);
+        let spec = crate::world::layout::catalog_spec(node, self.plan.layout);
         let read = |kind: &str| {
             let query = stator_catalog::requests::page(kind, None, None);
             let query = query.prepare(&stator_catalog::records::catalog_schema());
@@ -86,7 +92,7 @@ impl World {
         };
         let dropped = read("dropped")?.len();
         if dropped > 0 {
-            return Err(format!("{dropped} deleted tables are not done with"));
+            return Err(format!("{dropped} deleted tables are not cleaned up"));
         }
         let tables = read("table")?.iter().map(TableRecord::from_item).collect();
         let tables: stator_model::Result<Vec<TableRecord>> = tables;

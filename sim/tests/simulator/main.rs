@@ -1,8 +1,8 @@
 //! The simulator's own tests: seeds that have to pass, a seed that has to replay, and bugs that have to be found.
 
-#![allow(clippy::print_stdout, reason = "what seeds reach and find is worth reading")]
+#![allow(clippy::print_stdout, reason = "the tests print coverage and seeds")]
 
-mod arrows;
+mod dependencies;
 mod replay;
 mod seeds;
 

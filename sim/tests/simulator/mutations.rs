@@ -1,7 +1,7 @@
-//! Planted bugs: ordinary seeds, which know nothing of them, have to find each one. A simulator that finds nothing may only be blind.
+//! Mutation tests: for each planted bug, some ordinary seed must fail. This shows that the simulator can detect such bugs.
 //!
-//! `mutations.seeds` stores the seed that found each bug, and its test runs that one first. A change to the simulated code changes what a
-//! seed does: then the test searches, passes if it finds another seed, and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
+//! `mutations.seeds` stores the seed that found each bug, and its test runs that one first. A change to the simulated code changes the run
+//! of a seed. The test then searches for another seed and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
 
 use std::fs;
 use std::sync::Mutex;
@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use stator_sim::mutation::{Mutation, plant};
 use stator_sim::{Violation, run};
 
-/// The seeds that a test searches for one that finds its bug.
+/// The number of seeds to search for each bug.
 const SEEDS: u64 = 200;
 
 const STORED: &str = include_str!("mutations.seeds");
@@ -22,7 +22,7 @@ fn stored_seed(name: &str) -> Option<u64> {
 
 /// Replaces the bug's line in the file, or adds one.
 fn store_seed(name: &str, seed: u64) {
-    // Tests run side by side.
+    // Tests run in parallel.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().expect("no writer panicked");
     let text = fs::read_to_string(FILE).expect("the seeds are readable");
@@ -34,7 +34,7 @@ fn store_seed(name: &str, seed: u64) {
     fs::write(FILE, lines.join("\n") + "\n").expect("the seeds are writable");
 }
 
-/// Runs a seed with a bug planted, and returns what it violates. A bug is planted in one thread, so tests may run side by side.
+/// Runs a seed with a planted bug, and returns the violation. The bug is thread-local, so tests may run in parallel.
 fn violation(mutation: Mutation, seed: u64) -> Option<Violation> {
     plant(Some(mutation));
     let failure = run(seed, None).failure;
@@ -81,60 +81,60 @@ macro_rules! mutations {
 
 mutations! {
     r1_proposals_without_authority => NoAuthority,
-    r2_a_promise_that_is_not_kept => NoPromise,
-    r2_a_promise_lost_by_a_restart => PromiseLostByRestart,
+    r2_vote_during_a_lease => NoPromise,
+    r2_vote_during_a_lease_after_restart => PromiseLostByRestart,
     r2_a_lease_that_ignores_slewed_clocks => SlewIgnored,
     r3_a_lease_kept_over_a_transfer => LeaseOverTransfer,
     r3_a_lease_renewed_after_a_transfer_was_given_up => LeaseAfterTransfer,
-    r4_an_outcome_before_what_it_saw_is_applied => OutcomeBeforeApplied,
+    r4_outcome_before_its_inputs_are_applied => OutcomeBeforeApplied,
     r4_an_outcome_without_a_lease => OutcomeWithoutLease,
     r5_a_lease_before_its_read_index_is_applied => LeaseBeforeApplied,
-    r5_a_lease_from_the_answer_on => LeaseFromTheAnswer,
+    r5_lease_timed_from_the_response => LeaseFromTheAnswer,
     r5_a_context_used_again => ContextReused,
-    r5_no_second_look_at_the_lease => NoSecondLook,
+    r5_lease_not_rechecked_after_a_read => NoSecondLook,
     r5_data_replaced_under_a_reader => GenerationKept,
-    r5_an_eventual_read_of_anything => EventualUnchecked,
+    r5_unchecked_eventual_read => EventualUnchecked,
     r6_an_acknowledgement_before_the_sync => AckBeforeSync,
     r6_a_vote_before_the_sync => VoteBeforeSync,
     r6_a_ready_that_overtakes_another => ReadyOvertakes,
     r6_a_leader_that_evaluates_too_soon => LeadsEarly,
-    r7_an_image_that_leaves_early => ImageLeavesEarly,
+    r7_in_flight_image_dropped_early => ImageLeavesEarly,
     r7_an_image_of_a_refused_entry => RefusedImageStays,
-    r8_a_removed_replica_made_again => RemovedMadeAgain,
+    r8_removed_replica_recreated => RemovedMadeAgain,
     r8_data_deleted_before_the_tombstone => DeletedBeforeTombstone,
     r9_a_lost_snapshot_that_nobody_reports => SnapshotLossUnreported,
     r11_a_backlog_without_a_bound => BacklogUnbounded,
     r11_an_engine_that_is_not_restored => NotRestored,
-    r14_a_replica_without_data_and_the_first_entries => EmptyTakesEntries,
-    entries_behind_one_of_another_term => MatchesAnything,
-    r12_the_commit_as_it_was_logged => CommitAsLogged,
+    r14_empty_replica_accepts_entries => EmptyTakesEntries,
+    append_ignores_the_previous_term => MatchesAnything,
+    r12_logged_commit_index_used_unadjusted => CommitAsLogged,
     r12_the_applied_index_apart_from_the_data => AppliedApart,
     r12_a_hard_state_before_its_entries => HardStateFirst,
     r13_persisted_before_the_sync => PersistedBeforeSync,
-    r13_damage_taken_for_the_end => DamageIsTheEnd,
+    r13_corruption_treated_as_end_of_log => DamageIsTheEnd,
     r13_a_hard_state_freed_with_its_segment => HardStateFreed,
     r13_a_sync_tried_again => SyncTriedAgain,
-    r13_records_of_a_former_life => RecycledRecords,
+    r13_stale_records_in_a_recycled_segment => RecycledRecords,
     r13_a_directory_that_is_not_synced => DirectoryNotSynced,
     r16_durable_without_a_flush => DurableUnflushed,
     r18_a_snapshot_served_early => SnapshotServedEarly,
     r18_an_installation_not_redone => InstallNotRedone,
-    r18_an_installation_before_the_log_says_so => InstallBeforeReset,
-    r21_stamps_of_the_clock => StampOfTheClock,
-    r19_a_snapshot_in_the_place_of_others => NeighboursCleared,
-    r20_a_delivery_taken_again => DeliveredAgain,
+    r18_snapshot_installed_before_the_log_reset => InstallBeforeReset,
+    r21_stamps_from_the_wall_clock_only => StampOfTheClock,
+    r19_snapshot_clears_neighbouring_partitions => NeighboursCleared,
+    r20_delivery_applied_twice => DeliveredAgain,
     r21_a_deletion_without_a_tombstone => NoTombstone,
     r21_stamps_behind_those_of_another_region => MergedTimeIgnored,
     r10_changes_trimmed_again => TrimmedTwice,
     r10_changes_numbered_by_batch => ChangesNumberedByBatch,
     r10_settings_without_an_entry => SettingsWithoutEntry,
-    sums_as_of_a_later_entry => SumsLate,
-    an_item_at_two_places_of_an_index => FormerPlaceStays,
-    an_item_that_lives_on_unqueued => LivesForEver,
-    items_known_from_a_former_leadership => KnownForEver,
+    checksum_taken_at_a_later_entry => SumsLate,
+    stale_index_entry_kept => FormerPlaceStays,
+    expiring_item_not_queued => LivesForEver,
+    item_cache_kept_across_terms => KnownForEver,
     a_snapshot_that_waits_for_a_full_log => SnapshotBlocked,
     an_engine_that_cannot_be_flushed => FlushFailureIgnored,
     a_version_that_is_not_delivered => VersionNotDelivered,
     an_answer_before_the_commit => AnswerAtOnce,
-    an_uncertain_write_said_to_be_undone => UncertainAsFailed,
+    uncertain_write_reported_as_failed => UncertainAsFailed,
 }

@@ -1,4 +1,4 @@
-//! A seed is a run: the same one every time.
+//! The same seed always gives the same run.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,6 +1,6 @@
-//! Many seeds: none fails, and together they reach everything that a run is for.
+//! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use stator_sim::{Reached, all_cores, run_many};
+use stator_sim::{Coverage, all_cores, run_many};
 
 /// How many seeds are run unless `STATOR_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 300;
@@ -9,26 +9,26 @@ const SEEDS: u64 = 300;
 fn seeds_pass_and_reach_everything() {
     let count = std::env::var("STATOR_SIM_SEEDS").ok().and_then(|count| count.parse().ok());
     let count = count.unwrap_or(SEEDS);
-    let mut reached = Reached::default();
+    let mut coverage = Coverage::default();
     let mut failures = Vec::new();
     run_many(0..count, all_cores(), |outcome| {
         let seed = outcome.seed;
-        reached.merge(&outcome.reached);
+        coverage.merge(&outcome.coverage);
         if let Some(failure) = outcome.failure {
             let again = format!("cargo run -p stator-sim -- --seed {seed} --trace");
             failures.push(format!("seed {seed} failed {failure}\n  {again}\n"));
-        } else if !comes_to_enough(&outcome.reached) {
-            failures.push(format!("seed {seed} comes to too little:\n{}", outcome.reached));
+        } else if !has_minimum_coverage(&outcome.coverage) {
+            failures.push(format!("seed {seed} has too little coverage:\n{}", outcome.coverage));
         }
         true
     });
     assert!(failures.is_empty(), "{}", failures.concat());
-    assert_eq!(reached.missing(), [""; 0], "never reached in {count} seeds:\n{reached}");
-    println!("what {count} seeds have reached:\n{reached}");
+    assert_eq!(coverage.missing(), [""; 0], "never reached in {count} seeds:\n{coverage}");
+    println!("coverage of {count} seeds:\n{coverage}");
 }
 
-fn comes_to_enough(reached: &Reached) -> bool {
-    reached.count("operations") >= 1000
-        && reached.count("crashes") >= 5
-        && reached.count("network faults") >= 5
+fn has_minimum_coverage(coverage: &Coverage) -> bool {
+    coverage.count("operations") >= 1000
+        && coverage.count("crashes") >= 5
+        && coverage.count("network faults") >= 5
 }

@@ -1,0 +1,129 @@
+//! Draws which faults a run has, and when.
+
+use stator_consensus::GroupId;
+
+use crate::faults::{CrashKind, Fault, TransferFault};
+use crate::rng::Rng;
+use crate::world::layout::{GROUPS, NODES};
+use crate::world::network::Link;
+use crate::world::plan::SAFETY_NS;
+use crate::world::time::{MS, SECOND};
+use crate::world::{Action, World};
+
+impl World {
+    /// Draws the faults of this run and schedules them at random times.
+    pub(crate) fn plan_faults(&mut self) {
+        let mut rng = self.rng.fork();
+        let mut faults = Vec::new();
+        for _ in 0..rng.between(7, 12) {
+            faults.push(draw_crash(&mut rng));
+        }
+        for _ in 0..rng.between(1, 4) {
+            faults.push(Fault::TornWrite { node: rng.index(NODES) });
+        }
+        for _ in 0..rng.between(6, 12) {
+            faults.push(draw_links(&mut rng));
+        }
+        for _ in 0..rng.between(2, 5) {
+            faults.push(Fault::Pause {
+                node: rng.index(NODES),
+                for_ns: rng.between(100 * MS, 3 * SECOND),
+            });
+        }
+        for _ in 0..rng.between(4, 8) {
+            let group = GroupId(rng.between(1, GROUPS));
+            let variant = rng.pick(&[
+                TransferFault::None,
+                TransferFault::OldLeaderCutOff,
+                TransferFault::CampaignDelayed,
+                TransferFault::SlowTarget,
+            ]);
+            faults.push(Fault::HandOver { group, variant });
+        }
+        for _ in 0..rng.between(2, 4) {
+            faults.push(Fault::RestartDuringLease { group: GroupId(rng.between(1, GROUPS)) });
+        }
+        for _ in 0..rng.between(1, 3) {
+            let group = GroupId(rng.between(1, GROUPS));
+            let for_ns = rng.between(1500 * MS, 3500 * MS);
+            faults.push(Fault::PauseAtRead { group, for_ns });
+            let group = GroupId(rng.between(1, GROUPS));
+            faults.push(Fault::EngineFailsAtRead { group });
+            faults.push(Fault::CrashAfterElection { group: GroupId(rng.between(1, GROUPS)) });
+            faults.push(Fault::LaggingFollower { group: GroupId(rng.between(1, GROUPS)) });
+            faults.push(Fault::LateDuplicates { group: GroupId(rng.between(1, GROUPS)) });
+            faults.push(Fault::LateAnswers { group: GroupId(rng.between(1, GROUPS)) });
+            faults.push(Fault::IsolateAfterRenewal { group: GroupId(rng.between(1, GROUPS)) });
+        }
+        for _ in 0..rng.between(4, 12) {
+            faults.push(Fault::Pressure { node: rng.index(NODES) });
+        }
+        for _ in 0..rng.between(1, 3) {
+            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
+            faults.push(Fault::SlowDisk { node, for_ns });
+            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
+            faults.push(Fault::SlowEngine { node, for_ns });
+            faults.push(Fault::EngineFails { node: rng.index(NODES) });
+            faults.push(Fault::WallClock { node: rng.index(NODES) });
+        }
+        let full = Fault::DiskFull { node: rng.index(NODES), for_ns: rng.between(MS, 2 * SECOND) };
+        if rng.chance(300) {
+            // Near the end, so that no later restart hides a node that does not recover by itself.
+            self.queue.push(SAFETY_NS - 3 * SECOND, Action::Fault(full));
+        } else {
+            faults.push(full);
+        }
+        for _ in 0..rng.between(1, 5) {
+            let node = rng.index(NODES);
+            faults.push(match rng.chance(500) {
+                true => Fault::EngineLost { node },
+                false => {
+                    Fault::EngineSlowThenLost { node, for_ns: rng.between(SECOND, 3 * SECOND) }
+                }
+            });
+        }
+        if rng.chance(400) {
+            faults.push(Fault::SyncFails { node: rng.index(NODES) });
+        }
+        if rng.chance(600) {
+            faults.push(Fault::Blackout { at: self.plan.blackout });
+        }
+        for fault in faults {
+            let at = rng.between(2 * SECOND, SAFETY_NS - 2 * SECOND);
+            self.queue.push(at, Action::Fault(fault));
+        }
+    }
+}
+
+fn draw_crash(rng: &mut Rng) -> Fault {
+    Fault::Crash {
+        node: rng.index(NODES),
+        kind: if rng.chance(300) { CrashKind::Kill } else { CrashKind::PowerCut },
+        downtime: rng.pick(&[5 * MS, 50 * MS, 500 * MS, 2 * SECOND]),
+    }
+}
+
+fn draw_links(rng: &mut Rng) -> Fault {
+    let one = rng.index(NODES);
+    let others = (0..NODES).filter(|node| *node != one);
+    let out = others.clone().map(|node| (one, node));
+    let into = others.clone().map(|node| (node, one));
+    let two = (one + 1) % NODES;
+    let everything = (0..NODES)
+        .flat_map(|from| (0..NODES).map(move |to| (from, to)))
+        .filter(|(from, to)| from != to);
+    let links = match rng.below(6) {
+        0 => out.chain(into).collect(),
+        1 => out.collect(),
+        2 => into.collect(),
+        3 => vec![(one, two), (two, one)],
+        4 => vec![(one, two)],
+        _ => everything.collect(),
+    };
+    let state = match rng.below(4) {
+        0 => Link { lost_per_mille: 200, duplicated_per_mille: 200, ..Link::NORMAL },
+        1 => Link { jitter: rng.pick(&[20 * MS, 200 * MS, SECOND]), ..Link::NORMAL },
+        _ => Link { cut: true, ..Link::NORMAL },
+    };
+    Fault::Links { links, state, for_ns: rng.between(100 * MS, 3 * SECOND) }
+}

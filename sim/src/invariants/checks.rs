@@ -1,0 +1,108 @@
+//! The invariants that involve several nodes.
+
+use stator_consensus::GroupId;
+use stator_storage::engine::Engine as _;
+
+use crate::invariants::{committed, leases, replicas};
+use crate::world::World;
+use crate::world::layout::{NODES, initial_groups};
+
+impl World {
+    /// Returns the applied index of each running replica of a group.
+    fn applied(&self, group: GroupId) -> Vec<u64> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        let statuses = processes.filter_map(|process| process.status(group));
+        statuses.map(|status| status.applied).collect()
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        let has_converged =
+            |group: &GroupId| replicas::check_settled(*group, &self.applied(*group)).is_ok();
+        self.groups.iter().all(has_converged)
+            && !self.nodes.iter().any(|node| node.is_rebuilding)
+            && self.check_tables().is_ok()
+            && self.check_regions().is_ok()
+            && self.check_index().is_ok()
+    }
+
+    /// Checks, at the end of a run, that replicas have converged and histories are linearizable.
+    pub(crate) fn check_final_state(&mut self) {
+        for group in self.groups.clone() {
+            self.check("liveness", replicas::check_settled(group, &self.applied(group)));
+            for node in 0..NODES {
+                self.compare_replica(node, group);
+            }
+        }
+        for node in 0..NODES {
+            if self.nodes[node].is_rebuilding {
+                self.violated("liveness", format!("node {node} still rebuilds its engine"));
+            }
+            let flushed = self.nodes[node].engine.flush();
+            let failed = |error| format!("the engine of node {node} was not reopened: {error}");
+            self.check("liveness", flushed.map_err(failed));
+        }
+        let result = self.check_tables();
+        self.check("tables", result);
+        self.check("regions", self.check_regions());
+        self.check("indexes", self.check_index());
+        if self.failure.is_none() {
+            let result = self.callers.check_histories();
+            self.check("histories", result);
+        }
+    }
+
+    /// Checks the leaders and leases of the groups that `stepped_node` leads.
+    pub(crate) fn check_leases(&mut self, stepped_node: usize) {
+        for group in self.led_groups(stepped_node) {
+            let mut states =
+                [leases::LeaseState { node: 0, leads: None, leased: false, term: 0 }; NODES];
+            // A sole voter leads before its vote is synced, but this is not visible until it serves.
+            let is_sole_voter = self.plan.layout.members(group).len() == 1;
+            for (at, node) in self.nodes.iter().enumerate() {
+                states[at].node = at;
+                let Some(process) = &node.process else { continue };
+                let Some(status) = process.status(group) else { continue };
+                let now_ns = node.clock.monotonic_ns(self.now);
+                states[at].term = status.term;
+                let leads = status.leads && (status.serves || !is_sole_voter);
+                states[at].leads = leads.then_some(status.term);
+                states[at].leased = process
+                    .replica(group)
+                    .is_some_and(|replica| replica.view.begin(now_ns).is_some());
+            }
+            for state in states {
+                if let Some(term) = state.leads {
+                    let incarnation = self.nodes[state.node].incarnation;
+                    let result =
+                        self.invariants.leaders.leads(group, term, state.node, incarnation);
+                    self.check("leaders", result);
+                }
+            }
+            self.check("leases", leases::check_exclusive(group, &states));
+        }
+    }
+
+    /// If all nodes are up, checks that each initial group's last committed entry is in a quorum of logs.
+    pub(crate) fn check_committed(&mut self) {
+        if self.nodes.iter().any(|node| node.process.is_none()) {
+            return;
+        }
+        for group in initial_groups() {
+            let Some((index, term)) = self.invariants.committed.last(group) else { continue };
+            let holders: Vec<bool> = self
+                .plan
+                .layout
+                .members(group)
+                .into_iter()
+                .filter_map(|node| self.nodes[node].process.as_ref())
+                .map(|process| {
+                    process.resources.log.term(group, index) == Some(term)
+                        || process.resources.log.mark(group).is_some_and(|mark| mark.index >= index)
+                })
+                .collect();
+            let result =
+                committed::Committed::check_quorum(&self.invariants.committed, group, &holders);
+            self.check("committed", result);
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Simulated RPC, in place of a server's listeners and routing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use futures::future::BoxFuture;
+use stator_consensus::{Answer, Event, GroupId, Refusal};
+use stator_model::Error;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::reads::{Freshness, NotRead, ReadRequest};
+use stator_replicas::runtime::until;
+use stator_replicas::wiring::LoopHandles;
+use stator_replicas::{Claim, HostEvent, Replica, Resources, Token};
+use stator_storage::partition::{PartitionOutcome, PartitionRequest};
+use tokio::sync::oneshot;
+
+use crate::world::World;
+use crate::world::layout::NODES;
+use crate::world::tasks::WorldHandle;
+use crate::world::time::{MS, Ns, SECOND};
+
+/// How long a task waits for an answer.
+pub(crate) const CALL_TIMEOUT: Ns = 2 * SECOND;
+/// How often a call checks whether its group has a leader.
+const LEADER_POLLS: u32 = 10;
+
+/// The parts of a process that its tasks use.
+pub(crate) struct Endpoint {
+    pub(crate) node: usize,
+    pub(crate) world: WorldHandle,
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) loops: LoopHandles,
+    pub(crate) lifecycle: Lifecycle,
+}
+
+impl Endpoint {
+    fn now_ns(&self) -> u64 {
+        self.resources.runtime.clock.monotonic_ns()
+    }
+
+    pub(crate) fn replica(&self, group: GroupId) -> Result<Arc<Replica>, Refusal> {
+        self.resources.replicas.get(group).ok_or(Refusal::NoGroup)
+    }
+
+    async fn ask_host(&self, event: impl FnOnce(Token) -> HostEvent) -> Answer<PartitionOutcome> {
+        let (answer, answered) = oneshot::channel();
+        self.loops.host.push(event(Token { answer, claim: Claim::default() }));
+        answered.await.unwrap_or(Answer::Refused(Refusal::Uncertain))
+    }
+
+    /// Submits a request to the host, which has to start it within `timeout`.
+    pub(crate) async fn submit(
+        &self,
+        group: GroupId,
+        request: PartitionRequest,
+        timeout: Ns,
+    ) -> Result<PartitionOutcome, Refusal> {
+        if self.resources.replicas.log_stalled() {
+            return Err(Refusal::Throttled);
+        }
+        let deadline_ns = self.now_ns() + timeout;
+        match self.ask_host(|token| Event::Submit { group, request, deadline_ns, token }).await {
+            Answer::Outcome(outcome) => Ok(outcome),
+            Answer::Refused(refusal) => Err(refusal),
+            Answer::MayRead => panic!("node {} answers a write like a read", self.node),
+        }
+    }
+
+    pub(crate) fn read_call(&self, timeout: Ns) -> ReadCall<'_> {
+        ReadCall { endpoint: self, arrived_ns: self.now_ns(), timeout, is_leased: true.into() }
+    }
+}
+
+/// A read that has arrived at a process.
+pub(crate) struct ReadCall<'a> {
+    endpoint: &'a Endpoint,
+    arrived_ns: u64,
+    timeout: Ns,
+    is_leased: AtomicBool,
+}
+
+impl ReadCall<'_> {
+    /// Whether the read has not needed a majority so far.
+    pub(crate) fn is_leased(&self) -> bool {
+        self.is_leased.load(Relaxed)
+    }
+
+    pub(crate) async fn read<F: Future>(
+        &self,
+        replica: &Replica,
+        freshness: Freshness,
+        read: impl Fn() -> F,
+    ) -> Result<F::Output, Refusal> {
+        replica.read_checked(freshness, self, read).await.map_err(|why| match why {
+            NotRead::Elsewhere(leader) => Refusal::NotLeader(leader),
+            NotRead::Unconfirmed(refusal) => refusal,
+        })
+    }
+}
+
+impl ReadRequest for &ReadCall<'_> {
+    type Error = Refusal;
+
+    fn arrived_ns(&self) -> u64 {
+        self.arrived_ns
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.endpoint.now_ns()
+    }
+
+    fn confirm_leadership<'a>(
+        &'a self,
+        replica: &'a Replica,
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        self.is_leased.store(false, Relaxed);
+        let (group, deadline_ns) = (replica.spec.group, self.arrived_ns + self.timeout);
+        Box::pin(async move {
+            match self.endpoint.ask_host(|token| Event::Read { group, deadline_ns, token }).await {
+                Answer::MayRead => Ok(()),
+                Answer::Refused(refusal) => Err(refusal),
+                Answer::Outcome(_) => panic!("a read is answered like a write"),
+            }
+        })
+    }
+}
+
+impl WorldHandle {
+    /// Waits for a future, at most for [`CALL_TIMEOUT`].
+    pub(crate) async fn within_timeout<F: Future>(&self, future: F) -> Option<F::Output> {
+        until(self.delay(|_| CALL_TIMEOUT), future).await
+    }
+
+    /// Runs `serve` as a task of a node. Returns `None` if the node is down, or the request or the answer is lost.
+    pub(crate) async fn call<F>(
+        &self,
+        node: usize,
+        serve: impl FnOnce(Arc<Endpoint>) -> F,
+    ) -> Option<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let travel = || {
+            self.delay(|world| {
+                let arrival = world.network.draw_rpc_arrival(world.now, !world.has_faults());
+                arrival.map_or(2 * CALL_TIMEOUT, |at| at - world.now)
+            })
+        };
+        let call = async {
+            travel().await;
+            let endpoint = self.with(move |world| world.endpoint(node)).await?;
+            let (sender, answer) = oneshot::channel();
+            let serving = serve(endpoint.clone());
+            endpoint.world.start(async { drop(sender.send(serving.await)) });
+            drop(endpoint);
+            let answer = answer.await.ok();
+            travel().await;
+            answer
+        };
+        self.within_timeout(call).await.flatten()
+    }
+
+    /// Calls a node whose replica of a group believes that it leads.
+    pub(crate) async fn call_leader<T: Send, F>(
+        &self,
+        group: GroupId,
+        serve: impl FnOnce(Arc<Endpoint>) -> F,
+    ) -> stator_model::Result<T>
+    where
+        F: Future<Output = Result<T, Refusal>> + Send + 'static,
+    {
+        for _ in 0..LEADER_POLLS {
+            if let Some(node) = self.with(move |world| world.draw_leader(group)).await {
+                return answer_of(self.call(node, serve).await);
+            }
+            self.delay_between(5 * MS, 50 * MS).await;
+        }
+        Err(Error::internal("no leader"))
+    }
+
+    /// Sends a request to the leader of a group.
+    pub(crate) async fn submit(
+        &self,
+        group: GroupId,
+        request: PartitionRequest,
+    ) -> stator_model::Result<PartitionOutcome> {
+        let serve =
+            move |to: Arc<Endpoint>| async move { to.submit(group, request, CALL_TIMEOUT).await };
+        self.call_leader(group, serve).await
+    }
+}
+
+/// Converts a timeout or a refusal to an error.
+pub(crate) fn answer_of<T>(answer: Option<Result<T, Refusal>>) -> stator_model::Result<T> {
+    let answer = answer.ok_or_else(|| Error::internal("no answer"))?;
+    answer.map_err(|refusal| Error::internal(format!("{refusal:?}")))
+}
+
+impl World {
+    /// Returns `None` while the node is down.
+    pub(crate) fn endpoint(&self, node: usize) -> Option<Arc<Endpoint>> {
+        self.nodes[node].process.as_ref().map(|process| process.endpoint.clone())
+    }
+
+    /// Starts a task on a node, unless the node is down.
+    pub(crate) fn start_on<F>(&self, node: usize, task: impl FnOnce(Arc<Endpoint>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        if let Some(endpoint) = self.endpoint(node) {
+            endpoint.world.start(task(endpoint.clone()));
+        }
+    }
+
+    /// Picks a node that believes it leads a group. It may have been replaced.
+    fn draw_leader(&mut self, group: GroupId) -> Option<usize> {
+        let first = self.rng.index(NODES);
+        (first..first + NODES)
+            .map(|node| node % NODES)
+            .find(|node| self.led_groups(*node).contains(&group))
+    }
+}

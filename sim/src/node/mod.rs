@@ -1,0 +1,110 @@
+//! A simulated node: its durable state, its process, and the transports that connect it to the world.
+
+mod boot;
+mod catalog;
+mod crash;
+pub(crate) mod drive;
+pub(crate) mod endpoint;
+pub(crate) mod engine;
+pub(crate) mod observed;
+pub(crate) mod outbox;
+mod rebuild;
+mod snapshots;
+mod upkeep;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
+
+use stator_consensus::{GroupId, GroupStatus};
+use stator_replicas::clock::TestClock;
+use stator_replicas::wiring::Loops;
+use stator_replicas::{Replica, Resources};
+use stator_storage::disk::CrashDisk;
+use stator_storage::engine::memory::MemoryEngine;
+use stator_storage::log::{LogWriter, SegmentFiller};
+use tokio::sync::oneshot;
+
+use crate::invariants::durable_log::LogModel;
+use crate::node::drive::{LOOPS, Loop};
+use crate::node::endpoint::Endpoint;
+use crate::node::observed::Observer;
+use crate::world::Action;
+use crate::world::time::{NodeClock, Ns};
+
+/// The state of a node that outlives its processes.
+pub(crate) struct Node {
+    pub(crate) clock: NodeClock,
+    /// The log's directory.
+    pub(crate) disk: CrashDisk,
+    /// Where received snapshots are kept.
+    pub(crate) snapshots: CrashDisk,
+    pub(crate) engine: Arc<MemoryEngine>,
+    /// The expected contents of the log.
+    pub(crate) log_model: LogModel,
+    pub(crate) process: Option<Process>,
+    /// The number of the current process. Steps of earlier processes are ignored.
+    pub(crate) incarnation: u64,
+    pub(crate) paused: bool,
+    /// Events that arrived while the process was paused.
+    pub(crate) deferred: Vec<Action>,
+    /// Pending fault: cut the power before the log syncs its next long write.
+    pub(crate) tears_next_write: bool,
+    /// Pending fault: pause for this long after a read has checked the lease.
+    pub(crate) pauses_at_read: Option<Ns>,
+    /// Pending fault: fail the engine after a read has checked the lease.
+    pub(crate) engine_fails_at_read: bool,
+    /// Pending fault: cut the power when a replica on this node is elected.
+    pub(crate) crashes_when_elected: bool,
+    /// Pending fault: isolate the node when it has renewed its lease on this group.
+    pub(crate) isolate_after_renewal: Option<GroupId>,
+    /// The engine was lost, and is rebuilt from the other nodes.
+    pub(crate) is_rebuilding: bool,
+    /// How many more times the engine fails with a full disk after it is reopened.
+    pub(crate) disk_full_repeats: u64,
+    /// The free space that the node measures.
+    pub(crate) free_bytes: Arc<AtomicU64>,
+    pub(crate) slow_disk_until: Ns,
+    pub(crate) slow_engine_until: Ns,
+}
+
+impl Node {
+    /// Whether the process with this number still exists.
+    pub(crate) const fn runs(&self, incarnation: u64) -> bool {
+        self.process.is_some() && self.incarnation == incarnation
+    }
+}
+
+/// A process: the loops that a real node runs on threads, and what they share.
+pub(crate) struct Process {
+    pub(crate) clock: Arc<TestClock>,
+    pub(crate) loops: Loops,
+    pub(crate) writer: LogWriter,
+    pub(crate) filler: SegmentFiller,
+    /// When each loop runs next.
+    pub(crate) due: [Option<Ns>; LOOPS],
+    /// The loops that were woken and have not run since.
+    pub(crate) woken: [bool; LOOPS],
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) observer: Arc<Observer>,
+    /// Why the process has to stop.
+    pub(crate) fatal: Arc<OnceLock<String>>,
+    /// Strong reads that wait until the engine is being restored.
+    pub(crate) interrupted_reads: Vec<oneshot::Sender<()>>,
+    /// Whether the engine is about to be reopened.
+    pub(crate) is_suspended: bool,
+}
+
+impl Process {
+    pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Replica>> {
+        self.resources.replicas.get(group)
+    }
+
+    pub(crate) fn status(&self, group: GroupId) -> Option<GroupStatus> {
+        self.loops.host.groups().status(group)
+    }
+
+    pub(crate) const fn due(&mut self, which: Loop) -> &mut Option<Ns> {
+        &mut self.due[which as usize]
+    }
+}

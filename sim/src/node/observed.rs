@@ -1,0 +1,335 @@
+//! Records the activity of a node's loops, and checks it against the invariants.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::{Effects, GroupId};
+use stator_replicas::{Recorder, Replicas, SnapshotStep, Token};
+use stator_storage::Error;
+use stator_storage::engine::memory::MemoryEngine;
+use stator_storage::item::StoredItem;
+use stator_storage::key::EngineKey;
+use stator_storage::log::{Log, Record};
+use stator_storage::machine::Committed;
+use stator_storage::partition::entry::{Entry, Write, asks_for_sums};
+use stator_storage::partition::{PartitionChecksum, PartitionEvaluator};
+
+use crate::faults::{CrashKind, Fault};
+use crate::invariants::backlog::Backlog;
+use crate::invariants::comparison::{Sample, sample};
+use crate::invariants::indexes::INDEX_GROUP;
+use crate::invariants::{CheckResult, Invariants};
+use crate::requests::last_write;
+use crate::world::time::MS;
+use crate::world::{Action, World};
+
+/// A replica is sampled when its applied index is a multiple of this.
+const COMPARE_EVERY: u64 = 8;
+
+/// The terms of entries, by group and index.
+type Terms = BTreeMap<(GroupId, u64), Option<u64>>;
+
+/// An event that a loop reported.
+pub(crate) enum Observed {
+    Turn {
+        counts: Vec<(&'static str, u64)>,
+        faults: Vec<(GroupId, String)>,
+        is_elected: bool,
+        /// Whether a replica was elected or got a lease.
+        has_authority: bool,
+        is_bounded: CheckResult,
+    },
+    /// The log has staged records for write number `write`. `terms` has the terms of the preceding entries.
+    Staged {
+        write: u64,
+        records: Vec<Record>,
+        terms: Terms,
+        /// Whether other records waited for the log.
+        is_stalled: bool,
+    },
+    /// A replica has applied entries. Some are sampled.
+    Applied {
+        group: GroupId,
+        entries: Vec<Committed>,
+        sample: Option<Result<Option<Sample>, String>>,
+    },
+    EngineFailed,
+    Snapshot(SnapshotStep),
+    /// A replica's checksum at a checksum entry.
+    Checksum(GroupId, Result<Option<PartitionChecksum>, String>),
+}
+
+/// A summary of a host's last step.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LastStep {
+    /// The host has handled events, or a tick.
+    pub(crate) has_turned: bool,
+    /// A replica was elected.
+    pub(crate) is_elected: bool,
+    /// A replica was elected, or got a lease.
+    pub(crate) has_authority: bool,
+}
+
+/// Collects the events of a node's loops.
+pub(crate) struct Observer {
+    node: usize,
+    engine: Arc<MemoryEngine>,
+    replicas: Arc<Replicas>,
+    seen: Mutex<Vec<Observed>>,
+    /// The terms of the entries that precede the records last offered to the log.
+    terms: Mutex<Terms>,
+    backlog: Mutex<Backlog>,
+    backlog_bytes_max: usize,
+}
+
+impl Observer {
+    pub(crate) fn new(
+        node: usize,
+        engine: Arc<MemoryEngine>,
+        replicas: Arc<Replicas>,
+        backlog_bytes_max: usize,
+    ) -> Self {
+        Self {
+            node,
+            engine,
+            replicas,
+            seen: Mutex::default(),
+            terms: Mutex::default(),
+            backlog: Mutex::default(),
+            backlog_bytes_max,
+        }
+    }
+
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn push(&self, seen: Observed) {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner).push(seen);
+    }
+
+    fn take(&self) -> Vec<Observed> {
+        std::mem::take(&mut self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Recorder for Observer {
+    fn turn(&self, effects: &Effects<PartitionEvaluator, Token>) {
+        let bytes_max = self.backlog_bytes_max;
+        let is_bounded = self.backlog().dispatch(&effects.install, &effects.apply, bytes_max);
+        self.push(Observed::Turn {
+            is_bounded,
+            counts: vec![
+                ("elections", effects.elections),
+                ("leases granted", effects.leases),
+                ("entries proposed", effects.proposed),
+                ("entries evaluated but not proposed", effects.taken_back),
+                ("overlay conflicts", effects.unapplied_reads),
+                ("truncations", effects.truncations),
+                ("messages refused", effects.refused_messages),
+                ("messages throttled", effects.throttled_messages),
+                ("votes withheld during a lease", effects.promises_kept),
+                ("uncertain answers", effects.uncertain),
+                ("requests throttled", effects.throttled),
+                ("requests expired", effects.expired),
+                ("transfers", effects.transfers),
+                ("snapshots accepted", effects.snapshots_accepted),
+                ("snapshots requested", effects.snapshots_wanted.len() as u64),
+                ("groups put to sleep", effects.sleeps),
+                ("groups woken", effects.wakes),
+            ],
+            faults: effects.faults.clone(),
+            is_elected: effects.elections > 0,
+            has_authority: effects.elections + effects.leases > 0,
+        });
+    }
+
+    fn offered(&self, log: &Log, records: &[Record]) {
+        let before = records.iter().filter_map(|record| match record {
+            Record::Entry { group, entry } => Some((*group, entry.index - 1)),
+            _ => None,
+        });
+        let terms = before.map(|(group, index)| ((group, index), log.term(group, index)));
+        *self.terms.lock().unwrap_or_else(PoisonError::into_inner) = terms.collect();
+    }
+
+    fn staged(&self, log: &Log, records: &[Record]) {
+        let terms = std::mem::take(&mut *self.terms.lock().unwrap_or_else(PoisonError::into_inner));
+        self.push(Observed::Staged {
+            write: log.staging(),
+            records: records.to_vec(),
+            terms,
+            is_stalled: self.replicas.log_stalled(),
+        });
+    }
+
+    fn applied(&self, group: GroupId, entries: &[Committed]) {
+        self.backlog().applied(group, entries);
+        let is_sampled = entries.last().is_some_and(|last| last.index % COMPARE_EVERY == 0);
+        let replica = self.replicas.get(group).filter(|_| is_sampled);
+        let sample = replica.map(|replica| sample(self.engine.as_ref(), &replica.spec, self.node));
+        self.push(Observed::Applied { group, entries: entries.to_vec(), sample });
+    }
+
+    fn engine_failed(&self) {
+        self.push(Observed::EngineFailed);
+    }
+
+    fn snapshot(&self, step: SnapshotStep) {
+        self.push(Observed::Snapshot(step));
+    }
+}
+
+impl World {
+    /// Checks what the loops of a node did in their last step.
+    pub(crate) fn observe(&mut self, node: usize) -> LastStep {
+        let mut last = LastStep::default();
+        let Some(process) = &self.nodes[node].process else { return last };
+        let observer = process.observer.clone();
+        for seen in observer.take() {
+            match seen {
+                Observed::Turn { counts, faults, is_elected, has_authority, is_bounded } => {
+                    self.check("backlog", is_bounded);
+                    last.has_turned = true;
+                    last.is_elected |= is_elected;
+                    last.has_authority |= has_authority;
+                    for (counter, count) in counts {
+                        self.coverage.add(counter, count);
+                    }
+                    for (group, why) in faults {
+                        let group = group.0;
+                        self.fail(format!(
+                            "node {node} stopped its replica of group {group}: {why}"
+                        ));
+                    }
+                }
+                Observed::Staged { write, records, terms, is_stalled } => {
+                    if is_stalled && records.iter().any(|it| matches!(it, Record::Reset { .. })) {
+                        self.coverage.increment("resets written to a full log");
+                    }
+                    self.staged(node, write, &records, &terms);
+                }
+                Observed::Applied { group, entries, sample } => {
+                    self.applied_on(node, group, &entries);
+                    match sample {
+                        Some(Ok(Some(sample))) => self.compare(node, group, sample),
+                        Some(Err(message)) => self.fail(message),
+                        _ => {}
+                    }
+                }
+                Observed::EngineFailed => {
+                    self.trace.record(self.now, format_args!("{node} engine failed"));
+                    self.read_contended_items(node);
+                }
+                Observed::Snapshot(SnapshotStep::Installed) => {
+                    self.coverage.increment("snapshots installed");
+                }
+                Observed::Snapshot(_) => {}
+                Observed::Checksum(group, Ok(Some(found))) => {
+                    match self.invariants.replicas.compare_checksums(group, node, &found) {
+                        Ok(true) => self.coverage.increment("replicas compared on request"),
+                        Ok(false) => {}
+                        Err(message) => self.violated("replicas", message),
+                    }
+                }
+                Observed::Checksum(_, Ok(None)) => {}
+                Observed::Checksum(_, Err(message)) => {
+                    self.fail(format!("node {node} cannot compute a checksum: {message}"));
+                }
+            }
+        }
+        last
+    }
+
+    fn staged(&mut self, node: usize, write: u64, records: &[Record], terms: &Terms) {
+        // Skip sole voters: they may propose before their vote is synced, and so reuse a term after a crash.
+        let layout = self.plan.layout;
+        let shared = records.iter().filter(|it| layout.members(it.group()).len() > 1);
+        let term = |group, index| terms.get(&(group, index)).copied().flatten();
+        let result = self.invariants.matching.staged(shared, term);
+        self.nodes[node].log_model.stage(write, records);
+        self.check("matching", result);
+    }
+
+    fn applied_on(&mut self, node: usize, group: GroupId, entries: &[Committed]) {
+        let Some(last) = entries.last() else { return };
+        let text = format_args!("{node} applied group {} up to {}", group.0, last.index);
+        self.trace.record(self.now, text);
+        for entry in entries {
+            if let Err((invariant, message)) = record_committed(&mut self.invariants, group, entry)
+            {
+                self.violated(invariant, message);
+            }
+            if asks_for_sums(&entry.data) {
+                self.compute_checksum(node, group, entry.index);
+            }
+        }
+    }
+
+    /// Occasionally cuts the power while a snapshot is being installed, or before it is durable.
+    pub(crate) fn maybe_interrupt_installation(&mut self, node: usize) {
+        if self.rng.chance(150) {
+            let at = self.now + self.rng.between(0, 30 * MS);
+            let (kind, downtime) = (CrashKind::PowerCut, 50 * MS);
+            self.queue.push(at, Action::Fault(Fault::Crash { node, kind, downtime }));
+        }
+    }
+}
+
+/// Checks an applied entry, and records its writes the first time. The error names the violated invariant.
+fn record_committed(
+    invariants: &mut Invariants,
+    group: GroupId,
+    entry: &Committed,
+) -> Result<(), (&'static str, String)> {
+    let is_new =
+        invariants.committed.applied(group, entry).map_err(|message| ("committed", message))?;
+    if !is_new || entry.data.is_empty() {
+        return Ok(());
+    }
+    let is_catalog = group == CATALOG_GROUP;
+    let unreadable = |error: Error| ("no_fault", error.to_string());
+    let decoded = Entry::decode(entry.index, &entry.data).map_err(unreadable)?;
+    if decoded.header.term != entry.term {
+        return Ok(());
+    }
+    for write in &decoded.writes {
+        invariants.changes.committed(group, write).map_err(|message| ("changes", message))?;
+        let Some(change) = write.change() else { continue };
+        if !matches!(EngineKey::decode(change.key()), Ok(EngineKey::Item { .. })) {
+            continue;
+        }
+        let stator_storage::engine::Change::Put(key, value) = change else {
+            invariants.eventual_reads.committed(entry.index, change.key(), None);
+            continue;
+        };
+        let stored = StoredItem::open(value, key).map_err(unreadable)?;
+        invariants.eventual_reads.committed(entry.index, key, Some(&stored.item));
+        if !stored.stamp.region.is_local() {
+            invariants.merged += 1;
+            continue;
+        }
+        // Index entries repeat the write ids and stamps of their items.
+        if group == INDEX_GROUP {
+            continue;
+        }
+        // A conflict record rewrites the existing version unchanged.
+        if matches!(write, Write::Logged(_, note) if note.is_conflict) {
+            continue;
+        }
+        invariants
+            .stamps
+            .check_stamp(group, stored.stamp.time)
+            .map_err(|message| ("stamps", message))?;
+        // A silent write changes only the stamp, so its id is already recorded.
+        let is_silent = matches!(write, Write::Logged(_, note) if note.is_silent);
+        if is_catalog || is_silent {
+            continue;
+        }
+        let without_id = || ("no_fault", "an item without the id of its last write".to_owned());
+        let id = last_write(&stored.item).ok_or_else(without_id)?;
+        invariants.acknowledged.committed(id).map_err(|message| ("acknowledged", message))?;
+    }
+    Ok(())
+}

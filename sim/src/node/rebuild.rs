@@ -1,0 +1,58 @@
+//! A node whose engine is lost rebuilds it from its log and from the other nodes.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use crate::faults::CrashKind;
+use crate::node::endpoint::Endpoint;
+use crate::world::layout::{Layout, NODES, initial_groups, partition_spec};
+use crate::world::time::{MS, SECOND};
+use crate::world::{World, new_engine};
+
+impl World {
+    /// Deletes a node's engine, but only if the other nodes have complete copies. A real node checks that before it rebuilds.
+    pub(crate) fn lose_engine(&mut self, node: usize) {
+        let is_healthy = |other: usize| {
+            let state = &self.nodes[other];
+            let process = state.process.as_ref().filter(|_| !state.paused && !state.is_rebuilding);
+            process.is_some_and(|process| {
+                process.resources.replicas.all().iter().all(|it| it.data.note().is_some())
+            })
+        };
+        let may_lack_copies = self.plan.layout.small || self.plan.layout.late;
+        if may_lack_copies || !(0..NODES).all(is_healthy) {
+            return;
+        }
+        self.coverage.increment("engines lost");
+        // The longer downtime lets the other nodes elect new leaders.
+        let downtime = match self.rng.chance(500) {
+            true => self.rng.between(5 * MS, 500 * MS),
+            false => self.rng.between(SECOND, 2500 * MS),
+        };
+        self.crash(node, CrashKind::Kill, downtime);
+        let state = &mut self.nodes[node];
+        state.engine = new_engine(&self.plan);
+        state.is_rebuilding = true;
+        // Fill the log, which the node cannot truncate until its data is restored.
+        let for_ns = self.rng.between(SECOND, 3 * SECOND);
+        self.fill_logs(for_ns, 0);
+    }
+}
+
+impl Endpoint {
+    /// Restores the replicas that the run began with, which are not in the catalog, and waits for the end of the rebuild.
+    pub(crate) async fn rebuild(self: Arc<Self>, layout: Layout) {
+        let node = self.node;
+        let specs: Vec<_> =
+            initial_groups().map(|group| partition_spec(group, node, layout)).collect();
+        while self.lifecycle.create_replicas(specs.clone(), false).await.is_err() {
+            self.world.delay(|_| 100 * MS).await;
+        }
+        let delete_marker = || {
+            self.world.update(move |world| world.nodes[node].is_rebuilding = false);
+            Ok::<_, Infallible>(())
+        };
+        self.lifecycle.finish_rebuild(delete_marker).await;
+        self.world.count("engines rebuilt");
+    }
+}

@@ -1,0 +1,95 @@
+//! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its receipt may be lost (R9, R18).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use stator_consensus::{Event, PeerMessage};
+use stator_replicas::snapshots::Name;
+use stator_replicas::snapshots::files::{Announced, Begun, Rejected};
+use stator_replicas::snapshots::outgoing::{SnapshotTransport, Transfer};
+use stator_replicas::snapshots::source::Next;
+use stator_storage::partition::SnapshotHeader;
+
+use crate::node::endpoint::Endpoint;
+use crate::world::layout::node_index;
+use crate::world::time::{MS, SECOND};
+
+/// A whole snapshot in the network.
+struct SnapshotInFlight {
+    message: PeerMessage,
+    header: SnapshotHeader,
+    frames: Vec<Bytes>,
+    end_index: u64,
+}
+
+impl SnapshotTransport for Endpoint {
+    fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let id = self.world.with(|world| world.rng.next()).await;
+            let (mut source, to, message) = transfer.prepare(id).await?;
+            let (from, to, group) = (self.node, node_index(to), message.group);
+            self.world.update(move |world| world.compare_replica(from, group));
+            let mut frames = Vec::new();
+            let end_index = loop {
+                let number = frames.len() as u64;
+                match source.frame(number).await? {
+                    Next::Frame(frame) => frames.push(frame),
+                    Next::End(end_index) => break end_index,
+                }
+                transfer.frame_sent(number);
+                // After a broken stream, the rest comes from a newer view of the engine.
+                if self.world.with(|world| world.rng.chance(20)).await {
+                    source.close_view();
+                    self.world.count("snapshots resumed");
+                }
+            };
+            let snapshot = SnapshotInFlight { message, header: source.header, frames, end_index };
+            self.cross_link(from, to).await?;
+            let receive = |to: Arc<Endpoint>| async move { to.receive(snapshot) };
+            self.world.call(to, receive).await.ok_or("no receipt")??;
+            self.cross_link(to, from).await
+        })
+    }
+}
+
+impl Endpoint {
+    /// Waits until a snapshot or its receipt has arrived, or until the sender notices the loss.
+    async fn cross_link(&self, from: usize, to: usize) -> Result<(), String> {
+        let length = self.world.with(move |world| {
+            let arrival = world.network.draw_arrival(world.now, from, to).first?;
+            let is_lost = world.has_faults() && world.rng.chance(70);
+            (!is_lost).then(|| arrival - world.now + world.rng.between(0, 150 * MS))
+        });
+        let length = length.await;
+        self.world.delay(move |_| length.unwrap_or(SECOND)).await;
+        if length.is_none() {
+            self.world.count("snapshots lost");
+            return Err("the connection broke".to_owned());
+        }
+        Ok(())
+    }
+
+    fn receive(&self, snapshot: SnapshotInFlight) -> Result<(), String> {
+        let SnapshotInFlight { message, header, frames, end_index } = snapshot;
+        let (node, group) = (self.node, message.group);
+        let spec = self.replica(group).map_err(|_| "no replica")?.spec.clone();
+        let files = self.resources.snapshots.as_ref().expect("simulated nodes receive snapshots");
+        let (name, mark) = (Name { group, id: header.id }, (header.mark.index, header.mark.term));
+        let text = |why: Rejected| format!("{why:?}");
+        if let Begun::Part(incoming) = files.begin(Announced { name, spec, mark }).map_err(text)? {
+            for (number, frame) in (0..).zip(&frames) {
+                incoming.put(number, frame).map_err(text)?;
+            }
+            incoming.finish(frames.len() as u64, end_index).map_err(text)?;
+        }
+        self.loops.host.push(Event::Message(message));
+        self.world.update(move |world| {
+            world
+                .trace
+                .record(world.now, format_args!("{node} received snapshot {name} at {mark:?}"));
+            world.maybe_interrupt_installation(node);
+        });
+        Ok(())
+    }
+}

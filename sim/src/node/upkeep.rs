@@ -1,0 +1,109 @@
+//! Connects the background tasks of a process to the simulated world. Deliveries of feeds may arrive late, twice, or not at all.
+
+use std::time::Duration;
+
+use futures::future::{BoxFuture, ready};
+use stator_model::{Error, Result};
+use stator_replicas::Replica;
+use stator_replicas::feeds::{FeedTransport, ReadDelivery, Target};
+use stator_replicas::reads::Freshness;
+use stator_replicas::upkeep::UpkeepService;
+use stator_storage::machine::GroupId;
+use stator_storage::partition::{
+    Delivery, Follower, Merge, Merged, PartitionOutcome, PartitionRequest, PartitionSpec,
+};
+
+use crate::invariants::indexes::INDEX_GROUP;
+use crate::invariants::regions;
+use crate::node::endpoint::{CALL_TIMEOUT, Endpoint, answer_of};
+use crate::world::time::{MS, SECOND};
+
+impl UpkeepService for Endpoint {
+    fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
+        self.world.count(match request {
+            PartitionRequest::Trim(_) => "change logs trimmed",
+            PartitionRequest::Forget { .. } => "tombstones removed",
+            PartitionRequest::Queue { .. } => "items queued for expiry",
+            _ => "items expired",
+        });
+        let written = self.world.within_timeout(self.submit(replica.spec.group, request, SECOND));
+        Box::pin(async { matches!(written.await, Some(Ok(PartitionOutcome::Done))) })
+    }
+
+    /// Each leader trusts its own clock, so partitions must tolerate time jumps.
+    fn agreed_ms(&self) -> Option<u64> {
+        Some(self.resources.runtime.clock.wall_ms())
+    }
+
+    fn older_than(&self, age: Duration) -> Option<u64> {
+        Some(self.agreed_ms()? - age.as_millis() as u64)
+    }
+}
+
+impl FeedTransport for Endpoint {
+    fn targets<'a>(
+        &'a self,
+        from: &'a PartitionSpec,
+        _: &'a Follower,
+    ) -> BoxFuture<'a, Result<Vec<Target>>> {
+        let (group, hashes) = match regions::counterpart(from.group) {
+            Some(other) => (other.0, from.hash_start..=from.hash_end),
+            None => (INDEX_GROUP.0, 0..=u64::MAX),
+        };
+        Box::pin(ready(Ok(vec![Target { group, hashes, endpoints: Vec::new() }])))
+    }
+
+    fn read<'a>(
+        &'a self,
+        replica: &'a Replica,
+        read: ReadDelivery,
+    ) -> BoxFuture<'a, Result<Option<Delivery>>> {
+        Box::pin(async move {
+            let call = self.read_call(CALL_TIMEOUT);
+            let reading = call.read(replica, Freshness::Strong, || async {
+                self.world.switch_threads().await;
+                read()
+            });
+            let delivery = answer_of(self.world.within_timeout(reading).await)?;
+            Ok(delivery.expect("a feed can read its partition"))
+        })
+    }
+
+    fn deliver<'a>(
+        &'a self,
+        _: &'a PartitionSpec,
+        to: &'a Follower,
+        target: &'a mut Target,
+        merge: Merge,
+    ) -> BoxFuture<'a, Result<Merged>> {
+        if !merge.versions.is_empty() {
+            self.world.count(match to {
+                Follower::Index(_) => "deliveries to an index",
+                Follower::Region(_) => "deliveries to a region",
+            });
+        }
+        let (group, request) = (GroupId(target.group), PartitionRequest::Merge(merge));
+        let copy = request.clone();
+        let travel = self.world.delay(move |world| {
+            if !world.has_faults() {
+                return MS;
+            }
+            if world.rng.chance(200) {
+                // The copy is in the network, so it survives a crash of its sender.
+                let network = world.tasks.handle(None);
+                network.clone().start(async move {
+                    network.delay_between(MS, 8 * SECOND).await;
+                    let _ = network.submit(group, copy).await;
+                });
+            }
+            world.rng.between(MS, 300 * MS)
+        });
+        Box::pin(async move {
+            travel.await;
+            match self.world.submit(group, request).await? {
+                PartitionOutcome::Merged(merged) => Ok(merged),
+                other => Err(Error::internal(format!("a delivery has the outcome {other:?}"))),
+            }
+        })
+    }
+}

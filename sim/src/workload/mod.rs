@@ -1,0 +1,7 @@
+//! The simulated clients. They read and write items, create and delete tables, and change settings.
+
+pub(crate) mod callers;
+mod calls;
+mod reads;
+pub(crate) mod settings;
+mod tables;

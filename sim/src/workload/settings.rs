@@ -1,0 +1,136 @@
+//! Makes work for the background tasks of leaders: switches streams and expiry on and off, and writes items that expire.
+
+use std::collections::BTreeMap;
+
+use stator_catalog::records::CATALOG_GROUP;
+use stator_consensus::GroupId;
+use stator_model::api::PutItem;
+use stator_model::schema::StreamView;
+use stator_model::{AttributeValue, EncodedItem, Item, Number};
+use stator_storage::partition::{PartitionRequest, Settings, TableSettings, TableStream};
+
+use crate::invariants::indexes::{self, BASE_GROUP, INDEX_GROUP};
+use crate::invariants::regions;
+use crate::world::time::SECOND;
+use crate::world::{Phase, World};
+
+/// The number of expiring items in each partition.
+const EXPIRING_ITEMS: u64 = 10;
+/// The attribute with the write id. Ids start above `WRITE_ID_BASE`, so they differ from those of callers.
+const LAST: &str = "last";
+const WRITE_ID_BASE: u64 = 1 << 50;
+const EXPIRY_ATTRIBUTE: &str = "ends";
+
+/// The state of this workload.
+#[derive(Default)]
+pub(crate) struct SettingsWorkload {
+    /// The last settings of each partition.
+    settings: BTreeMap<GroupId, TableSettings>,
+    /// The number of writes of expiring items.
+    written: u64,
+}
+
+impl World {
+    /// Randomly changes settings and writes expiring items in the groups that a node leads.
+    pub(crate) fn run_settings_workload(&mut self, node: usize) {
+        for group in self.led_groups(node) {
+            if group == CATALOG_GROUP {
+                continue;
+            }
+            // In the liveness phase, groups with feeds are left to converge once they are configured.
+            let has_feed =
+                regions::counterpart(group).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&group);
+            let is_converging = self.phase == Phase::Liveness && has_feed;
+            let needs_settings = is_converging && !self.has_feed_settings(node, group);
+            if is_converging && !needs_settings {
+                continue;
+            }
+            if group == INDEX_GROUP {
+                // Configure the index partition once. Its entries come from its feed.
+                if !self.has_feed_settings(node, group) {
+                    let regions = regions::regions(group);
+                    let settings =
+                        TableSettings { version: 1, regions, ..TableSettings::default() };
+                    self.submit_detached(node, group, PartitionRequest::Configure(settings));
+                }
+                continue;
+            }
+            if self.rng.chance(15) || needs_settings {
+                let settings = self.next_settings(group);
+                self.submit_detached(node, group, PartitionRequest::Configure(settings));
+            }
+            if self.rng.chance(100) {
+                self.write_expiring(node, group, 0);
+            }
+        }
+    }
+
+    fn has_feed_settings(&self, node: usize, group: GroupId) -> bool {
+        let settings = Settings::read(self.nodes[node].engine.as_ref(), group);
+        settings.is_ok_and(|settings| settings.regions.is_some() || !settings.indexes.is_empty())
+    }
+
+    /// Writes an item that expires a while from now, and is larger by `pad` bytes.
+    pub(crate) fn write_expiring(&mut self, node: usize, group: GroupId, pad: usize) {
+        let now = self.nodes[node].clock.wall_ms(self.now) / 1000;
+        let state = &self.nodes[node];
+        let replica = state.process.as_ref().and_then(|process| process.replica(group));
+        let Some(spec) = replica.map(|replica| replica.spec.clone()) else { return };
+        self.settings_workload.written += 1;
+        let number = |number: u64| AttributeValue::N(Number::from(number));
+        let (written, name) = (self.settings_workload.written, self.rng.below(EXPIRING_ITEMS));
+        let ends = now + self.rng.below(20);
+        // Use the first key with this prefix that hashes into the partition.
+        let writes = (0..).map(|suffix: u64| {
+            let item = Item::from([
+                ("pk".to_owned(), format!("expiring-{name}-{suffix}").as_str().into()),
+                (LAST.to_owned(), number(WRITE_ID_BASE + written)),
+                (EXPIRY_ATTRIBUTE.to_owned(), number(ends)),
+                ("pad".to_owned(), "x".repeat(pad).as_str().into()),
+            ]);
+            let put = PutItem { item: EncodedItem::encode(&item), ..PutItem::default() };
+            put.prepare(&spec.key_schema)
+        });
+        let mut own = writes.filter_map(Result::ok).filter(|write| spec.owns(write.key.hash()));
+        if let Some(write) = own.next() {
+            self.submit_detached(node, group, PartitionRequest::Write(write));
+        }
+    }
+
+    /// Returns the groups that a node believes it leads.
+    pub(crate) fn led_groups(&self, node: usize) -> Vec<GroupId> {
+        let process = self.nodes[node].process.as_ref();
+        process.map_or_else(Vec::new, |process| process.loops.host.groups().led().collect())
+    }
+
+    /// Submits a request on a node and ignores the result.
+    pub(crate) fn submit_detached(
+        &mut self,
+        node: usize,
+        group: GroupId,
+        request: PartitionRequest,
+    ) {
+        self.start_on(node, |to| async move { drop(to.submit(group, request, SECOND).await) });
+    }
+
+    /// Returns the next settings of a partition: disables its stream if it is enabled, and otherwise starts a new one.
+    fn next_settings(&mut self, group: GroupId) -> TableSettings {
+        let view = StreamView::ALL[self.rng.index(StreamView::ALL.len())];
+        let settings = self.settings_workload.settings.entry(group).or_default();
+        settings.version += 1;
+        settings.regions = regions::regions(group);
+        settings.indexes = indexes::indexes(group);
+        // Expiry is off in every fourth version, including the first, so that existing items must be queued when it is enabled.
+        settings.expires_by = (settings.version % 4 != 1).then(|| EXPIRY_ATTRIBUTE.to_owned());
+        match settings.streams.last_mut() {
+            Some(last) if last.is_on => last.is_on = false,
+            _ => {
+                settings.streams.push(TableStream { label: settings.version, view, is_on: true });
+                let old = settings.streams.len().saturating_sub(3);
+                settings.streams.drain(..old);
+            }
+        }
+        self.coverage.increment("streams switched");
+        settings.clone()
+    }
+}

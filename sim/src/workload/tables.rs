@@ -1,0 +1,132 @@
+//! Clients that create tables, write to each partition, and delete the tables again. Two of them compete for the same name.
+
+use stator_catalog::placement::{candidates, place};
+use stator_catalog::records::{TableRecord, record_key};
+use stator_catalog::settings::SettingsRecord;
+use stator_model::api::PutItem;
+use stator_model::schema::{StreamView, TableStatus};
+use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, Result};
+
+use crate::rng::Rng;
+use crate::world::World;
+use crate::world::layout::{NODES, key_schema, node_id};
+use crate::world::tasks::WorldHandle;
+use crate::world::time::MS;
+
+const CLIENTS: usize = 3;
+const NAMES: usize = 2;
+/// The attribute with the write id, which the invariants require in every item.
+const LAST: &str = "last";
+
+impl World {
+    pub(crate) fn start_table_clients(&mut self) {
+        let world = self.tasks.handle(None);
+        for client in 0..CLIENTS {
+            world.start(run(world.clone(), format!("table-{}", client % NAMES), self.rng.fork()));
+        }
+    }
+}
+
+/// Creates and deletes tables of one name until the faults end.
+async fn run(world: WorldHandle, name: String, mut rng: Rng) {
+    while world.with(|world| world.has_faults()).await {
+        // Faults make many of these fail.
+        let _ = match rng.below(3) {
+            0 => delete(&world, &name).await,
+            _ => create(&world, &name, &mut rng).await,
+        };
+        world.delay_between(20 * MS, 2_000 * MS).await;
+    }
+}
+
+async fn find(world: &WorldHandle, name: &str) -> Result<Option<TableRecord>> {
+    let item = world.catalog().get(record_key("table", name)).await?;
+    item.as_ref().map(TableRecord::from_item).transpose()
+}
+
+/// Creates a table, waits for it, and writes to it.
+async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
+    let catalog = world.catalog();
+    let tables = catalog.tables().await?;
+    if tables.iter().any(|table| table.name == name) {
+        return Ok(());
+    }
+    let id = catalog.next_table_id().await?;
+    let nodes = (0..NODES).map(|node| (node_id(node), String::new(), true));
+    let record = TableRecord {
+        name: name.to_owned(),
+        id,
+        status: TableStatus::Creating,
+        key_schema: key_schema(),
+        created_ms: 0,
+        deletion_protection: false,
+        settings: first_settings(rng),
+        options: None,
+        partitions: place(id, rng.between(1, 2) as u32, NODES, candidates(&tables, nodes)),
+    };
+    if !catalog.create(&record.to_item()).await? {
+        return Ok(());
+    }
+    for _ in 0..rng.between(1, 200) {
+        world.delay(|_| 50 * MS).await;
+        match find(world, name).await?.filter(|table| table.id == id).map(|table| table.status) {
+            Some(TableStatus::Active) => return write_to_all(world, &record).await,
+            Some(_) => {}
+            None => return Ok(()),
+        }
+    }
+    Ok(())
+}
+
+/// Some tables begin with a stream.
+fn first_settings(rng: &mut Rng) -> SettingsRecord {
+    let none = SettingsRecord::default();
+    let view = StreamView::ALL.get(rng.index(2 * StreamView::ALL.len()));
+    view.map_or(none.clone(), |view| none.with_stream(*view, 0, 0))
+}
+
+/// Writes an item to each partition of a new table, and checks that the item did not exist.
+async fn write_to_all(world: &WorldHandle, table: &TableRecord) -> Result<()> {
+    for (at, partition) in table.partitions.iter().enumerate() {
+        let range = partition.first_hash..=partition.last_hash;
+        let (write, item) = (0u64..)
+            .map(|number| item_of(&format!("new-{number}"), u64::from(table.id) * 16 + at as u64))
+            .map(|item| (put_once(&item), item))
+            .find(|(write, _)| write.as_ref().is_ok_and(|write| range.contains(&write.key.hash())))
+            .ok_or_else(|| Error::internal("no item is in the partition"))?;
+        let written = world.write_item(partition.group, write?).await;
+        if let Err(error) = &written
+            && error.kind() == ErrorKind::ConditionalCheckFailed
+        {
+            let message = format!("table {} is new, and holds {item:?}", table.id);
+            world.update(|world| world.violated("tables", message));
+        }
+        written?;
+    }
+    Ok(())
+}
+
+/// Builds an item whose write id cannot collide with those of other workloads.
+fn item_of(name: &str, write: u64) -> Item {
+    let id = AttributeValue::N(Number::from((1 << 48) + write));
+    Item::from([("pk".to_owned(), name.into()), (LAST.to_owned(), id)])
+}
+
+fn put_once(item: &Item) -> Result<stator_model::write::PreparedWrite> {
+    PutItem {
+        table_name: "new".to_owned(),
+        item: EncodedItem::encode(item),
+        condition_expression: Some("attribute_not_exists(pk)".to_owned()),
+        ..PutItem::default()
+    }
+    .prepare(&key_schema())
+}
+
+/// Marks an active table as deleted. The controller does the rest.
+async fn delete(world: &WorldHandle, name: &str) -> Result<()> {
+    if let Some(table) = find(world, name).await?.filter(|it| it.status == TableStatus::Active) {
+        let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
+        world.catalog().change(&table, &deleting).await?;
+    }
+    Ok(())
+}

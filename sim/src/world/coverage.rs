@@ -1,0 +1,119 @@
+//! Coverage counters. They show that runs reach the situations that they are meant to test.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The counters that must be nonzero over all seeds of the test suite.
+pub const REQUIRED: &[&str] = &[
+    "elections",
+    "leases granted",
+    "lease reads",
+    "strong reads repeated",
+    "read-index reads",
+    "eventual reads of leaders",
+    "eventual reads of followers",
+    "eventual reads repeated",
+    "eventual reads redirected",
+    "operations",
+    "uncertain answers",
+    "redirects",
+    "conditions failed",
+    "overlay conflicts",
+    "entries evaluated but not proposed",
+    "catalog changes",
+    "settings applied",
+    "streams switched",
+    "change logs trimmed",
+    "items expired",
+    "items queued for expiry",
+    "items merged",
+    "deliveries to an index",
+    "deliveries to a region",
+    "tombstones removed",
+    "partitions created",
+    "replicas removed",
+    "replicas started empty",
+    "votes withheld during a lease",
+    "transfers",
+    "truncations",
+    "snapshots requested",
+    "snapshots lost",
+    "snapshots resumed",
+    "snapshots installed",
+    "snapshots reinstalled after a crash",
+    "received snapshots lost",
+    "crashes",
+    "crashes of a sole voter",
+    "crashes of one of two voters",
+    "power cuts of all nodes",
+    "power cuts of all nodes before a sync",
+    "power cuts of all nodes in a truncation",
+    "power cuts of all nodes before a tombstone is synced",
+    "power cuts of all nodes in an installation",
+    "pauses",
+    "network faults",
+    "messages dropped",
+    "messages duplicated",
+    "messages reordered",
+    "torn tails",
+    "unsynced writes lost",
+    "engine batches lost",
+    "engine reopened",
+    "engines that find their disk still full",
+    "full disks",
+    "engines that wait for disk space",
+    "failed syncs",
+    "groups put to sleep",
+    "groups woken",
+    "replicas compared",
+    "replicas compared on request",
+    "segments recycled",
+    "segments preallocated",
+    "engines rebuilt",
+    "resets written to a full log",
+    "turns that waited for a full log",
+];
+
+/// Counts by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Coverage(BTreeMap<&'static str, u64>);
+
+impl Coverage {
+    pub(crate) fn add(&mut self, counter: &'static str, count: u64) {
+        if count > 0 {
+            *self.0.entry(counter).or_default() += count;
+        }
+    }
+
+    pub(crate) fn increment(&mut self, counter: &'static str) {
+        self.add(counter, 1);
+    }
+
+    /// Returns the value of a counter.
+    #[must_use]
+    pub fn count(&self, counter: &str) -> u64 {
+        self.0.get(counter).copied().unwrap_or_default()
+    }
+
+    /// Adds the counters of another run.
+    pub fn merge(&mut self, other: &Self) {
+        for (counter, count) in &other.0 {
+            self.add(counter, *count);
+        }
+    }
+
+    /// Returns the [`REQUIRED`] counters that are zero.
+    #[must_use]
+    pub fn missing(&self) -> Vec<&'static str> {
+        REQUIRED.iter().copied().filter(|counter| self.count(counter) == 0).collect()
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (counter, count) in &self.0 {
+            writeln!(f, "{count:10}  {counter}")?;
+        }
+        Ok(())
+    }
+}

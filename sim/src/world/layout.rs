@@ -1,0 +1,224 @@
+//! The initial partitions, their placement on nodes, and the items of the callers' table.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use stator_catalog::records::{CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, catalog_schema};
+use stator_consensus::{GroupId, NodeId, ReplicaId};
+use stator_model::error::ErrorKind;
+use stator_model::key::Key;
+use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_model::write::PreparedWrite;
+use stator_model::{AttributeValue, Item};
+use stator_storage::item::Region;
+use stator_storage::partition::{self, PartitionSpec, WriteAnswer, WriteError};
+
+use crate::history::{Input, Output};
+use crate::invariants::indexes::{BASE_GROUP, INDEX_GROUP, index};
+use crate::invariants::regions::REMOTE_GROUP;
+use crate::requests::{self, Write};
+use crate::rng::Rng;
+
+const TABLE: &str = "items";
+/// Higher than any id that the catalog assigns in a run.
+const TABLE_ID: u32 = 1_000_000;
+
+/// The number of nodes.
+pub(crate) const NODES: usize = 3;
+/// The number of partitions of the callers' table.
+pub(crate) const GROUPS: u64 = 4;
+
+/// The placement of the initial groups. By default, each is on all nodes from the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Layout {
+    /// One group has a single replica, and another has two.
+    pub(crate) small: bool,
+    /// One replica starts late and empty.
+    pub(crate) late: bool,
+    /// The seed for the order of each group's members.
+    pub(crate) rank_seed: u64,
+}
+
+impl Layout {
+    /// Returns a group's nodes by rank. The order varies by run and group (R23). It is stable across restarts, because all nodes must agree
+    /// on it.
+    pub(crate) fn members(self, group: GroupId) -> Vec<usize> {
+        let count = match (self.small, group.0) {
+            (true, GROUPS) => 1,
+            (true, 3) => 2,
+            _ => NODES,
+        };
+        let mut draw = Rng::new(self.rank_seed.wrapping_add(group.0));
+        let mut nodes: Vec<usize> = (0..NODES).collect();
+        for last in (1..NODES).rev() {
+            nodes.swap(last, draw.index(last + 1));
+        }
+        nodes.truncate(count);
+        nodes
+    }
+
+    /// The group and node of the replica that starts late.
+    pub(crate) fn late(self) -> Option<(GroupId, usize)> {
+        let group = GroupId(2);
+        self.late.then(|| self.members(group).last().map(|node| (group, *node))).flatten()
+    }
+}
+
+/// The table's groups.
+pub(crate) fn groups() -> impl Iterator<Item = GroupId> {
+    (1..=GROUPS).map(GroupId)
+}
+
+/// The initial groups: the catalog, the callers' table, the remote region's partition and the index.
+pub(crate) fn initial_groups() -> impl Iterator<Item = GroupId> {
+    std::iter::once(CATALOG_GROUP).chain(groups()).chain([REMOTE_GROUP, INDEX_GROUP])
+}
+
+pub(crate) const fn node_id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
+}
+
+/// Converts a node id to an index into `World::nodes`.
+pub(crate) const fn node_index(id: NodeId) -> usize {
+    id.0 as usize - 1
+}
+
+pub(crate) fn key_schema() -> KeySchema {
+    let partition = KeyAttribute { name: "pk".to_owned(), key_type: KeyType::S };
+    KeySchema::new(partition, None)
+}
+
+/// The spec of an initial group's replica on a node.
+pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> PartitionSpec {
+    if group == CATALOG_GROUP {
+        return catalog_spec(node, layout);
+    }
+    if group == INDEX_GROUP {
+        let table = partition_spec(BASE_GROUP, node, layout);
+        return PartitionSpec {
+            group,
+            table_id: TABLE_ID + 2,
+            hash_start: 0,
+            hash_end: u64::MAX,
+            key_schema: index().key_schema(&key_schema()),
+            members: members_of(group, layout),
+            replica: replica_id(group, node).0,
+            ..table
+        };
+    }
+    let width = u64::MAX / GROUPS;
+    let at = if group == REMOTE_GROUP { 0 } else { group.0 - 1 };
+    let is_last = group.0 == GROUPS;
+    PartitionSpec {
+        group,
+        table_id: TABLE_ID + u32::from(group == REMOTE_GROUP),
+        table_name: TABLE.to_owned(),
+        generation: 1,
+        hash_start: at * width,
+        hash_end: if is_last { u64::MAX } else { (at + 1) * width - 1 },
+        key_schema: key_schema(),
+        region: Region::default(),
+        members: members_of(group, layout),
+        replica: replica_id(group, node).0,
+    }
+}
+
+fn members_of(group: GroupId, layout: Layout) -> Vec<partition::Member> {
+    let members = layout.members(group).into_iter();
+    let member =
+        |node| partition::Member { replica: replica_id(group, node).0, node: node_id(node).0 };
+    members.map(member).collect()
+}
+
+pub(crate) fn catalog_spec(node: usize, layout: Layout) -> PartitionSpec {
+    PartitionSpec {
+        group: CATALOG_GROUP,
+        table_id: CATALOG_TABLE,
+        table_name: CATALOG_NAME.to_owned(),
+        generation: 1,
+        hash_start: 0,
+        hash_end: u64::MAX,
+        key_schema: catalog_schema(),
+        region: Region::default(),
+        members: members_of(CATALOG_GROUP, layout),
+        replica: replica_id(CATALOG_GROUP, node).0,
+    }
+}
+
+/// Replica ids differ from node ids, except in group 0, so that confusing the two causes a failure.
+pub(crate) const fn replica_id(group: GroupId, node: usize) -> ReplicaId {
+    ReplicaId(group.0 * 10 + node as u64 + 1)
+}
+
+/// An item: its name, its key and its partition.
+#[derive(Clone, Debug)]
+pub(crate) struct ItemName {
+    pub(crate) name: Arc<str>,
+    pub(crate) key: Key,
+    pub(crate) group: GroupId,
+}
+
+impl ItemName {
+    pub(crate) fn new(name: &str) -> Self {
+        let attributes = Item::from([("pk".to_owned(), AttributeValue::from(name))]);
+        let key = Key::of_key_attributes(&key_schema(), &attributes).expect("a name is a key");
+        let width = u64::MAX / GROUPS;
+        let group = GroupId((key.hash() / width).min(GROUPS - 1) + 1);
+        Self { name: name.into(), key, group }
+    }
+
+    fn attributes(&self) -> Item {
+        Item::from([("pk".to_owned(), AttributeValue::from(&*self.name))])
+    }
+
+    /// The write that an input stands for; `None` for a read. `pad` makes a put larger.
+    pub(crate) fn write(&self, input: Input, pad: usize) -> Option<PreparedWrite> {
+        let schema = key_schema();
+        let prepared = match requests::write(TABLE, &self.attributes(), input, pad)? {
+            Write::Put(request) => request.prepare(&schema),
+            Write::Update(request) => request.prepare(&schema),
+            Write::Delete(request) => request.prepare(&schema),
+        };
+        Some(prepared.expect("the simulator's own requests are well-formed"))
+    }
+}
+
+/// Converts a write's outcome to the output for a history.
+pub(crate) fn output_of(
+    input: Input,
+    outcome: &Result<WriteAnswer, WriteError>,
+) -> Result<Output, String> {
+    match outcome {
+        Ok(answer) => requests::output_of(input, answer.attributes.as_ref()),
+        Err(WriteError::Refused(error)) if error.kind() == ErrorKind::ConditionalCheckFailed => {
+            requests::content_of(error.item()).map(Output::Failed)
+        }
+        Err(error) => Err(format!("a write failed with {error:?}")),
+    }
+}
+
+/// Hashes bytes, for comparisons and the trace.
+pub(crate) fn hash_bytes(bytes: &Bytes) -> u64 {
+    stator_model::key::hash64(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn seeds_cover_every_member_order() {
+        for group in initial_groups() {
+            let orders =
+                (0..100).map(|rank_seed| Layout { rank_seed, ..Layout::default() }.members(group));
+            assert_eq!(orders.collect::<BTreeSet<_>>().len(), 6, "{group:?}");
+        }
+        let orders = |rank_seed| {
+            initial_groups()
+                .map(move |group| Layout { rank_seed, ..Layout::default() }.members(group))
+        };
+        assert!((0..10).any(|rank_seed| orders(rank_seed).collect::<BTreeSet<_>>().len() > 1));
+    }
+}

@@ -1,0 +1,367 @@
+//! The state of a run and its event loop.
+
+pub(crate) mod coverage;
+pub(crate) mod layout;
+pub(crate) mod network;
+pub(crate) mod plan;
+pub(crate) mod tasks;
+pub(crate) mod time;
+pub(crate) mod trace;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use stator_consensus::{GroupId, PeerMessage};
+use stator_storage::disk::CrashDisk;
+use stator_storage::engine::memory::MemoryEngine;
+use tokio::sync::oneshot;
+
+use crate::faults::{BlackoutTrigger, Fault};
+use crate::invariants::durable_log::LogModel;
+use crate::invariants::{CheckResult, Invariants, Violation};
+use crate::node::Node;
+use crate::node::drive::Loop;
+use crate::rng::Rng;
+use crate::workload::callers::{Callers, Reply};
+use crate::workload::settings::SettingsWorkload;
+use crate::world::coverage::Coverage;
+use crate::world::layout::{NODES, initial_groups};
+use crate::world::network::Network;
+use crate::world::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
+use crate::world::tasks::Tasks;
+use crate::world::time::{MS, NodeClock, Ns, Queue, SECOND};
+use crate::world::trace::Trace;
+
+/// An event in the queue.
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// A step of a process. Ignored if the process has crashed.
+    Step { node: usize, incarnation: u64, step: Step },
+    /// A peer's message arrives.
+    Message { from: usize, to: usize, message: PeerMessage },
+    /// A peer's ping arrives.
+    Ping { from: usize, to: usize },
+    /// A caller's request arrives.
+    Request { node: usize, attempt: u64 },
+    /// A reply reaches its caller.
+    Reply { attempt: u64, reply: Box<Reply> },
+    /// An eventually consistent read starts on a random replica.
+    EventualRead,
+    /// A caller starts its next call.
+    Caller { caller: usize },
+    /// A caller retries a call.
+    Retry { call: u64 },
+    /// A call times out.
+    Timeout { caller: usize, call: u64 },
+    /// A task's timer fires.
+    Timer(oneshot::Sender<()>),
+    /// A task continues after a pause of its process.
+    Poll(u64),
+    /// A fault begins.
+    Fault(Fault),
+    /// A fault ends.
+    Heal(Fault),
+    /// The late replica starts, without data.
+    StartLateReplica { group: GroupId, node: usize },
+    /// A node starts again.
+    Restart { node: usize, incarnation: u64 },
+    /// A paused process resumes.
+    Resume { node: usize, incarnation: u64 },
+}
+
+/// A step of a process.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// One of its loops runs.
+    Run(Loop),
+    /// Its leaders get background requests: checksums, settings and expiring items.
+    Upkeep,
+    /// The engine's disk is still full.
+    EngineFull,
+}
+
+/// The phase of a run. Faults are injected only in `Safety`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Safety,
+    Liveness,
+}
+
+/// The whole state of a run.
+pub(crate) struct World {
+    pub(crate) now: Ns,
+    pub(crate) queue: Queue<Action>,
+    pub(crate) rng: Rng,
+    pub(crate) plan: Plan,
+    pub(crate) phase: Phase,
+    pub(crate) network: Network,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) callers: Callers,
+    /// The node and the item of the last eventually consistent read.
+    pub(crate) last_eventual_read: Option<(usize, usize)>,
+    pub(crate) tasks: Tasks,
+    /// All groups, including deleted ones.
+    pub(crate) groups: BTreeSet<GroupId>,
+    pub(crate) settings_workload: SettingsWorkload,
+    pub(crate) invariants: Invariants,
+    pub(crate) coverage: Coverage,
+    pub(crate) trace: Trace,
+    pub(crate) failure: Option<Violation>,
+    /// The trigger of a pending power cut of all nodes.
+    pub(crate) blackout: Option<BlackoutTrigger>,
+}
+
+impl World {
+    pub(crate) fn new(seed: u64, trace: Trace) -> Self {
+        let mut rng = Rng::new(seed);
+        let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
+        let plan = Plan::draw(&mut rng, &mut scenario_rng);
+        let nodes = (0..NODES).map(|node| new_node(node, &plan, &mut rng)).collect();
+        let mut world = Self {
+            now: 0,
+            queue: Queue::new(),
+            network: Network::new(rng.fork()),
+            callers: Callers::new(rng.fork(), &plan),
+            last_eventual_read: None,
+            tasks: Tasks::new(),
+            groups: initial_groups().collect(),
+            rng,
+            plan,
+            phase: Phase::Safety,
+            nodes,
+            settings_workload: SettingsWorkload::default(),
+            invariants: Invariants::default(),
+            coverage: Coverage::default(),
+            trace,
+            failure: None,
+            blackout: None,
+        };
+        world.trace.record(0, format_args!("seed {seed}, {:?}", world.plan));
+        world
+    }
+
+    /// Runs both phases and the final checks. Stores the first violation in `failure`.
+    pub(crate) fn run(&mut self) {
+        for node in 0..NODES {
+            self.bootstrap(node);
+        }
+        self.plan_faults();
+        if let Some((group, node)) = self.plan.layout.late() {
+            self.queue.push(self.plan.late_at, Action::StartLateReplica { group, node });
+        }
+        for caller in 0..self.plan.callers {
+            self.queue.push(SECOND + caller as Ns, Action::Caller { caller });
+        }
+        self.start_table_clients();
+        self.queue.push(SECOND, Action::EventualRead);
+        self.run_until(SAFETY_NS);
+        while self.callers.finished() < OPERATIONS_MIN
+            && self.now < 2 * SAFETY_NS
+            && self.failure.is_none()
+        {
+            self.run_until(self.now + SECOND);
+        }
+        self.phase = Phase::Liveness;
+        self.heal_all();
+        self.callers.begin_final_calls();
+        let deadline = self.now + LIVENESS_NS;
+        let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
+        while self.now < deadline && !is_done(self) && self.failure.is_none() {
+            self.run_until(self.now + SECOND);
+        }
+        if !is_done(self) {
+            let open = self.callers.open_calls();
+            self.violated(
+                "liveness",
+                format!("{LIVENESS_NS} ns after the last fault calls are still unfinished: {open}"),
+            );
+        }
+        self.run_until(self.now + SETTLE_NS);
+        // Background work, such as creating and deleting tables, may need more time.
+        let deadline = self.now + LIVENESS_NS;
+        while self.now < deadline && !self.is_settled() && self.failure.is_none() {
+            self.run_until(self.now + SECOND);
+        }
+        self.check_final_state();
+        self.coverage.add("operations", self.callers.finished());
+        self.coverage.add("items merged", self.invariants.merged);
+    }
+
+    fn run_until(&mut self, end: Ns) {
+        while self.failure.is_none() {
+            match self.queue.pop() {
+                Some((at, action)) if at < end => {
+                    self.now = at;
+                    self.dispatch(action);
+                    self.run_tasks();
+                    self.wake_loops();
+                }
+                Some((at, action)) => {
+                    // This moves the event behind others with the same time, which is still deterministic.
+                    self.queue.push(at, action);
+                    self.now = end;
+                    return;
+                }
+                None => {
+                    self.violated("liveness", "the event queue is empty".to_owned());
+                }
+            }
+        }
+    }
+
+    /// Whether faults still occur.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.phase == Phase::Safety
+    }
+
+    /// Fails the run if `result` is an error.
+    pub(crate) fn check(&mut self, invariant: &'static str, result: CheckResult) {
+        if let Err(message) = result {
+            self.violated(invariant, message);
+        }
+    }
+
+    /// Fails the run with an error that no injected fault explains.
+    pub(crate) fn fail(&mut self, message: String) {
+        self.violated("no_fault", message);
+    }
+
+    pub(crate) fn violated(&mut self, invariant: &'static str, message: String) {
+        if self.failure.is_none() {
+            self.trace.record(self.now, format_args!("FAILURE {message}"));
+            self.trace_nodes();
+            self.failure = Some(Violation { invariant, at_ms: self.now / MS, message });
+        }
+    }
+
+    /// Writes the state of all nodes to the trace.
+    fn trace_nodes(&mut self) {
+        for (node, state) in self.nodes.iter().enumerate() {
+            let Some(process) = &state.process else { continue };
+            self.trace
+                .record(self.now, format_args!("{node} log {:?}", process.resources.log.stats()));
+            for group in &self.groups {
+                if let Some(status) = process.status(*group) {
+                    self.trace
+                        .record(self.now, format_args!("{node} group {} {status:?}", group.0));
+                }
+            }
+        }
+    }
+
+    fn dispatch(&mut self, action: Action) {
+        let Some(action) = self.admit(action) else { return };
+        match action {
+            Action::Step { node, step, .. } => self.step(node, step),
+            Action::Message { from, to, message } => {
+                self.trace.record(
+                    self.now,
+                    format_args!(
+                        "{from}->{to} {:?} of group {} {:x}",
+                        message.class,
+                        message.group.0,
+                        crate::world::layout::hash_bytes(&message.payload)
+                    ),
+                );
+                self.send_to_host(to, stator_consensus::Event::Message(message));
+            }
+            Action::Ping { from, to } => {
+                self.send_to_host(
+                    to,
+                    stator_consensus::Event::Ping(crate::world::layout::node_id(from)),
+                );
+            }
+            Action::Request { node, attempt } => self.handle_request(node, attempt),
+            Action::Reply { attempt, reply } => self.handle_reply(attempt, &reply),
+            Action::EventualRead => self.read_any_replica(),
+            Action::Caller { caller } => self.start_next_call(caller),
+            Action::Retry { call } => self.send_attempt(call),
+            Action::Timeout { caller, call } => self.time_out_call(caller, call),
+            Action::Timer(timer) => drop(timer),
+            Action::Poll(task) => self.poll_task(task),
+            Action::Fault(fault) => self.inject(fault),
+            Action::Heal(fault) => self.heal(&fault),
+            Action::StartLateReplica { group, node } => self.start_late_replica(group, node),
+            Action::Restart { node, incarnation } => self.restart(node, incarnation),
+            Action::Resume { node, incarnation } => self.resume(node, incarnation),
+        }
+    }
+
+    /// Returns the event if it can run. Drops events for a crashed process, and defers those for a paused one.
+    fn admit(&mut self, action: Action) -> Option<Action> {
+        let (at, incarnation) = match &action {
+            Action::Step { node, incarnation, .. } => (*node, Some(*incarnation)),
+            Action::Message { to, .. } | Action::Ping { to, .. } => (*to, None),
+            Action::Request { node, .. } => (*node, None),
+            _ => return Some(action),
+        };
+        let node = &mut self.nodes[at];
+        if node.process.is_none()
+            || incarnation.is_some_and(|incarnation| incarnation != node.incarnation)
+        {
+            return None;
+        }
+        if node.paused {
+            node.deferred.push(action);
+            return None;
+        }
+        Some(action)
+    }
+
+    fn step(&mut self, node: usize, step: Step) {
+        match step {
+            Step::Run(which) => self.run_loop(node, which),
+            Step::Upkeep => self.send_background_requests(node),
+            Step::EngineFull => self.fail_engine_with_full_disk(node),
+        }
+    }
+
+    /// Sends background requests to the leaders on a node, and schedules the next round.
+    fn send_background_requests(&mut self, node: usize) {
+        let every = self.rng.between(20 * MS, self.plan.flush_every);
+        self.schedule_step(every, node, Step::Upkeep);
+        self.request_checksums(node);
+        self.run_settings_workload(node);
+    }
+
+    /// Schedules a step of the node's current process.
+    pub(crate) fn schedule_step(&mut self, delay: Ns, node: usize, step: Step) {
+        let incarnation = self.nodes[node].incarnation;
+        self.queue.push(self.now + delay, Action::Step { node, incarnation, step });
+    }
+}
+
+pub(crate) fn new_engine(plan: &Plan) -> Arc<MemoryEngine> {
+    Arc::new(match plan.engine_snapshots {
+        true => MemoryEngine::new(),
+        false => MemoryEngine::without_snapshots(),
+    })
+}
+
+fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
+    let mut clock = NodeClock::draw(rng);
+    if let Some(slowest) = plan.slowest_clock {
+        clock.run_at_limit(node == slowest);
+    }
+    Node {
+        clock,
+        disk: CrashDisk::new(),
+        snapshots: CrashDisk::new(),
+        engine: new_engine(plan),
+        log_model: LogModel::default(),
+        process: None,
+        incarnation: 0,
+        paused: false,
+        deferred: Vec::new(),
+        tears_next_write: false,
+        pauses_at_read: None,
+        engine_fails_at_read: false,
+        crashes_when_elected: false,
+        isolate_after_renewal: None,
+        is_rebuilding: false,
+        disk_full_repeats: 0,
+        free_bytes: Arc::new(u64::MAX.into()),
+        slow_disk_until: 0,
+        slow_engine_until: 0,
+    }
+}

@@ -1,0 +1,110 @@
+//! The simulated network. It delays, drops, duplicates and reorders messages, and links can be cut in either direction.
+//!
+//! A real stream delivers in order and once, but not across reconnects, so nodes must not rely on that.
+
+use crate::rng::Rng;
+use crate::world::layout::NODES;
+use crate::world::time::{MS, Ns, SECOND, US};
+
+/// The state of a link, in one direction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Link {
+    /// Drops all messages.
+    pub(crate) cut: bool,
+    /// The loss rate.
+    pub(crate) lost_per_mille: u64,
+    /// The duplication rate.
+    pub(crate) duplicated_per_mille: u64,
+    /// The maximum random delay added to each message.
+    pub(crate) jitter: Ns,
+    /// The maximum additional delay of a duplicate.
+    pub(crate) duplicate_delay: Ns,
+    /// A fixed delay added to each message.
+    pub(crate) fixed_delay: Ns,
+}
+
+impl Link {
+    pub(crate) const NORMAL: Self = Self {
+        cut: false,
+        lost_per_mille: 1,
+        duplicated_per_mille: 5,
+        jitter: 0,
+        duplicate_delay: 0,
+        fixed_delay: 0,
+    };
+
+    /// A link in the liveness phase.
+    pub(crate) const PERFECT: Self = Self {
+        cut: false,
+        lost_per_mille: 0,
+        duplicated_per_mille: 0,
+        jitter: 0,
+        duplicate_delay: 0,
+        fixed_delay: 0,
+    };
+}
+
+/// The arrival times of a message and its duplicate. `first` is `None` if it is dropped.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Arrival {
+    pub(crate) first: Option<Ns>,
+    pub(crate) duplicate: Option<Ns>,
+    /// Whether it arrives before an earlier message.
+    pub(crate) overtakes: bool,
+}
+
+/// All links.
+pub(crate) struct Network {
+    links: [[Link; NODES]; NODES],
+    latest: [[Ns; NODES]; NODES],
+    rng: Rng,
+}
+
+impl Network {
+    pub(crate) fn new(rng: Rng) -> Self {
+        Self { links: [[Link::NORMAL; NODES]; NODES], latest: [[0; NODES]; NODES], rng }
+    }
+
+    pub(crate) fn link(&mut self, from: usize, to: usize) -> &mut Link {
+        &mut self.links[from][to]
+    }
+
+    pub(crate) fn set_all(&mut self, link: Link) {
+        self.links = [[link; NODES]; NODES];
+    }
+
+    /// Draws the arrival times of a message sent at `now`.
+    pub(crate) fn draw_arrival(&mut self, now: Ns, from: usize, to: usize) -> Arrival {
+        let link = self.links[from][to];
+        if link.cut || self.rng.chance(link.lost_per_mille) {
+            return Arrival::default();
+        }
+        let first = now + self.delay(link);
+        let duplicate = self.rng.chance(link.duplicated_per_mille).then(|| {
+            let duplicate_delay = self.rng.between(0, link.duplicate_delay);
+            now + duplicate_delay + 20 * self.delay(link)
+        });
+        let overtakes = first < self.latest[from][to];
+        self.latest[from][to] = self.latest[from][to].max(first);
+        Arrival { first: Some(first), duplicate, overtakes }
+    }
+
+    fn delay(&mut self, link: Link) -> Ns {
+        let usual = match self.rng.below(1000) {
+            0 => self.rng.between(100 * MS, 3 * SECOND),
+            1..=20 => self.rng.between(MS, 20 * MS),
+            _ => self.rng.between(50 * US, 500 * US),
+        };
+        // A perfect link has no latency spikes.
+        let usual = if link.duplicated_per_mille == 0 { usual.min(MS) } else { usual };
+        usual + link.fixed_delay + self.rng.between(0, link.jitter)
+    }
+
+    /// Draws the arrival time of a request or reply. Returns `None` if it is dropped.
+    pub(crate) fn draw_rpc_arrival(&mut self, now: Ns, perfect: bool) -> Option<Ns> {
+        if !perfect && self.rng.chance(5) {
+            return None;
+        }
+        Some(now + self.rng.between(30 * US, 300 * US))
+    }
+}

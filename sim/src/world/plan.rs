@@ -1,0 +1,161 @@
+//! The parameters that a seed chooses before a run. Limits are small, so that runs reach them.
+
+use std::time::Duration;
+
+use stator_consensus::Config;
+use stator_replicas::upkeep::changes::ChangeRetention;
+use stator_replicas::wiring::BatchSizes;
+use stator_storage::log::LogOptions;
+
+use crate::faults::BlackoutTrigger;
+use crate::rng::Rng;
+use crate::world::layout::{Layout, NODES};
+use crate::world::time::{MS, Ns, SECOND};
+
+/// The minimum length of the safety phase.
+pub(crate) const SAFETY_NS: Ns = 60 * SECOND;
+/// The safety phase continues until this many operations have finished, up to twice its minimum length.
+pub(crate) const OPERATIONS_MIN: u64 = 1000;
+/// The time limit, after the faults end, for writing to every partition and reading every item.
+pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
+/// The minimum time that replicas then get to converge.
+pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
+
+/// The parameters of a run.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) config: Config,
+    pub(crate) log: LogOptions,
+    /// Whether the engine has snapshots (R23).
+    pub(crate) engine_snapshots: bool,
+    pub(crate) callers: usize,
+    /// The number of contended items.
+    pub(crate) contended: usize,
+    /// The number of rarely shared items.
+    pub(crate) uncontended: usize,
+    /// The share of puts that are padded to several kilobytes.
+    pub(crate) large_per_mille: u64,
+    pub(crate) batches: BatchSizes,
+    pub(crate) retention: ChangeRetention,
+    /// An interval without calls, so that groups go to sleep.
+    pub(crate) quiet: Option<(Ns, Ns)>,
+    /// The interval between engine flushes.
+    pub(crate) flush_every: Ns,
+    pub(crate) layout: Layout,
+    /// The trigger of the blackout, if the run has one.
+    pub(crate) blackout: BlackoutTrigger,
+    /// When the late replica starts.
+    pub(crate) late_at: Ns,
+    /// If set, this node's clock runs at the minimum rate and the others at the maximum. Otherwise the rates are random.
+    pub(crate) slowest_clock: Option<usize>,
+}
+
+impl Plan {
+    /// Draws a plan. The layout and rare scenarios use `scenario_rng`, so that they do not shift the other draws.
+    pub(crate) fn draw(rng: &mut Rng, scenario_rng: &mut Rng) -> Self {
+        let quiet = rng.chance(500).then(|| {
+            let from = rng.between(10 * SECOND, 45 * SECOND);
+            (from, from + rng.between(3 * SECOND, 6 * SECOND))
+        });
+        let large_per_mille = rng.pick(&[0, 50, 200]);
+        let config = config(rng);
+        let log = log_options(rng, large_per_mille == 0);
+        let config = within_log(config, &log);
+        config.validate().expect("the simulator's limits are valid");
+        Self {
+            config,
+            log,
+            engine_snapshots: rng.chance(500),
+            callers: rng.between(5, 8) as usize,
+            contended: rng.between(2, 6) as usize,
+            uncontended: rng.between(30, 80) as usize,
+            large_per_mille,
+            // Each entry has to fit into a small log.
+            batches: BatchSizes {
+                expired_items: 5,
+                trimmed_changes: 20,
+                tombstones: 50,
+                deleted_keys: 2,
+                delivery_bytes: if large_per_mille == 0 { 2_500 } else { 1 },
+                chunk_bytes: rng.pick(&[500, 2_000, 100_000]),
+            },
+            retention: ChangeRetention {
+                age: Duration::from_secs(rng.pick(&[5, 20])),
+                budget_bytes: rng.pick(&[4 << 10, 64 << 10, 1 << 20]),
+            },
+            quiet,
+            flush_every: rng.pick(&[100 * MS, 500 * MS, 2 * SECOND]),
+            layout: Layout {
+                small: scenario_rng.chance(400),
+                late: scenario_rng.chance(300),
+                rank_seed: scenario_rng.next(),
+            },
+            blackout: scenario_rng.pick(&[
+                BlackoutTrigger::Any,
+                BlackoutTrigger::Unsynced,
+                BlackoutTrigger::Truncation,
+                BlackoutTrigger::Tombstone,
+                BlackoutTrigger::Installation,
+            ]),
+            late_at: scenario_rng.between(2 * SECOND, 20 * SECOND),
+            slowest_clock: scenario_rng.chance(300).then(|| scenario_rng.index(NODES)),
+        }
+    }
+
+    /// The size of the writes that fill a log.
+    pub(crate) const fn fill_bytes(&self) -> usize {
+        fill_bytes(&self.log)
+    }
+}
+
+fn config(rng: &mut Rng) -> Config {
+    Config {
+        leases: rng.chance(900),
+        sleep_ticks: rng.pick(&[0, 20, 40]),
+        entry_bytes_max: rng.pick(&[4 << 10, 16 << 10]),
+        in_flight_bytes_max: 64 << 10,
+        host_in_flight_bytes_max: 128 << 10,
+        waiting_max: rng.pick(&[6, 64]),
+        waiting_bytes_max: 64 << 10,
+        message_bytes_max: rng.pick(&[2 << 10, 16 << 10]),
+        messages_in_flight_max: rng.pick(&[2, 64]),
+        apply_bytes_max: rng.pick(&[1 << 10, 16 << 10]),
+        apply_backlog_bytes_max: rng.pick(&[4 << 10, 64 << 10]),
+        cache_bytes_max: rng.pick(&[0, 2 << 10, 1 << 20]),
+        host_cache_bytes_max: 4 << 20,
+        truncate_entries: rng.pick(&[8, 32, 128]),
+        snapshot_ticks: 100,
+        snapshot_log_bytes_max: rng.pick(&[2 << 10, 1 << 20]),
+        drift_margin: Duration::from_millis(25),
+        ..Config::default()
+    }
+}
+
+/// Adapts the limits to the log, in the same proportions as `NodeConfig::consensus` for the smallest log.
+fn within_log(config: Config, log: &LogOptions) -> Config {
+    // The last request of an entry can exceed its estimate by the old items, of which there are a few.
+    let excess_bytes_max = 7 * fill_bytes(log);
+    let record_bytes_max = (log.segment_bytes / 4) as usize;
+    let entry_bytes_max = config.entry_bytes_max.min(record_bytes_max - excess_bytes_max);
+    Config { entry_bytes_max, ..config }.within_log(log.budget_bytes, 3 * record_bytes_max)
+}
+
+const fn fill_bytes(log: &LogOptions) -> usize {
+    (log.segment_bytes / 64) as usize
+}
+
+/// Small segments require small items. A record is at most a quarter of a segment, and must fit a full entry plus an item's old and new
+/// image.
+fn log_options(rng: &mut Rng, small: bool) -> LogOptions {
+    let sizes =
+        if small { [64 << 10, 64 << 10, 128 << 10] } else { [144 << 10, 256 << 10, 512 << 10] };
+    let segment_bytes = rng.pick(&sizes);
+    LogOptions {
+        segment_bytes,
+        budget_bytes: rng.pick(&[4, 8]) * segment_bytes,
+        pending_bytes: segment_bytes / 2,
+        pending_batches: 4096,
+        spare_segments: 2,
+        salt: rng.next(),
+    }
+}

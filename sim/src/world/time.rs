@@ -1,0 +1,118 @@
+//! Virtual time, the event queue, and the clocks of nodes.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use crate::rng::Rng;
+
+/// Nanoseconds of virtual time.
+pub(crate) type Ns = u64;
+
+/// A microsecond.
+pub(crate) const US: Ns = 1_000;
+/// A millisecond.
+pub(crate) const MS: Ns = 1_000_000;
+/// A second.
+pub(crate) const SECOND: Ns = 1_000_000_000;
+
+/// The maximum drift of a monotonic clock, in parts per million. Leases must tolerate this much.
+const RATE_PPM_MAX: u64 = 100_000;
+
+/// When simulated wall clocks begin, in milliseconds since the Unix epoch.
+const WALL_BEGIN_MS: u64 = 1_700_000_000_000;
+
+/// Events in time order. Events with equal times keep their insertion order.
+pub(crate) struct Queue<T> {
+    heap: BinaryHeap<Reverse<Scheduled<T>>>,
+    sequence: u64,
+}
+
+struct Scheduled<T> {
+    at: Ns,
+    sequence: u64,
+    event: T,
+}
+
+impl<T> Queue<T> {
+    pub(crate) fn new() -> Self {
+        Self { heap: BinaryHeap::new(), sequence: 0 }
+    }
+
+    pub(crate) fn push(&mut self, at: Ns, event: T) {
+        self.sequence += 1;
+        self.heap.push(Reverse(Scheduled { at, sequence: self.sequence, event }));
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
+        self.heap.pop().map(|Reverse(due)| (due.at, due.event))
+    }
+}
+
+impl<T> PartialEq for Scheduled<T> {
+    fn eq(&self, other: &Self) -> bool {
+        (self.at, self.sequence) == (other.at, other.sequence)
+    }
+}
+
+impl<T> Eq for Scheduled<T> {}
+
+impl<T> PartialOrd for Scheduled<T> {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<T> Ord for Scheduled<T> {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        (self.at, self.sequence).cmp(&(other.at, other.sequence))
+    }
+}
+
+/// A node's clocks. The monotonic clock has a random origin and drifts by up to 10%. The wall clock has a random offset.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeClock {
+    origin_ns: Ns,
+    rate_ppm: i64,
+    wall_skew_ms: i64,
+}
+
+impl NodeClock {
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
+        let rate_ppm = rng.between(0, 2 * RATE_PPM_MAX) as i64 - RATE_PPM_MAX as i64;
+        let mut clock = Self { origin_ns: 0, rate_ppm, wall_skew_ms: 0 };
+        clock.reboot(rng);
+        clock.jump(rng);
+        clock
+    }
+
+    /// Sets the monotonic clock to its minimum or maximum rate.
+    pub(crate) const fn run_at_limit(&mut self, is_slow: bool) {
+        let limit = RATE_PPM_MAX as i64;
+        self.rate_ppm = if is_slow { -limit } else { limit };
+    }
+
+    /// Gives the monotonic clock a new origin, as a reboot does.
+    pub(crate) fn reboot(&mut self, rng: &mut Rng) {
+        self.origin_ns = rng.between(0, 3600 * SECOND);
+    }
+
+    /// Gives the wall clock a new random offset.
+    pub(crate) fn jump(&mut self, rng: &mut Rng) {
+        let range = rng.pick(&[10, 1_000, 100_000, 1_000_000_000]);
+        self.wall_skew_ms = rng.between(0, 2 * range) as i64 - range as i64;
+    }
+
+    pub(crate) fn monotonic_ns(&self, now: Ns) -> u64 {
+        let elapsed = i128::from(now) * i128::from(1_000_000 + self.rate_ppm) / 1_000_000;
+        self.origin_ns + elapsed as u64
+    }
+
+    pub(crate) fn wall_ms(&self, now: Ns) -> u64 {
+        (WALL_BEGIN_MS + now / MS).saturating_add_signed(self.wall_skew_ms)
+    }
+
+    /// Converts a duration on this clock to virtual time.
+    pub(crate) fn to_virtual(&self, by_this_clock: Ns) -> Ns {
+        (i128::from(by_this_clock) * 1_000_000 / i128::from(1_000_000 + self.rate_ppm)) as u64
+    }
+}

@@ -1,0 +1,38 @@
+//! The trace of a run: a hash of the times of all events, and their text if there is a sink for it.
+
+use std::fmt;
+
+use crate::world::time::{Ns, SECOND, US};
+
+/// Receives the lines of a trace.
+pub type Sink = Box<dyn FnMut(&str)>;
+
+/// The trace so far.
+pub(crate) struct Trace {
+    hash: u64,
+    lines: u64,
+    sink: Option<Sink>,
+}
+
+impl Trace {
+    pub(crate) fn new(sink: Option<Sink>) -> Self {
+        Self { hash: 0, lines: 0, sink }
+    }
+
+    /// Records an event.
+    pub(crate) fn record(&mut self, now: Ns, message: fmt::Arguments<'_>) {
+        self.hash = (self.hash.rotate_left(5) ^ now).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        self.lines += 1;
+        if let Some(sink) = &mut self.sink {
+            sink(&format!("{:3}.{:06} {message}", now / SECOND, now % SECOND / US));
+        }
+    }
+
+    pub(crate) const fn hash(&self) -> u64 {
+        self.hash
+    }
+
+    pub(crate) const fn lines(&self) -> u64 {
+        self.lines
+    }
+}

@@ -1,0 +1,79 @@
+//! Checks the manifests against the dependency rules in `ARCHITECTURE.md`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Each crate, and the workspace crates that it may use. Crates that are not listed are not checked.
+const ALLOWED: [(&str, &[&str]); 9] = [
+    ("model", &[]),
+    ("machine", &[]),
+    ("proto", &["machine", "model"]),
+    ("storage", &["model"]),
+    ("consensus", &["storage", "model"]),
+    ("catalog", &["consensus", "storage", "model"]),
+    ("replicas", &["catalog", "consensus", "storage", "model"]),
+    ("client", &["proto", "machine", "model"]),
+    ("server", &["catalog", "replicas", "consensus", "storage", "proto", "machine", "model"]),
+];
+
+/// External crates, and the only workspace crates that may use them. The root uses gRPC only for benchmark targets.
+const RESTRICTED: [(&[&str], &[&str]); 5] = [
+    (&["fjall", "sled", "lsm-tree"], &["storage"]),
+    (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
+    (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
+    (&["tokio", "tokio-stream"], &["machine", "replicas", "sim", "client", "server", "root"]),
+    (&["rand", "getrandom", "fastrand"], &[]),
+];
+
+/// Returns a crate's dependencies, without dev and build dependencies.
+fn dependencies(folder: &str) -> BTreeSet<String> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let path = if folder == "root" { root } else { root.join(folder) }.join("Cargo.toml");
+    let manifest = std::fs::read_to_string(&path).expect("a manifest");
+    let mut names = BTreeSet::new();
+    let mut counts = false;
+    for line in manifest.lines() {
+        if let Some(section) = line.strip_prefix('[') {
+            let section = section.trim_end_matches(']');
+            // Include target-specific dependencies.
+            counts = section == "dependencies" || section.ends_with(".dependencies");
+            counts &= section != "workspace.dependencies";
+            assert!(!section.contains("dependencies."), "{folder}: [{section}] is not read here");
+        } else if counts && let Some(end) = line.find(['.', ' ', '=']).filter(|end| *end > 0) {
+            let name = &line[..end];
+            assert!(
+                !line.contains("package ="),
+                "{folder}: {name} is a renamed dependency, which this test does not support"
+            );
+            if name != "#" {
+                names.insert(name.to_owned());
+            }
+        }
+    }
+    assert!(!names.is_empty(), "{}", path.display());
+    names
+}
+
+#[test]
+fn lower_crates_do_not_depend_on_higher_ones() {
+    for (folder, allowed) in ALLOWED {
+        for dependency in dependencies(folder) {
+            if let Some(own) = dependency.strip_prefix("stator-") {
+                assert!(allowed.contains(&own), "{folder} uses {own}");
+            }
+        }
+    }
+}
+
+#[test]
+fn restricted_crates_are_used_only_where_allowed() {
+    let all = ALLOWED.iter().map(|(folder, _)| *folder).chain(["sim", "root"]);
+    for folder in all {
+        let used = dependencies(folder);
+        for (crates, allowed) in RESTRICTED.iter().filter(|(_, allowed)| !allowed.contains(&folder))
+        {
+            let found = crates.iter().find(|name| used.contains(**name));
+            assert_eq!(found, None, "{folder} uses a crate that is restricted to {allowed:?}");
+        }
+    }
+}
