@@ -204,7 +204,9 @@ impl FlushLoop {
     fn report(&mut self, applied: Applied, reopened: u64) {
         if applied != self.flushed && self.links.losses.reopened() == reopened {
             for (group, index) in &applied {
-                self.links.replicas.tell(*group, Event::Durable { group: *group, index: *index });
+                self.links
+                    .replicas
+                    .send_to_host(*group, Event::Durable { group: *group, index: *index });
             }
             self.flushed = applied;
         }
@@ -213,7 +215,7 @@ impl FlushLoop {
         }
         for pressure in self.links.log.pressure() {
             let (group, index) = (pressure.group, pressure.truncate_to);
-            self.links.replicas.tell(group, Event::Pressure { group, index });
+            self.links.replicas.send_to_host(group, Event::Pressure { group, index });
         }
     }
 }

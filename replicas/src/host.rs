@@ -71,7 +71,7 @@ pub trait Outbound: Send + Sync + 'static {
     /// Informs a node that this one is alive.
     fn ping(&self, node: NodeId);
     /// Flushes the messages, so that those for the same node are sent together.
-    fn set_off(&self);
+    fn flush_messages(&self);
     /// Passes an order to the task that sends snapshots.
     fn order_snapshot(&self, order: Order);
 }
@@ -85,7 +85,7 @@ impl Outbound for NoPeers {
         false
     }
     fn ping(&self, _: NodeId) {}
-    fn set_off(&self) {}
+    fn flush_messages(&self) {}
     fn order_snapshot(&self, _: Order) {}
 }
 
@@ -231,7 +231,7 @@ impl HostLoop {
             }
         }
         if has_sent {
-            links.outbound.set_off();
+            links.outbound.flush_messages();
         }
         for job in effects.install {
             links.applier.install(job);

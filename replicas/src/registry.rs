@@ -152,7 +152,7 @@ impl Replicas {
     }
 
     /// Sends an event to every host.
-    pub fn tell_hosts(&self, event: impl Fn() -> HostEvent) {
+    pub fn send_to_hosts(&self, event: impl Fn() -> HostEvent) {
         for host in self.hosts.read().unwrap_or_else(PoisonError::into_inner).iter() {
             host.push(event());
         }
@@ -178,7 +178,7 @@ impl Replicas {
     }
 
     /// Sends an event to the host of a group. Drops the event if the group has no replica here.
-    pub fn tell(&self, group: GroupId, event: HostEvent) {
+    pub fn send_to_host(&self, group: GroupId, event: HostEvent) {
         if let Some(replica) = self.get(group) {
             replica.host.push(event);
         }

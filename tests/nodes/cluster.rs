@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator_server::config::{ByteSize, NodeConfig};
-use stator_server::metrics::Metrics;
 use stator_server::{Node, Sockets, Storage};
 use tokio::time::sleep;
 
@@ -34,8 +33,7 @@ pub(crate) fn address(node: u8) -> String {
 struct Reports {
     /// Why a node has failed.
     failure: Option<String>,
-    /// The metrics of each process that has started.
-    metrics: Vec<Arc<Metrics>>,
+    coverage: Coverage,
     /// Whether a node waits for the others to agree to its rebuild. It gives up if they have faults for long.
     awaits_agreement: bool,
 }
@@ -49,7 +47,6 @@ pub(crate) struct Cluster {
     fault: Option<Fault>,
     next_ms: u64,
     has_lost_engine: bool,
-    coverage: Coverage,
 }
 
 struct SimulatedNode {
@@ -108,7 +105,6 @@ impl Cluster {
             fault: None,
             next_ms: 0,
             has_lost_engine: false,
-            coverage: Coverage::default(),
         };
         for node in &mut cluster.nodes {
             node.start(world, &cluster.reports);
@@ -187,7 +183,7 @@ impl Cluster {
     fn repair(&mut self, fault: Fault) {
         match fault {
             Fault::Killed(node) | Fault::EngineLost(node) => {
-                self.coverage.add("restarts", 1);
+                lock(&self.reports).coverage.add("restarts", 1);
                 self.nodes[node].start(&self.world, &self.reports);
             }
             Fault::DiskFull(node) => self.nodes[node].storage.free(),
@@ -208,10 +204,9 @@ impl Cluster {
     }
 
     /// Kills all nodes, and returns what they have reached.
-    pub(crate) fn stop(mut self) -> Coverage {
+    pub(crate) fn stop(self) -> Coverage {
         self.nodes.into_iter().filter_map(|node| node.host).for_each(Host::kill);
-        lock(&self.reports).metrics.iter().for_each(|metrics| self.coverage.add_metrics(metrics));
-        self.coverage
+        std::mem::take(&mut lock(&self.reports).coverage)
     }
 }
 
@@ -244,6 +239,15 @@ impl SimulatedNode {
     }
 }
 
+/// Adds the metrics of a node to the coverage when its process ends.
+struct CountOnExit<'a>(&'a Node, &'a SharedReports);
+
+impl Drop for CountOnExit<'_> {
+    fn drop(&mut self) {
+        lock(self.1).coverage.add_metrics(self.0.metrics());
+    }
+}
+
 /// The process of a node.
 async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, reports: SharedReports) {
     let fail = |why: String| {
@@ -256,7 +260,7 @@ async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, report
     let is_rebuilt = config.rebuild_engine;
     match Node::serve_on(storage, config, sockets).await {
         Ok(node) => {
-            lock(&reports).metrics.push(node.metrics());
+            let _counted = CountOnExit(&node, &reports);
             lock(&reports).awaits_agreement &= !is_rebuilt;
             fail(node.failed().await);
             // Dropping the node would stop it, and add events to the trace.

@@ -133,7 +133,7 @@ impl Outbound for OnePeer {
     }
     fn ping(&self, _: NodeId) {}
 
-    fn set_off(&self) {}
+    fn flush_messages(&self) {}
     fn order_snapshot(&self, _: Order) {}
 }
 

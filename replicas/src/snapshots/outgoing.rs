@@ -83,7 +83,8 @@ pub async fn run(
                 let announce = waiting.and_then(|transfer| transfer.announce.take());
                 // The transfer has ended, so the follower must not wait for it.
                 if announce.is_none_or(|announce| announce.send((to_node, message)).is_err()) {
-                    node.replicas.tell(group, Event::SnapshotSent { group, to, arrived: false });
+                    node.replicas
+                        .send_to_host(group, Event::SnapshotSent { group, to, arrived: false });
                 }
             }
             Order::Over { group } => drop(transfers.remove(&group)),
@@ -145,7 +146,9 @@ impl Transfer {
         let (index, term) = (source.header.mark.index, source.header.mark.term);
         tracing::info!(group = group.0, to = self.to.0, index, "preparing a snapshot");
         let header = source.header.encode();
-        self.node.replicas.tell(group, Event::SnapshotPrepared { group, index, term, header });
+        self.node
+            .replicas
+            .send_to_host(group, Event::SnapshotPrepared { group, index, term, header });
         let announced = self.node.runtime.timeout(ANNOUNCE_TIMEOUT, &mut self.announced).await;
         let (to_node, message) = announced
             .ok_or("the follower does not need the snapshot any more")?
@@ -164,7 +167,7 @@ impl Transfer {
     /// Reports to the host that the transfer continues.
     pub fn extend_timeout(&self) {
         let (group, to) = (self.group, self.to);
-        self.node.replicas.tell(group, Event::SnapshotGoesOn { group, to });
+        self.node.replicas.send_to_host(group, Event::SnapshotGoesOn { group, to });
     }
 }
 
@@ -177,7 +180,7 @@ impl Drop for Transfer {
             SnapshotStep::Failed
         });
         if !self.is_cancelled.load(Relaxed) {
-            self.node.replicas.tell(group, Event::SnapshotSent { group, to, arrived });
+            self.node.replicas.send_to_host(group, Event::SnapshotSent { group, to, arrived });
         }
     }
 }

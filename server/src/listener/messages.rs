@@ -64,7 +64,7 @@ impl MessageReceiver {
         // Hosts count silence in ticks, so it is enough to wake them once per tick.
         if is_due {
             self.pinged_ns = now_ns;
-            node.replicas.tell_hosts(|| Event::Ping(*from));
+            node.replicas.send_to_hosts(|| Event::Ping(*from));
         }
         // If the hosts cannot keep up, read no more. The messages then wait at the sender, which has a bounded queue.
         while node.replicas.is_flooded() && !node.state.is_stopping() {

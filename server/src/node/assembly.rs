@@ -147,7 +147,7 @@ pub(super) fn start_replication(
         let overrides = config.peer_address.iter();
         let context = PeerContext {
             unreachable: Box::new(move |node| {
-                on_drop.tell_hosts(|| Event::Unreachable(node));
+                on_drop.send_to_hosts(|| Event::Unreachable(node));
             }),
             snapshots: orders,
             disk_space: disk_space.clone(),

@@ -242,12 +242,6 @@ impl Node {
         self.inner.old_engine.as_deref()
     }
 
-    /// The metrics of the node. Gauges are as of the last request to its admin port.
-    #[must_use]
-    pub fn metrics(&self) -> Arc<Metrics> {
-        self.inner.metrics.clone()
-    }
-
     /// Why the node is not ready to serve; empty if it is.
     #[must_use]
     pub fn unready(&self) -> Vec<String> {

@@ -44,7 +44,7 @@ impl Node {
         if peers.nodes().is_empty() {
             return;
         }
-        self.inner.replicas.tell_hosts(|| Event::Retire);
+        self.inner.replicas.send_to_hosts(|| Event::Retire);
         let deadline = tokio::time::Instant::now() + HAND_OVER_TIMEOUT;
         while self.inner.replicas.led_by(self.inner.own) > 0
             && tokio::time::Instant::now() < deadline

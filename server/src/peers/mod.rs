@@ -380,9 +380,9 @@ impl Outbound for Peers {
         }
     }
 
-    fn set_off(&self) {
+    fn flush_messages(&self) {
         for peer in self.nodes.read().unwrap_or_else(PoisonError::into_inner).values() {
-            peer.set_off(self.disk_space.full(), &self.clock);
+            peer.flush_messages(self.disk_space.full(), &self.clock);
         }
     }
 

@@ -36,7 +36,7 @@ impl Peer {
     }
 
     /// Sends the waiting messages: at once if there is a lane that accepts them, otherwise by the link's task.
-    pub(super) fn set_off(&self, full: Option<Full>, clock: &ClusterClock) {
+    pub(super) fn flush_messages(&self, full: Option<Full>, clock: &ClusterClock) {
         if !self.queue.take_needs_send() {
             return;
         }

@@ -30,7 +30,7 @@ impl Outbound for Outbox {
         });
     }
 
-    fn set_off(&self) {}
+    fn flush_messages(&self) {}
 
     fn order_snapshot(&self, order: Order) {
         let _ = self.snapshots.send(order);

@@ -20,14 +20,20 @@ use crate::world::time::{MS, SECOND};
 
 impl UpkeepService for Endpoint {
     fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
-        self.world.count(match request {
+        let event = match request {
             PartitionRequest::Trim(_) => "change logs trimmed",
             PartitionRequest::Forget { .. } => "tombstones removed",
             PartitionRequest::Queue { .. } => "items queued for expiry",
             _ => "items expired",
-        });
+        };
         let written = self.world.within_timeout(self.submit(replica.spec.group, request, SECOND));
-        Box::pin(async { matches!(written.await, Some(Ok(PartitionOutcome::Done))) })
+        Box::pin(async move {
+            let is_done = matches!(written.await, Some(Ok(PartitionOutcome::Done)));
+            if is_done {
+                self.world.count(event);
+            }
+            is_done
+        })
     }
 
     /// Each leader trusts its own clock, so partitions must tolerate time jumps.
@@ -76,12 +82,6 @@ impl FeedTransport for Endpoint {
         target: &'a mut Target,
         merge: Merge,
     ) -> BoxFuture<'a, Result<Merged>> {
-        if !merge.versions.is_empty() {
-            self.world.count(match to {
-                Follower::Index(_) => "deliveries to an index",
-                Follower::Region(_) => "deliveries to a region",
-            });
-        }
         let (group, request) = (GroupId(target.group), PartitionRequest::Merge(merge));
         let copy = request.clone();
         let travel = self.world.delay(move |world| {
@@ -101,7 +101,15 @@ impl FeedTransport for Endpoint {
         Box::pin(async move {
             travel.await;
             match self.world.submit(group, request).await? {
-                PartitionOutcome::Merged(merged) => Ok(merged),
+                PartitionOutcome::Merged(merged) => {
+                    if merged.taken > 0 {
+                        self.world.count(match to {
+                            Follower::Index(_) => "deliveries to an index",
+                            Follower::Region(_) => "deliveries to a region",
+                        });
+                    }
+                    Ok(merged)
+                }
                 other => Err(Error::internal(format!("a delivery has the outcome {other:?}"))),
             }
         })

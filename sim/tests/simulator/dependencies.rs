@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not checked.
-const ALLOWED: [(&str, &[&str]); 9] = [
+const ALLOWED: [(&str, &[&str]); 10] = [
     ("model", &[]),
     ("machine", &[]),
     ("proto", &["machine", "model"]),
@@ -12,6 +12,7 @@ const ALLOWED: [(&str, &[&str]); 9] = [
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
     ("replicas", &["catalog", "consensus", "storage", "model"]),
+    ("files", &["proto", "model"]),
     ("client", &["proto", "machine", "model"]),
     ("server", &["catalog", "replicas", "consensus", "storage", "proto", "machine", "model"]),
 ];
