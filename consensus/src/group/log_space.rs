@@ -105,6 +105,26 @@ impl<E: Evaluator, T> Group<E, T> {
         self.request_tick = cx.tick + if is_asked { REQUEST_TICKS } else { 1 };
     }
 
+    /// Keeps a request for a snapshot of uncommitted entries from raft-rs. It would send no more entries to that follower, although the commit may need its
+    /// acknowledgement. The follower repeats the request with each heartbeat. Returns whether Raft still gets the message.
+    pub(super) fn defer_snapshot_request(&mut self, message: &mut Message) -> bool {
+        let raft = &mut self.node.raft;
+        if message.request_snapshot <= raft.raft_log.committed
+            || message.term != raft.term
+            || message.get_msg_type() != MessageType::MsgAppendResponse
+        {
+            return true;
+        }
+        if let Some(progress) = raft.mut_prs().get_mut(message.from) {
+            progress.recent_active = true;
+        }
+        // The request names the follower's last synced entry. If this log has that entry, the request counts as its acknowledgement.
+        let (index, term) = (message.reject_hint, message.log_term);
+        (message.reject, message.index) = (false, index);
+        message.request_snapshot = raft::INVALID_INDEX;
+        term > 0 && raft.raft_log.match_term(index, term)
+    }
+
     /// Wakes a sleeping leader, for a replica that needs a snapshot and knows no leader. Other replicas would campaign,
     /// but this one may not, so it sends pre-vote requests as if it did. They bind nobody, and it ignores the answers.
     pub(super) fn wake_leader(&mut self, cx: &mut Context<'_, E, T>) {

@@ -225,7 +225,7 @@ impl<E: Evaluator, T> Group<E, T> {
         peer: &PeerMessage,
         takes_entries: bool,
     ) -> Result<(), Fault> {
-        let message = match admission::admit(peer, &self.spec, &self.node.raft) {
+        let mut message = match admission::admit(peer, &self.spec, &self.node.raft) {
             Ok(message) => message,
             Err(reason) => {
                 cx.effects.refused_messages += 1;
@@ -256,6 +256,9 @@ impl<E: Evaluator, T> Group<E, T> {
             MessageType::MsgTimeoutNow if !self.may_accept_transfer(cx, &message) => return Ok(()),
             MessageType::MsgAppendResponse if self.is_stale_rejection(&message) => return Ok(()),
             _ => {}
+        }
+        if !self.defer_snapshot_request(&mut message) {
+            return Ok(());
         }
         if admission::is_from_leader(&message)
             && message.term >= self.node.raft.term

@@ -212,6 +212,37 @@ fn a_leader_that_lost_its_data_transfers_its_leadership() {
     heal_and_check(&mut world);
 }
 
+fn set_log_full(world: &mut World, node: u64, is_full: bool) {
+    let host = world.node(node).host.as_mut().expect("the node is up");
+    host.set_accepted(if is_full { AcceptedEntries::None } else { AcceptedEntries::All });
+    host.set_log_full(is_full);
+}
+
+/// The leader needs this follower's acknowledgement before it can make the snapshot that the follower requests.
+#[test]
+fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit() {
+    let mut world = World::with_group(2, 86, small());
+    put_and_wait(&mut world, 1);
+    let leader = world.await_leader(GROUP);
+    let follower = 3 - leader;
+    let last_index = |world: &World| world.status(follower, GROUP).map(|status| status.last_index);
+    let before = last_index(&world);
+    put(&mut world, leader, 2);
+    world.cut.insert((follower, leader));
+    world.run(100 * MS);
+    assert!(last_index(&world) > before, "the follower has the uncommitted entry");
+    set_log_full(&mut world, follower, true);
+    world.crash(leader);
+    world.run(2 * SECOND);
+    world.send_event(follower, Event::SnapshotLost { group: GROUP });
+    world.heal();
+    world.boot(leader);
+    world.run(5 * SECOND);
+    set_log_full(&mut world, follower, false);
+    world.run_until("its snapshot", |world| world.counts.snapshots == 1);
+    heal_and_check(&mut world);
+}
+
 /// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log accepts none.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {
@@ -220,9 +251,7 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     world.run(SECOND / 5);
     let leader = world.await_leader(GROUP);
     let full = (1..=3).find(|id| *id != leader).expect("a follower");
-    let host = world.node(full).host.as_mut().expect("the node is up");
-    host.set_accepted(AcceptedEntries::None);
-    host.set_log_full(true);
+    set_log_full(&mut world, full, true);
     let to = (1..=3).find(|id| *id != leader && *id != full).expect("another follower");
     world.crash(leader);
     world.boot(leader);
@@ -233,9 +262,7 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     put_and_wait(&mut world, 2);
     world.send_event(full, Event::SnapshotLost { group: GROUP });
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
-    let host = world.node(full).host.as_mut().expect("the node is up");
-    host.set_accepted(AcceptedEntries::All);
-    host.set_log_full(false);
+    set_log_full(&mut world, full, false);
     heal_and_check(&mut world);
 }
 
@@ -249,12 +276,7 @@ fn a_full_log_that_is_longer_than_the_leaders_gets_a_snapshot() {
         put(&mut world, old, value);
         world.run(20 * MS);
     }
-    let set_full = |world: &mut World, is_full| {
-        let host = world.node(old).host.as_mut().expect("the node is up");
-        host.set_accepted(if is_full { AcceptedEntries::None } else { AcceptedEntries::All });
-        host.set_log_full(is_full);
-    };
-    set_full(&mut world, true);
+    set_log_full(&mut world, old, true);
     world.run_until("another leader", |world| world.leader(GROUP).is_some_and(|id| id != old));
     let new = world.await_leader(GROUP);
     let last_index = |id| world.status(id, GROUP).map(|status| status.last_index);
@@ -262,7 +284,7 @@ fn a_full_log_that_is_longer_than_the_leaders_gets_a_snapshot() {
     world.send_event(old, Event::SnapshotLost { group: GROUP });
     world.heal();
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
-    set_full(&mut world, false);
+    set_log_full(&mut world, old, false);
     heal_and_check(&mut world);
 }
 
