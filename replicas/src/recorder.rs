@@ -54,6 +54,11 @@ pub trait Recorder: Send + Sync + 'static {
 
     fn snapshot(&self, _step: SnapshotStep) {}
 
+    /// A replica cannot install its snapshot, and requests another one.
+    fn snapshot_lost(&self, _group: GroupId, _why: &str) {
+        self.snapshot(SnapshotStep::Failed);
+    }
+
     /// A leader has deleted expired items. `_late` is how long the first of them was overdue.
     fn expired(&self, _items: usize, _late: Duration) {}
 

@@ -106,6 +106,7 @@ impl Cluster {
             next_ms: 0,
             has_lost_engine: false,
         };
+        lock(&cluster.reports).coverage.add("restarts", 0);
         for node in &mut cluster.nodes {
             node.start(world, &cluster.reports);
         }

@@ -32,6 +32,7 @@ mod network;
 mod round;
 mod storage;
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -50,7 +51,12 @@ const FAULTS_MS: u64 = 12_000;
 /// The longest round, in virtual time.
 const ROUND_MS: u64 = 300_000;
 
-/// What a seed has done.
+thread_local! {
+    /// The last panic on this thread. tokio catches the panics of tasks, so they would look like broken connections.
+    static PANIC: Cell<Option<String>> = const { Cell::new(None) };
+}
+
+/// The result of a seed.
 pub(crate) struct Outcome {
     pub(crate) result: Result<usize, String>,
     hash: u64,
@@ -71,7 +77,7 @@ pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let result = loop {
         world.tick(cluster.hosts().chain([&mut clients]));
         ms += 1;
-        if let Some(why) = cluster.failure() {
+        if let Some(why) = PANIC.take().or_else(|| cluster.failure()) {
             break Err(why);
         }
         let mut progress = lock(&progress);
@@ -90,6 +96,7 @@ pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let (hash, trace) = world.trace();
     clients.kill();
     let coverage = cluster.stop();
+    let result = PANIC.take().map_or(result, Err);
     Outcome { result, hash, trace, ms, coverage }
 }
 
@@ -165,6 +172,11 @@ fn replay(seed: u64) -> bool {
 }
 
 fn main() -> ExitCode {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        PANIC.set(Some(panic.to_string()));
+        print(panic);
+    }));
     // `cargo test` passes options to all test programs.
     let arguments: Vec<String> =
         std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();

@@ -1,32 +1,44 @@
-//! Bugs that are planted in routing, forwarding and feeds: ordinary seeds, which know nothing of them, have to find each one. A simulation that finds nothing
-//! may only be blind.
+//! Checks that ordinary seeds find the bugs that can be planted in routing and forwarding.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use stator_server::{PlantedBug, plant};
 
-use crate::run;
+use crate::{SEEDS, on_all_processors, run};
 
-/// The seeds that are searched for one that finds a bug.
-const SEEDS: u64 = 100;
+/// How many seeds are tried for a bug.
+const TRIES: u64 = 100;
 
-/// Finds every planted bug. Returns false if no seed finds one.
+/// The seed at which the search begins. Update it if a later one is reported, to keep the test quick.
+const fn first_seed(bug: PlantedBug) -> u64 {
+    match bug {
+        PlantedBug::LostWriteSentAgain => 0,
+        PlantedBug::WriteOfReplacedLeaderSentAgain => 0,
+    }
+}
+
+/// Returns whether every planted bug is found.
 pub(crate) fn find_all() -> bool {
-    // Search for all of them, even if one is not found.
-    PlantedBug::ALL.into_iter().filter(|bug| !find(*bug)).count() == 0
+    let are_found = AtomicBool::new(true);
+    on_all_processors(PlantedBug::ALL.into_iter(), |bug| {
+        are_found.fetch_and(find(bug), Relaxed);
+    });
+    are_found.into_inner()
 }
 
 fn find(bug: PlantedBug) -> bool {
-    let found = (0..SEEDS).find_map(|seed| {
+    for seed in first_seed(bug)..first_seed(bug) + TRIES {
         plant(Some(bug));
         let result = run(seed, false).result;
         plant(None);
-        Some((seed, result.err()?))
-    });
-    match &found {
-        Some((seed, why)) => {
-            let why = why.lines().next().unwrap_or_default();
-            println!("{bug:?}: found by seed {seed}: {why}");
+        // The seed must pass without the bug. `cargo test` checks that for its own seeds.
+        if let Err(why) = result
+            && (SEEDS.contains(&seed) || run(seed, false).result.is_ok())
+        {
+            println!("{bug:?}: found by seed {seed}: {}", why.lines().next().unwrap_or_default());
+            return true;
         }
-        None => println!("{bug:?}: NOT FOUND by {SEEDS} seeds"),
     }
-    found.is_some()
+    println!("{bug:?}: NOT FOUND by {TRIES} seeds");
+    false
 }

@@ -116,7 +116,7 @@ fn values_have_the_expected_types() {
         r#""length":{"N":"5"}"#,
         r#""pair":{"L":[{"S":"a"},{"N":"-1"}]}"#,
         r#""by_number":{"M":{"-5":{"S":"m"}}}"#,
-        r#""by_truth":{"M":{"false":{"NULL":true}}}"#,
+        r#""by_bool":{"M":{"false":{"NULL":true}}}"#,
         r#""strings":{"SS":["a","b"]}"#,
         r#""numbers":{"NS":["2","10"]}"#,
         r#""binaries":{"BS":["YQ==","eg=="]}"#,

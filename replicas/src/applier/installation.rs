@@ -61,7 +61,7 @@ impl ApplyLinks {
             why,
             "a snapshot cannot be installed: requesting another one"
         );
-        self.recorder.snapshot(SnapshotStep::Failed);
+        self.recorder.snapshot_lost(group, why);
         replica.phase = Phase::Lacking;
         replica.view.replace_data(0);
         match restored {

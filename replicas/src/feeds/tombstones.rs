@@ -100,7 +100,14 @@ async fn remove_tombstones(
     let found = node.runtime.run_blocking(move || {
         tombstone::until(engine.as_ref(), &spec, after.as_ref(), until, batch)
     });
-    let Ok(Ok((items, after))) = found.await else { return false };
+    let (items, after) = match found.await {
+        Ok(Ok(found)) => found,
+        Ok(Err(error)) => {
+            tracing::warn!(group = replica.spec.group.0, %error, "cannot read tombstones");
+            return false;
+        }
+        Err(_) => return false,
+    };
     if !items.is_empty() {
         let request = PartitionRequest::Forget { items, until };
         if !upkeep.service.write(replica, request).await {

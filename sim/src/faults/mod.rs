@@ -207,6 +207,8 @@ impl World {
                 let draw = self.rng.next();
                 self.nodes[node].engine.fail_flushes(disk_full_error(), draw);
                 self.nodes[node].free_bytes.store(0, Relaxed);
+                let (op, kind) = (FaultOp::Create, std::io::ErrorKind::StorageFull);
+                self.nodes[node].disk.fail(DiskFault { op, after: 0, times: u64::MAX, kind });
                 self.coverage.increment("full disks");
                 self.fill_logs(for_ns + SECOND, 0);
                 self.queue.push(self.now + for_ns, Action::Heal(fault));
@@ -272,6 +274,7 @@ impl World {
     pub(crate) fn heal(&mut self, fault: &Fault) {
         if let Fault::DiskFull { node, .. } = fault {
             self.nodes[*node].free_bytes.store(u64::MAX, Relaxed);
+            self.nodes[*node].disk.heal();
         }
         if let Fault::Links { links, .. } = fault {
             for (from, to) in links {

@@ -91,8 +91,8 @@ impl World {
     /// Transfers leadership to a node with a slow disk, and cuts its power once it is elected. This loses its vote if the vote is not
     /// synced.
     pub(crate) fn crash_after_election(&mut self, group: GroupId) {
-        let target = (group.0 as usize - 1) % NODES;
-        let Some(leader) = self.leader_of(group).filter(|leader| *leader != target) else { return };
+        let Some(leader) = self.leader_of(group) else { return };
+        let Some(target) = self.draw_follower(group, leader) else { return };
         self.nodes[target].slow_disk_until = self.now + 2 * SECOND;
         self.nodes[target].crashes_when_elected = true;
         let to = Some(replica_id(group, target));

@@ -159,7 +159,7 @@ impl World {
             interrupted_reads: Vec::new(),
             is_suspended: false,
         });
-        self.lose_snapshots(&inventory, &snapshots);
+        self.lose_snapshots(node, &inventory, &snapshots);
         self.start_replicas(&endpoint, inventory)?;
         self.start_tasks(&endpoint, snapshot_orders);
         self.check_committed();
@@ -167,12 +167,13 @@ impl World {
     }
 
     /// Deletes some received snapshots that were not installed before the crash. Their replicas have to request new ones.
-    fn lose_snapshots(&mut self, inventory: &Inventory, snapshots: &SnapshotFiles) {
+    fn lose_snapshots(&mut self, node: usize, inventory: &Inventory, snapshots: &SnapshotFiles) {
         for replica in
             inventory.start.iter().filter(|it| it.recovered.applied.0 < it.recovered.mark.0)
         {
             if replica.spec.members.len() > 1 && self.rng.chance(200) {
                 snapshots.forget(replica.spec.group);
+                self.nodes[node].injected_losses.insert(replica.spec.group);
                 self.coverage.increment("received snapshots lost");
             } else {
                 self.coverage.increment("snapshots reinstalled after a crash");

@@ -182,7 +182,8 @@ impl Cluster for WorldHandle {
             let request = PartitionRequest::Configure(table.settings.for_partitions());
             let serve =
                 |to: Arc<Endpoint>| async move { to.submit(group, request, CALL_TIMEOUT).await };
-            self.call(node_index(at), serve).await?.ok()?;
+            let outcome = self.call(node_index(at), serve).await?.ok()?;
+            assert!(matches!(outcome, PartitionOutcome::Done), "settings are refused: {outcome:?}");
             self.count("settings applied");
             Some(group)
         });

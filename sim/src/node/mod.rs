@@ -12,6 +12,7 @@ mod rebuild;
 mod snapshots;
 mod upkeep;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
@@ -59,6 +60,8 @@ pub(crate) struct Node {
     pub(crate) isolate_after_renewal: Option<GroupId>,
     /// The engine was lost, and is rebuilt from the other nodes.
     pub(crate) is_rebuilding: bool,
+    /// The groups whose snapshot or data a fault has deleted here. No other replica may lose its snapshot.
+    pub(crate) injected_losses: BTreeSet<GroupId>,
     /// How many more times the engine fails with a full disk after it is reopened.
     pub(crate) disk_full_repeats: u64,
     /// The free space that the node measures.

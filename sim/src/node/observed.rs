@@ -56,6 +56,7 @@ pub(crate) enum Observed {
     },
     EngineFailed,
     Snapshot(SnapshotStep),
+    SnapshotLost(GroupId, String),
     /// A replica's checksum at a checksum entry.
     Checksum(GroupId, Result<Option<PartitionChecksum>, String>),
 }
@@ -176,6 +177,10 @@ impl Recorder for Observer {
         self.push(Observed::EngineFailed);
     }
 
+    fn snapshot_lost(&self, group: GroupId, why: &str) {
+        self.push(Observed::SnapshotLost(group, why.to_owned()));
+    }
+
     fn snapshot(&self, step: SnapshotStep) {
         self.push(Observed::Snapshot(step));
     }
@@ -226,6 +231,14 @@ impl World {
                     self.coverage.increment("snapshots installed");
                 }
                 Observed::Snapshot(_) => {}
+                Observed::SnapshotLost(group, why) => {
+                    if !self.nodes[node].injected_losses.contains(&group) {
+                        self.fail(format!(
+                            "node {node} lost a snapshot of group {}: {why}",
+                            group.0
+                        ));
+                    }
+                }
                 Observed::Checksum(group, Ok(Some(found))) => {
                     match self.invariants.replicas.compare_checksums(group, node, &found) {
                         Ok(true) => self.coverage.increment("replicas compared on request"),

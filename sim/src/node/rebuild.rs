@@ -33,6 +33,7 @@ impl World {
         let state = &mut self.nodes[node];
         state.engine = new_engine(&self.plan);
         state.is_rebuilding = true;
+        state.injected_losses.extend(&self.groups);
         // Fill the log, which the node cannot truncate until its data is restored.
         let for_ns = self.rng.between(SECOND, 3 * SECOND);
         self.fill_logs(for_ns, 0);

@@ -76,7 +76,10 @@ impl Endpoint {
         let spec = self.replica(group).map_err(|_| "no replica")?.spec.clone();
         let files = self.resources.snapshots.as_ref().expect("simulated nodes receive snapshots");
         let (name, mark) = (Name { group, id: header.id }, (header.mark.index, header.mark.term));
-        let text = |why: Rejected| format!("{why:?}");
+        let text = |why| match why {
+            Rejected::Wrong(why) => panic!("node {node} received an invalid snapshot: {why}"),
+            other => format!("{other:?}"),
+        };
         if let Begun::Part(incoming) = files.begin(Announced { name, spec, mark }).map_err(text)? {
             for (number, frame) in (0..).zip(&frames) {
                 incoming.put(number, frame).map_err(text)?;

@@ -359,6 +359,7 @@ fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
         crashes_when_elected: false,
         isolate_after_renewal: None,
         is_rebuilding: false,
+        injected_losses: BTreeSet::new(),
         disk_full_repeats: 0,
         free_bytes: Arc::new(u64::MAX.into()),
         slow_disk_until: 0,
