@@ -37,6 +37,8 @@ pub struct Resources {
     pub recorder: Arc<dyn Recorder>,
     pub fatal: Fatal,
     pub batches: BatchSizes,
+    /// Keeps the data directory locked. It is the last field, so that the log and the engine are closed first.
+    pub dir_guard: Arc<dyn Send + Sync>,
 }
 
 impl Resources {

@@ -8,13 +8,17 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use stator_replicas::Fatal;
 use stator_replicas::runtime::{Executor, WorkFailed, until};
+use stator_replicas::{Fatal, Resources};
 
 use crate::node::state::NodeState;
 
 /// Runs the tasks of `stator-replicas` until the node stops.
-pub(crate) struct TokioExecutor(pub(crate) Arc<NodeState>);
+pub(crate) struct TokioExecutor {
+    pub(crate) state: Arc<NodeState>,
+    /// Keeps the data directory locked during blocking work, which can outlive its task.
+    pub(crate) dir_guard: Arc<dyn Send + Sync>,
+}
 
 impl Executor for TokioExecutor {
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
@@ -22,11 +26,19 @@ impl Executor for TokioExecutor {
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
-        let state = self.0.clone();
-        tokio::spawn(async move { until(state.stopping(), task).await });
+        let (state, running) = (self.state.clone(), self.state.track_task());
+        tokio::spawn(async move {
+            until(state.stopping(), task).await;
+            drop(running);
+        });
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        let guards = (self.dir_guard.clone(), self.state.track_task());
+        let work = move || {
+            work();
+            drop(guards);
+        };
         run_blocking(work).map(drop).boxed()
     }
 }
@@ -48,6 +60,17 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
         }),
     };
     running.await.map_err(|_| WorkFailed)
+}
+
+/// Runs blocking work on the log or the engine. The data directory stays locked until it ends, and a shutdown waits for it.
+pub(crate) async fn run_on_storage<T: Send + 'static>(
+    resources: &Arc<Resources>,
+    work: impl FnOnce(&Resources) -> T + Send + 'static,
+) -> Result<T, WorkFailed> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    let held = resources.clone();
+    resources.runtime.executor.run_blocking(Box::new(move || drop(sender.send(work(&held))))).await;
+    result.await.map_err(|_| WorkFailed)
 }
 
 /// Runs a task. If it panics, the node stops: otherwise the missing task would go unnoticed.

@@ -65,6 +65,7 @@ impl TestNode {
             recorder: Arc::new(NoRecorder),
             fatal: Arc::new(drop),
             batches: BatchSizes::default(),
+            dir_guard: Arc::new(()),
         });
         let options = LoopOptions {
             consensus: stator_consensus::Config::default(),

@@ -64,7 +64,7 @@ pub(super) struct OpenStorage {
     metrics: Arc<Metrics>,
     disks: Arc<dyn Storage>,
     stores: Stores,
-    dir: Option<DataDir>,
+    dir: Option<Arc<DataDir>>,
 }
 
 /// The running loops of a node, and its connections to other nodes.
@@ -116,7 +116,7 @@ pub(super) async fn open_storage(
     .map_err(|_| {
         refused("cannot open the data directory: an internal error occurred, see the log")
     })??;
-    let config = Arc::new(config);
+    let (config, dir) = (Arc::new(config), dir.map(Arc::new));
     Ok((OpenStorage { config, faults, time, incarnation, metrics, disks, stores, dir }, inventory))
 }
 
@@ -161,7 +161,8 @@ pub(super) fn start_replication(
         Peers::new(own, identity.cluster_id.clone(), context)
     });
     let own = identity.own;
-    let executor = Arc::new(TokioExecutor(state.clone()));
+    let dir_guard = Arc::new((dir.clone(), stores.scratch.take()));
+    let executor = Arc::new(TokioExecutor { state: state.clone(), dir_guard: dir_guard.clone() });
     let resources = Arc::new(Resources {
         own,
         runtime: Runtime { executor, clock },
@@ -173,6 +174,7 @@ pub(super) fn start_replication(
         recorder: metrics.clone(),
         fatal,
         batches: BatchSizes::default(),
+        dir_guard,
     });
     let is_engine_damaged = dir.as_ref().is_some_and(|dir| noted_damage(&dir.engine()).is_some());
     let options = LoopOptions {
@@ -241,20 +243,11 @@ pub(super) fn assemble_node(
         disk_space: resources.disk_space.clone(),
         old_engine: stores.old_engine,
         damage_found: service.damage_found.clone(),
-        _scratch: stores.scratch,
+        resources,
         service,
         config,
     });
-    Node {
-        inner,
-        resources,
-        threads,
-        flusher,
-        tasks: Vec::new(),
-        listening: None,
-        admin: None,
-        http: None,
-    }
+    Node { inner, threads, flusher, tasks: Vec::new(), listening: None, admin: None, http: None }
 }
 
 /// Creates the service for items and streams, with its replica lifecycle, router and admission control.

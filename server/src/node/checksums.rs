@@ -6,7 +6,7 @@ use stator_storage::partition::{PartitionChecksum, checksum};
 
 use super::Node;
 use crate::metrics::Metrics;
-use crate::runtime::run_blocking;
+use crate::runtime::run_on_storage;
 
 /// The checksum of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,10 +24,10 @@ impl Node {
     /// # Errors
     /// An error of the engine, or damaged data.
     pub async fn checksums(&self) -> stator_storage::Result<Vec<ReplicaChecksum>> {
-        let (engine, replicas) = (self.inner.engine.clone(), self.inner.replicas.all());
-        let summed = run_blocking(move || {
+        let replicas = self.inner.replicas.all();
+        let summed = run_on_storage(&self.inner.resources, move |resources| {
             let of_one = |replica: &Arc<stator_replicas::Replica>| {
-                let checksum = checksum(engine.as_ref(), &replica.spec)?;
+                let checksum = checksum(resources.engine.as_ref(), &replica.spec)?;
                 Ok(ReplicaChecksum { group: replica.spec.group.0, checksum })
             };
             replicas.iter().map(of_one).collect()

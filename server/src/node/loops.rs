@@ -72,7 +72,7 @@ async fn run_as_task<C: Component>(
 }
 
 /// Waits until the loops have ended. Their mailboxes must be closed.
-pub(super) async fn join(loops: Vec<RunningLoop>) {
+pub(super) async fn join(loops: Vec<RunningLoop>, resources: Arc<Resources>) {
     let mut threads = Vec::new();
     for running in loops {
         match running {
@@ -82,7 +82,12 @@ pub(super) async fn join(loops: Vec<RunningLoop>) {
     }
     if !threads.is_empty() {
         // A panic is reported there.
-        let _ = run_blocking(move || stop(threads)).await;
+        let _ = run_blocking(move || {
+            stop(threads);
+            // The data directory stays locked until here, even if the caller is cancelled.
+            drop(resources);
+        })
+        .await;
     }
 }
 

@@ -9,6 +9,9 @@
 //! A node starts in an order in which it checks everything before it changes anything: sockets, data directory, log and engine, replicas, threads,
 //! listeners. [`Node::shutdown`] stops it in the reverse order.
 //!
+//! The data directory stays locked while the log or the engine is open. So the last field of a part that holds either is one that keeps the lock: the
+//! [`DataDir`], the [`Resources`] or the [`Service`]. Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
+//!
 //! A node has no global state, so that several can run in one process.
 
 mod assembly;
@@ -76,7 +79,6 @@ pub(crate) struct Inner {
     pub(crate) own: NodeId,
     /// This node's record for the catalog.
     pub(crate) record: NodeRecord,
-    pub(crate) dir: Option<DataDir>,
     pub(crate) state: Arc<NodeState>,
     pub(crate) clock: Arc<dyn Clock>,
     /// The time that the nodes agree on.
@@ -107,13 +109,12 @@ pub(crate) struct Inner {
     old_engine: Option<std::path::PathBuf>,
     /// Notified when a read or a merge finds damaged data in the engine.
     pub(crate) damage_found: Arc<Notify>,
-    _scratch: Option<tempfile::TempDir>,
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) dir: Option<Arc<DataDir>>,
 }
 
 /// A running node.
 pub struct Node {
-    // Before `inner`, so that the log and the engine are closed when `inner` is dropped.
-    pub(crate) resources: Arc<Resources>,
     pub(crate) inner: Arc<Inner>,
     threads: Vec<RunningLoop>,
     /// Closing it ends the flusher.

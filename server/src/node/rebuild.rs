@@ -174,7 +174,7 @@ fn check(cluster: &v1::DescribeClusterResponse, own: u64) -> Result<(), Objectio
 
 /// Waits until every replica has its data, and then deletes the marker of the rebuild.
 pub(crate) async fn run(node: Arc<Inner>) {
-    let delete_marker = || node.dir.iter().try_for_each(DataDir::end_rebuild);
+    let delete_marker = || node.dir.iter().try_for_each(|dir| dir.end_rebuild());
     if node.lifecycle.finish_rebuild(delete_marker).await {
         tracing::info!(
             former = ?node.old_engine,

@@ -10,6 +10,8 @@ use crate::runtime::run_blocking;
 
 /// How long a node tries to hand over its leaderships before it stops.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a task may take to stop.
+const TASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
     /// Hands over the leaderships of the node, and then stops it.
@@ -25,14 +27,19 @@ impl Node {
         // Listeners accept no more connections, finish their requests, and end. So do the tasks.
         self.inner.state.stop();
         for mut task in self.tasks.drain(..) {
-            if tokio::time::timeout(Duration::from_secs(5), &mut task).await.is_err() {
+            if tokio::time::timeout(TASK_TIMEOUT, &mut task).await.is_err() {
                 tracing::warn!("a background task did not stop in time: cancelling it");
                 task.abort();
             }
         }
-        let engine = self.inner.engine.clone();
-        loops::join(self.close_mailboxes()).await;
-        let flushed = run_blocking(move || engine.flush()).await;
+        let resources = self.inner.resources.clone();
+        loops::join(self.close_mailboxes(), resources.clone()).await;
+        if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {
+            tracing::warn!(
+                "a background task did not stop in time: the data directory stays locked until it ends"
+            );
+        }
+        let flushed = run_blocking(move || resources.engine.flush()).await;
         if let Ok(Err(error)) = flushed {
             tracing::error!(%error, "cannot flush the engine at shutdown");
         }

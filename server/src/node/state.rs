@@ -17,6 +17,8 @@ pub(crate) struct NodeState {
     /// Whether the node hands over its leaderships before it stops.
     is_leaving: AtomicBool,
     stop: watch::Sender<bool>,
+    /// Has one receiver for each task and each piece of blocking work of the executor.
+    tasks: watch::Sender<()>,
 }
 
 impl NodeState {
@@ -27,6 +29,7 @@ impl NodeState {
             has_joined: AtomicBool::new(false),
             is_leaving: AtomicBool::new(false),
             stop: watch::channel(false).0,
+            tasks: watch::channel(()).0,
         })
     }
 
@@ -88,6 +91,16 @@ impl NodeState {
     /// Whether the node is stopping. It hands over its leaderships and accepts none.
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_leaving.load(Ordering::Acquire) || *self.stop.borrow()
+    }
+
+    /// Counts a task as running until the result is dropped.
+    pub(crate) fn track_task(&self) -> watch::Receiver<()> {
+        self.tasks.subscribe()
+    }
+
+    /// Resolves when no tracked task is running.
+    pub(super) async fn tasks_ended(&self) {
+        self.tasks.closed().await;
     }
 
     /// Resolves when tasks and listeners have to stop.

@@ -33,9 +33,9 @@ impl Node {
         let sender = SnapshotSender::new(self.inner.peers.clone(), config.snapshot_rate.bytes());
         let applier = self.inner.loops.applier.clone();
         let snapshots =
-            outgoing::run(self.resources.clone(), applier, Arc::new(sender), snapshot_orders);
+            outgoing::run(self.inner.resources.clone(), applier, Arc::new(sender), snapshot_orders);
         let upkeep = Upkeep {
-            node: self.resources.clone(),
+            node: self.inner.resources.clone(),
             service: node(),
             feeds: self.inner.feeds.clone(),
             retention: ChangeRetention {

@@ -48,7 +48,6 @@ pub(crate) struct Service {
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) regions: Arc<OtherRegions>,
@@ -57,6 +56,8 @@ pub(crate) struct Service {
     pub(crate) metrics: Arc<Metrics>,
     /// Notified when a read finds damaged data.
     pub(crate) damage_found: Arc<Notify>,
+    /// The last field, because it keeps the data directory locked.
+    pub(crate) lifecycle: Arc<Lifecycle>,
 }
 
 impl Service {

@@ -22,7 +22,7 @@ use self::partitions::Statuses;
 use crate::catalog::records::{CATALOG_GROUP, TableRecord};
 use crate::node::Inner;
 use crate::peers::CallFailure;
-use crate::runtime::run_blocking;
+use crate::runtime::run_on_storage;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,10 +63,9 @@ async fn counters_of(
     permit: Option<OwnedSemaphorePermit>,
 ) -> Vec<Counters> {
     let groups: Vec<_> = replicas.iter().map(|replica| replica.spec.group).collect();
-    let engine = node.engine.clone();
-    let read = run_blocking(move || {
+    let read = run_on_storage(&node.resources, move |resources| {
         let _permit = permit;
-        let record = |group| AppliedRecord::read(engine.as_ref(), group).ok().flatten();
+        let record = |group| AppliedRecord::read(resources.engine.as_ref(), group).ok().flatten();
         let counters = |group| record(group).map(|record| record.counters).unwrap_or_default();
         groups.into_iter().map(counters).collect()
     });

@@ -11,7 +11,7 @@ use crate::node::Inner;
 use crate::node::rebuild;
 use crate::node::rebuild::AGREE_TIMEOUT;
 use crate::node::start::{StartError, refused};
-use crate::runtime::run_blocking;
+use crate::runtime::run_on_storage;
 use stator_replicas::damage::{DamagedFile, with_remedy};
 
 /// How often to ask the other nodes.
@@ -50,7 +50,7 @@ pub(crate) async fn run(node: Arc<Inner>) {
 
 async fn find(node: &Inner) -> Option<DamagedFile> {
     let inspector = node.loops.damage.clone();
-    run_blocking(move || inspector.find()).await.ok().flatten()
+    run_on_storage(&node.resources, move |_| inspector.find()).await.ok().flatten()
 }
 
 /// Asks the other nodes at once, and again in this node's turn.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::dir::ASIDE;
 use crate::node::Inner;
-use crate::runtime::run_blocking;
+use crate::runtime::run_on_storage;
 
 /// How often to ask the engine, if there was nothing to do.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ const REST_MIN: Duration = Duration::from_millis(20);
 pub(crate) async fn run(node: Arc<Inner>) {
     let (mut is_failing, mut checked) = (false, None::<Instant>);
     loop {
-        let (engine, is_short) = (node.engine.clone(), node.disk_space.is_short());
+        let is_short = node.disk_space.is_short();
         let begun = Instant::now();
         // Steps may follow each other within milliseconds.
         let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
@@ -39,11 +39,11 @@ pub(crate) async fn run(node: Arc<Inner>) {
             checked = Some(begun);
             node.config.data_dir.clone()
         });
-        let step = run_blocking(move || {
+        let step = run_on_storage(&node.resources, move |resources| {
             if let Some(dir) = old_engines {
                 delete_old_engines(&dir);
             }
-            engine.reclaim(is_short)
+            resources.engine.reclaim(is_short)
         });
         let Ok(step) = step.await else { return };
         if matches!(step, Err(Error::Corruption { .. })) {

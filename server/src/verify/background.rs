@@ -16,7 +16,7 @@ use super::schedule::{LastComparison, Schedule};
 use super::verdict::Verdict;
 use crate::node::Inner;
 use crate::routing::Attempt;
-use crate::runtime::run_blocking;
+use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
 use crate::verify::compare::{compare_replicas, record_result, send_comparison};
 use stator_replicas::Replica;
@@ -103,9 +103,11 @@ fn must_pause(node: &Inner) -> bool {
 /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all pieces. It starts at a
 /// varying piece, so that interrupted comparisons do not always cover the same ones.
 async fn compare_in_pieces(node: &Inner, replica: &Replica, rate: u64) -> bool {
-    let (engine, group) = (node.engine.clone(), replica.spec.group);
-    let record = move || AppliedRecord::read(engine.as_ref(), group);
-    let Ok(Ok(Some(record))) = run_blocking(record).await else { return false };
+    let group = replica.spec.group;
+    let record = run_on_storage(&node.resources, move |resources| {
+        AppliedRecord::read(resources.engine.as_ref(), group)
+    });
+    let Ok(Ok(Some(record))) = record.await else { return false };
     let piece_bytes = rate.saturating_mul(SECONDS_PER_PIECE).min(PIECE_BYTES_MAX);
     let count = record.counters.size_bytes / piece_bytes + 1;
     let all = pieces(replica.spec.hash_start..=replica.spec.hash_end, count);
@@ -177,9 +179,8 @@ async fn verify_log_repeatedly(node: &Inner, pace: Option<&Pace>, every: Duratio
 async fn verify_log(node: &Inner, pace: &Pace) -> Result<(), String> {
     let mut at = Position::default();
     loop {
-        let log = node.log.clone();
-        let read = run_blocking(move || {
-            let read = log.scrub(&mut at, LOG_STEP);
+        let read = run_on_storage(&node.resources, move |resources| {
+            let read = resources.log.scrub(&mut at, LOG_STEP);
             (at, read)
         });
         let Ok((reached, read)) = read.await else { return Ok(()) };

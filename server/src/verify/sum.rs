@@ -1,5 +1,6 @@
 //! Computes the checksum of a replica at an entry.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_consensus::GroupId;
@@ -10,9 +11,9 @@ use stator_storage::partition::{
 
 use super::verdict::ChecksumResult;
 use crate::node::Inner;
-use crate::runtime::run_blocking;
-use stator_replicas::Replica;
+use crate::runtime::run_on_storage;
 use stator_replicas::views::VIEW_LIFETIME;
+use stator_replicas::{Replica, Resources};
 use tokio::time::Instant;
 
 /// How many bytes a comparison in the background reads before it checks the rate limit again.
@@ -83,7 +84,8 @@ pub(super) async fn compute_checksum(
     let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
     let mut summing = view.sum(&(request.first_hash..=request.last_hash));
     loop {
-        let (back, read) = blocking(summing, move |summing| summing.step(step_bytes)).await?;
+        let (back, read) =
+            blocking(&node.resources, summing, move |summing| summing.step(step_bytes)).await?;
         match read {
             Ok(Some(bytes)) => {
                 node.metrics.scrubbed_items(bytes as u64);
@@ -118,10 +120,11 @@ pub(super) async fn compute_checksum(
 
 /// Reads on a thread that may block.
 async fn blocking<T: Send + 'static>(
+    resources: &Arc<Resources>,
     mut summing: Summing,
     read: impl FnOnce(&mut Summing) -> T + Send + 'static,
 ) -> Result<(Summing, T), String> {
-    let read = run_blocking(move || {
+    let read = run_on_storage(resources, move |_| {
         let read = read(&mut summing);
         (summing, read)
     });

@@ -126,6 +126,7 @@ impl World {
             recorder: observer.clone(),
             fatal: Arc::new(move |why| drop(reason.set(why))),
             batches: self.plan.batches,
+            dir_guard: Arc::new(()),
         });
         let options = LoopOptions {
             consensus: self.plan.config,

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::config::ByteSize;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -31,4 +32,38 @@ async fn a_listener_that_ends_stops_the_node() {
     node.while_serving("the first", async move { inner.state.stopping().await });
     node.while_serving("the second", async {});
     assert_eq!(end_of(&node).await, "the second ended");
+}
+
+#[tokio::test]
+async fn shutdown_waits_for_the_tasks_that_keep_the_directory_locked() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = || NodeConfig {
+        data_dir: directory.path().to_owned(),
+        log_segment: ByteSize::mib(8),
+        log_budget: ByteSize::mib(64),
+        min_free: ByteSize::mib(1),
+        ..NodeConfig::default()
+    };
+    let node = Node::embedded(config(), false).await.expect("a node");
+    let resources = node.inner.resources.clone();
+    let log = Arc::downgrade(&resources.log);
+    node.inner.resources.runtime.executor.spawn(Box::pin(async move {
+        let held = resources.clone();
+        let work = move || {
+            std::thread::sleep(Duration::from_secs(1));
+            drop(held);
+        };
+        resources.runtime.executor.run_blocking(Box::new(work)).await;
+        std::future::pending().await
+    }));
+    node.shutdown().await;
+    assert_eq!(log.strong_count(), 0, "the log should be closed");
+
+    let node = Node::embedded(config(), false).await.expect("the directory should be free");
+    let resources = node.inner.resources.clone();
+    node.shutdown().await;
+    let open = || DataDir::open(directory.path(), config().engine, Mode::Embedded);
+    assert!(open().is_err(), "the log is still open");
+    drop(resources);
+    open().expect("the directory should be free");
 }

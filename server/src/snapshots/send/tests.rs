@@ -65,8 +65,9 @@ fn progress_reports(inbox: &mut Inbox<HostEvent>, group: GroupId) -> usize {
 
 async fn begin(node: &Node, group: GroupId) -> (SnapshotSender, Transfer, Source) {
     let applier = &node.inner.loops.applier;
-    let source = Source::begin(&node.resources, applier.clone(), group, 1).await.expect("begun");
-    let (transfer, _) = Transfer::new(node.resources.clone(), applier.clone(), group, TO);
+    let source =
+        Source::begin(&node.inner.resources, applier.clone(), group, 1).await.expect("begun");
+    let (transfer, _) = Transfer::new(node.inner.resources.clone(), applier.clone(), group, TO);
     (SnapshotSender::new(None, u64::MAX), transfer, source)
 }
 
