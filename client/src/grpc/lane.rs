@@ -242,8 +242,10 @@ impl Lane {
             let shared = &close_on_drop.0;
             let received_goodbye = tokio::select! {
                 biased;
+                // First, so that a failed write does not hide answers or a `Goodbye` that have arrived.
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
-                _ = send(shared, write) => false,
+                // A busy reader uses up the task's cooperative budget. The writer needs none: it yields before each write.
+                _ = tokio::task::unconstrained(send(shared, write)) => false,
             };
             shared.close(received_goodbye);
         });

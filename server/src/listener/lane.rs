@@ -56,10 +56,11 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
     let mut lane_conn = LaneConnection::new(stream, conn);
     let ended = tokio::select! {
         biased;
-        ended = answer_all(&node, &mut lane_conn) => ended,
         () = async { node.state.stopping().await; sleep(STOPPING_MAX).await } => {
             Err(io::ErrorKind::TimedOut.into())
         }
+        // Last, because a busy client uses up the task's cooperative budget.
+        ended = answer_all(&node, &mut lane_conn) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a lane ended");

@@ -93,11 +93,12 @@ pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<Con
     let receiver = MessageReceiver { node: node.clone(), peers, from, incarnation, pinged_ns: 0 };
     tokio::select! {
         biased;
-        // An error ends the lane like any other end.
-        _ = listen(receiver, stream) => {}
         () = std::future::poll_fn(|cx| conn.poll_cut(cx)) => {}
         () = taken.left.notified() => {}
         () = node.state.stopping() => {}
+        // Last, because a busy reader uses up the task's cooperative budget.
+        // An error ends the lane like any other end.
+        _ = listen(receiver, stream) => {}
     }
     taken.over.notify_one();
 }

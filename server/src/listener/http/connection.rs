@@ -16,6 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::task::unconstrained;
 use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Version, header};
@@ -136,11 +137,12 @@ async fn serve_requests(node: &Arc<Inner>, connection: Connection) -> Served {
                     std::pin::Pin::new(&mut served).graceful_shutdown();
                 }
             }
-            () = node.state.stopping(), if !is_stopping => {
+            // A request that has arrived is read first. A busy client can use up the task's cooperative budget, so the stop ignores it.
+            () = unconstrained(node.state.stopping()), if !is_stopping => {
                 (is_stopping, is_idle) = (true, false);
                 std::pin::Pin::new(&mut served).graceful_shutdown();
             }
-            () = sleep(STOPPING_MAX), if is_stopping => {
+            () = unconstrained(sleep(STOPPING_MAX)), if is_stopping => {
                 return Served::Ended(served.into_parts().io.into_inner());
             }
         }
