@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use stator_consensus::Event;
@@ -20,10 +19,9 @@ use stator_storage::machine::GroupId;
 use stator_storage::mutation::{Mutation, planted};
 
 use crate::applier::{ApplyEvent, ApplyMailbox};
-use crate::clock::{Clock, Now};
-use crate::component::{Component, Fatal, spawn};
+use crate::clock::Now;
+use crate::component::Component;
 use crate::disk_space::DiskSpace;
-use crate::mailbox::Inbox;
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
@@ -144,19 +142,6 @@ impl FlushLoop {
     pub const fn new(links: FlushLinks) -> Self {
         let stage = Stage::Rest { part: 0, due_ns: None };
         Self { links, stage, flushed: Applied::new(), reported: None }
-    }
-
-    /// Starts the thread. It ends when its mailbox is closed.
-    ///
-    /// # Errors
-    /// The operating system cannot create the thread.
-    pub fn spawn(
-        self,
-        inbox: Inbox<Infallible>,
-        clock: Arc<dyn Clock>,
-        fatal: Fatal,
-    ) -> std::io::Result<JoinHandle<()>> {
-        spawn("stator-flush".to_owned(), self, inbox, clock, fatal)
     }
 
     /// Records the last applied entries, which the next flush makes durable.

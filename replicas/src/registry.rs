@@ -30,6 +30,15 @@ pub struct Replica {
     pub compared: Compared,
 }
 
+impl Replica {
+    /// Whether `node` leads the partition, as far as this replica knows.
+    #[inline]
+    #[must_use]
+    pub fn is_led_by(&self, node: stator_consensus::NodeId) -> bool {
+        self.view.leader() == Some(node)
+    }
+}
+
 /// All replicas of a node, by group.
 #[derive(Default)]
 pub struct Replicas {
@@ -197,9 +206,8 @@ impl Replicas {
     /// How many of the partitions here the node leads, not counting those with only one replica.
     pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
-        let leads = |replica: &&Arc<Replica>| {
-            replica.view.leader() == Some(node) && replica.spec.members.len() > 1
-        };
+        let leads =
+            |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.spec.members.len() > 1;
         running.values().filter(leads).count()
     }
 }

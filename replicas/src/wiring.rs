@@ -44,7 +44,7 @@ pub struct Resources {
 impl Resources {
     /// Whether a replica on this node leads its partition, as far as it knows.
     pub(crate) fn leads(&self, replica: &Replica) -> bool {
-        replica.view.leader() == Some(self.own)
+        replica.is_led_by(self.own)
     }
 
     /// The replicas that lead their partitions.

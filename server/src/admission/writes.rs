@@ -34,7 +34,10 @@ impl Admission {
             return Err(Limit::LogStalled.refuse(&self.metrics));
         }
         let group = replica.spec.group;
-        if request.writes_items() && self.feeds.is_write_paused(group) && self.leads(replica) {
+        if request.writes_items()
+            && self.feeds.is_write_paused(group)
+            && replica.is_led_by(self.own)
+        {
             Limit::IndexLag.count(&self.metrics);
             let error = Error::new(ErrorKind::Throttling, INDEX_LAGS);
             return Err(error.with_code(ErrorCode::IndexBehind));
@@ -55,14 +58,10 @@ impl Admission {
             .with_retry(Retry::After(RETRY_AFTER)))
     }
 
-    fn leads(&self, replica: &Replica) -> bool {
-        replica.view.leader() == Some(self.own)
-    }
-
     /// Whether this node leads a partition of which a majority of the replicas would refuse the entry.
     fn majority_is_full(&self, replica: &Replica, full: Full) -> bool {
         let nodes = replica.spec.members.iter().map(|member| NodeId(member.node));
         self.peers.as_ref().is_some_and(|peers| peers.full.block_majority(nodes, full))
-            && self.leads(replica)
+            && replica.is_led_by(self.own)
     }
 }

@@ -18,9 +18,9 @@ use std::time::Duration;
 
 use stator_consensus::NodeId;
 use stator_model::{Answer, Error, ErrorKind, Request, Result};
+use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::lifecycle::Lifecycle;
-use stator_replicas::{Replica, Replicas};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
@@ -61,14 +61,9 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Whether a replica on this node leads its partition, as far as is known.
-    pub(crate) fn leads(&self, replica: &Replica) -> bool {
-        replica.view.leader() == Some(self.own)
-    }
-
     /// Whether this node leads the catalog, as far as is known.
     pub(crate) fn leads_catalog(&self) -> bool {
-        self.replicas.get(CATALOG_GROUP).is_some_and(|replica| self.leads(&replica))
+        self.replicas.get(CATALOG_GROUP).is_some_and(|replica| replica.is_led_by(self.own))
     }
 
     /// How long changes are kept for streams, in milliseconds.

@@ -150,7 +150,7 @@ fn known_nodes(node: &Inner) -> Vec<NodeRecord> {
 #[cfg(feature = "server")]
 pub(crate) fn gather(node: &Inner) {
     let replicas = node.replicas.all();
-    let leads = replicas.iter().filter(|replica| replica.view.leader() == Some(node.own)).count();
+    let leads = replicas.iter().filter(|replica| replica.is_led_by(node.own)).count();
     let states = || replicas.iter().filter_map(|replica| node.replicas.state(replica.spec.group));
     node.metrics.groups(crate::metrics::GroupCounts {
         replicas: replicas.len() as u64,

@@ -62,7 +62,7 @@ async fn check_views_and_suspects(node: &Inner) {
             if !replica.compared.last().differs {
                 continue;
             }
-            if replica.compared.is_suspect() && replica.view.leader() == Some(node.id()) {
+            if replica.compared.is_suspect() && replica.is_led_by(node.id()) {
                 let group = replica.spec.group;
                 replica.host.push(Event::HandOver { group, to: None });
             }
