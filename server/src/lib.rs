@@ -21,7 +21,7 @@
 //! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `runtime` and
 //!   `node::loops`, and each `select!` polls its branches in order.
 //! - Only `listener`, `peers::grpc`, `feeds::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
-//! - `context`, `admission` and `routing` do not know the node: they get the parts that they need.
+//! - Only `node`, `listener`, `dynamodb` and the dispatch in `serve` know the whole node. Other modules get the parts that they need.
 #![cfg_attr(
     not(feature = "grpc"),
     allow(dead_code, reason = "only listeners and other nodes use it")

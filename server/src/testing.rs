@@ -66,11 +66,11 @@ pub(crate) fn replace_host(
     group: GroupId,
     view: Arc<ReplicaView>,
 ) -> Inbox<HostEvent> {
-    let real = node.inner.replicas.get(group).expect("a replica of the group");
+    let real = node.inner.resources.replicas.get(group).expect("a replica of the group");
     let (host, inbox) = mailbox(1000);
     let (spec, data) = (real.spec.clone(), real.data.clone());
     let compared = Compared::default();
-    node.inner.replicas.insert(Arc::new(Replica { spec, view, data, host, compared }));
+    node.inner.resources.replicas.insert(Arc::new(Replica { spec, view, data, host, compared }));
     inbox
 }
 

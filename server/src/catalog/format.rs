@@ -25,7 +25,8 @@ use stator_proto::peer::v1 as wire;
 use super::records::{CATALOG_GROUP, record_key};
 use super::requests::{held, raise_format, write_format};
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::node::state::NodeState;
+use crate::serve::Service;
 
 /// The newest format that this program knows.
 pub(crate) const NEWEST: u32 = 4;
@@ -39,11 +40,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Follows the cluster's format until the node stops.
-pub(crate) async fn run(node: Arc<Inner>) {
+pub(crate) async fn run(service: Arc<Service>, state: Arc<NodeState>) {
     loop {
         tokio::time::sleep(READ_EVERY).await;
-        if node.catalog.written_format() > 0
-            && let Err(error) = step(&node, &node.background_context(STEP_TIMEOUT)).await
+        if service.catalog.written_format() > 0
+            && let Err(error) =
+                step(&service, &state, &service.background_context(STEP_TIMEOUT)).await
         {
             tracing::debug!(%error, "cannot read or raise the cluster's format version");
         }
@@ -51,20 +53,20 @@ pub(crate) async fn run(node: Arc<Inner>) {
 }
 
 /// Reads the cluster's format, and takes the next step to raise it if this node leads the catalog and every node knows the next one.
-pub(crate) async fn step(node: &Inner, cx: &CallContext) -> Result<()> {
-    let cluster = node.service.records(cx).get(record_key("cluster", "cluster")).await?;
+pub(crate) async fn step(service: &Service, state: &NodeState, cx: &CallContext) -> Result<()> {
+    let cluster = service.records(cx).get(record_key("cluster", "cluster")).await?;
     let cluster = cluster.unwrap_or_default();
-    let written = check(node, &cluster)?;
+    let written = check(service, state, &cluster)?;
     let next = written + 1;
-    if next > node.config.newest_format
-        || !node.service.leads_catalog()
-        || !all_know(node, next, &cluster, cx).await?
+    if next > service.config.newest_format
+        || !service.leads_catalog()
+        || !all_know(service, next, &cluster, cx).await?
     {
         return Ok(());
     }
     let is_required = number(&cluster, "format_version") == Some(next);
     let change = if is_required { write_format(written) } else { raise_format(written) };
-    if held(Box::pin(node.service.write(&change, &cx.to_catalog())).await)? && is_required {
+    if held(Box::pin(service.write(&change, &cx.to_catalog())).await)? && is_required {
         tracing::info!(
             format = next,
             "all nodes support this format version: the cluster writes it"
@@ -81,36 +83,41 @@ fn number(cluster: &Item, name: &str) -> Option<u32> {
 ///
 /// # Errors
 /// This program does not support the required format, and the node fails; or the record has none.
-pub(crate) fn check(node: &Inner, cluster: &Item) -> Result<u32> {
+pub(crate) fn check(service: &Service, state: &NodeState, cluster: &Item) -> Result<u32> {
     let format = number(cluster, "format_version");
     let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
     let written = number(cluster, "written_format").unwrap_or(format);
-    node.catalog.set_formats(written, format);
-    let newest = node.config.newest_format;
+    service.catalog.set_formats(written, format);
+    let newest = service.config.newest_format;
     if format > newest {
         let why = format!(
             "the cluster uses format {format}, and this program supports up to {newest}: start a newer version of Stator on this node"
         );
-        node.state.fail(&why);
+        state.fail(&why);
         return Err(Error::internal(why));
     }
     Ok(written)
 }
 
 /// Whether every node of the cluster answers that it knows a format. A founder that has no record yet may be starting.
-async fn all_know(node: &Inner, format: u32, cluster: &Item, cx: &CallContext) -> Result<bool> {
+async fn all_know(
+    service: &Service,
+    format: u32,
+    cluster: &Item,
+    cx: &CallContext,
+) -> Result<bool> {
     let founders = number(cluster, "founders").map_or(0, u64::from);
-    let records = node.service.records(cx).nodes().await?;
+    let records = service.records(cx).nodes().await?;
     let mut others: BTreeSet<NodeId> = records.iter().map(|record| record.id).collect();
     others.extend((1..=founders).map(NodeId));
-    others.remove(&node.own);
-    let newest = join_all(others.into_iter().map(|other| newest_on(node, other))).await;
+    others.remove(&service.own);
+    let newest = join_all(others.into_iter().map(|other| newest_on(service, other))).await;
     Ok(newest.into_iter().all(|newest| newest.is_some_and(|newest| newest >= format)))
 }
 
 /// The newest format that the program on a node knows, if it answers.
-async fn newest_on(node: &Inner, other: NodeId) -> Option<u32> {
+async fn newest_on(service: &Service, other: NodeId) -> Option<u32> {
     let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
-    let answer = node.peers.as_ref()?.replica_status(other, request, POLL_TIMEOUT).await;
+    let answer = service.router.peers.as_ref()?.replica_status(other, request, POLL_TIMEOUT).await;
     answer.ok().map(|answer| answer.newest_format.max(FIRST))
 }

@@ -1,5 +1,6 @@
 //! The operations on tables, such as CreateTable. They read and write the catalog's records.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 #[cfg(not(feature = "grpc"))]
@@ -20,12 +21,13 @@ use crate::catalog::records::TableRecord;
 #[cfg(not(feature = "grpc"))]
 use crate::catalog::regions::RegionsRecord;
 use crate::catalog::settings::SettingsRecord;
+use crate::catalog::state::Catalog;
 use crate::context::CallContext;
 use crate::feeds::index_tables::update_indexes;
 #[cfg(feature = "grpc")]
 use crate::feeds::region_updates::update_replicas;
-use crate::node::Inner;
-use crate::status::{answering_nodes, count_items};
+use crate::serve::Service;
+use crate::status::StatusReader;
 
 /// How long to wait for the size of an index.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,278 +40,280 @@ pub(super) const FORMAT_WITH_CHANGES: u32 = 3;
 /// The cluster format from which all nodes support global indexes and several regions.
 pub(crate) const FORMAT_WITH_FEEDS: u32 = 4;
 
-pub(crate) async fn create_table(
-    node: &Inner,
-    request: &CreateTable,
-    cx: &CallContext,
-) -> Result<CreateTableAnswer> {
-    let record = create_table_with(node, request, |first| first, None, cx).await?;
-    Ok(CreateTableAnswer { table: record.describe() })
+/// Creates, describes, changes and deletes tables.
+pub(crate) struct TableOperations {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
 }
 
-/// Creates a table. `settings` changes the first settings that follow from the request.
-pub(crate) async fn create_table_with(
-    node: &Inner,
-    request: &CreateTable,
-    settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
-    options: Option<String>,
-    cx: &CallContext,
-) -> Result<TableRecord> {
-    let exists = || {
-        let what = format!("Table already exists: {}", request.table_name);
-        Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
-    };
-    if node.service.table_record(&request.table_name, cx).await?.is_some() {
-        return Err(exists());
+impl TableOperations {
+    pub(crate) async fn create_table(
+        &self,
+        request: &CreateTable,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
+        let record = self.create_table_with(request, |first| first, None, cx).await?;
+        Ok(CreateTableAnswer { table: record.describe() })
     }
-    let tables = node.service.records(cx).tables().await?;
-    let created_ms = node.clock.wall_ms();
-    let settings = settings(first_settings(node, request, created_ms)?);
-    // The entries of an index do not count as a table.
-    let is_table = |settings: &SettingsRecord| settings.index_of.is_none();
-    let count = tables.iter().filter(|table| is_table(&table.settings)).count();
-    if is_table(&settings) && count >= TABLES_MAX {
-        let what = format!(
-            "Subscriber limit exceeded: There is a limit of {TABLES_MAX} tables per subscriber"
-        );
-        let error = Error::new(ErrorKind::LimitExceeded, what);
-        return Err(error.with_code(ErrorCode::TooManyTables));
-    }
-    let id = node.service.records(cx).next_table_id().await?;
-    let candidates = candidates(node, &tables, cx).await?;
-    let partitions = request.partitions.unwrap_or(node.config.table_partitions);
-    let factor = REPLICATION_FACTOR.min(node.catalog.founders());
-    let record = TableRecord {
-        name: request.table_name.clone(),
-        id,
-        status: TableStatus::Creating,
-        key_schema: request.key_schema.clone(),
-        created_ms,
-        deletion_protection: request.deletion_protection,
-        settings,
-        options,
-        partitions: place(id, partitions, factor, candidates),
-    };
-    if !node.service.records(cx).create(&record.to_item()).await? {
-        return Err(exists());
-    }
-    Ok(record)
-}
 
-/// The nodes on which replicas can be placed, with their loads.
-async fn candidates(
-    node: &Inner,
-    tables: &[TableRecord],
-    cx: &CallContext,
-) -> Result<Vec<Candidate>> {
-    let nodes = node.service.records(cx).nodes().await?;
-    let answering = answering_nodes(node, nodes.iter().map(|node| node.id)).await;
-    let nodes = nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
-    let candidates = placement::candidates(tables, nodes);
-    if candidates.len() < REPLICATION_FACTOR.min(node.catalog.founders()) {
-        let what = "The cluster is still starting: not all founding nodes have joined";
-        let error = Error::new(ErrorKind::LimitExceeded, what);
-        return Err(error.with_code(ErrorCode::TooFewNodes));
-    }
-    Ok(candidates)
-}
-
-pub(crate) async fn describe_table(
-    node: &Inner,
-    request: &DescribeTable,
-    cx: &CallContext,
-) -> Result<DescribeTableAnswer> {
-    let record = existing_table(node, &request.table_name, cx).await?;
-    Ok(DescribeTableAnswer { table: describe_with_counts(node, &record).await })
-}
-
-pub(crate) async fn list_tables(
-    node: &Inner,
-    request: &ListTables,
-    cx: &CallContext,
-) -> Result<ListTablesAnswer> {
-    let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
-    let after = request.exclusive_start_table_name.as_deref();
-    // One more than the limit shows whether there is a next page.
-    let items = node.service.records(cx).list("table", after, Some(limit + 1)).await?;
-    let mut table_names: Vec<String> = items
-        .iter()
-        .filter_map(|item| item.get("id").and_then(AttributeValue::as_s))
-        .map(str::to_owned)
-        .collect();
-    let more = table_names.len() > limit;
-    table_names.truncate(limit);
-    let last_evaluated_table_name = table_names.last().filter(|_| more).cloned();
-    Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
-}
-
-pub(crate) async fn update_table(
-    node: &Inner,
-    request: &UpdateTable,
-    cx: &CallContext,
-) -> Result<UpdateTableAnswer> {
-    let new = change_table(node, request, |new| Ok(new.options.clone()), cx).await?;
-    Ok(UpdateTableAnswer { table: describe_with_counts(node, &new).await })
-}
-
-/// Changes a table's record. `options` returns the options for the new record.
-pub(crate) async fn change_table(
-    node: &Inner,
-    request: &UpdateTable,
-    mut options: impl FnMut(&TableRecord) -> Result<Option<String>>,
-    cx: &CallContext,
-) -> Result<TableRecord> {
-    // Deletion protection can always be changed, so that a table can be deleted although a partition cannot apply its settings.
-    let changes_settings = request.stream.is_some()
-        || request.replica_update.is_some()
-        || request.global_index_update.is_some();
-    // Not `change_record`, because other regions are asked about the change.
-    for _ in 0..ATTEMPTS {
-        let record = existing_table(node, &request.table_name, cx).await?;
-        let is_busy = changes_settings && record.settings.is_updating();
-        if record.status != TableStatus::Active || !record.is_open() || is_busy {
-            return Err(busy(&record, "updated"));
+    /// Creates a table. `settings` changes the first settings that follow from the request.
+    pub(crate) async fn create_table_with(
+        &self,
+        request: &CreateTable,
+        settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
+        options: Option<String>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let exists = || {
+            let what = format!("Table already exists: {}", request.table_name);
+            Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
+        };
+        if self.service.table_record(&request.table_name, cx).await?.is_some() {
+            return Err(exists());
         }
-        let mut new = record.clone();
-        new.deletion_protection = request.deletion_protection.unwrap_or(record.deletion_protection);
-        if let Some(switch) = request.stream {
-            new.settings = switch_stream(node, &record, switch)?;
+        let tables = self.service.records(cx).tables().await?;
+        let created_ms = self.service.clock.wall_ms();
+        let settings = settings(self.first_settings(request, created_ms)?);
+        // The entries of an index do not count as a table.
+        let is_table = |settings: &SettingsRecord| settings.index_of.is_none();
+        let count = tables.iter().filter(|table| is_table(&table.settings)).count();
+        if is_table(&settings) && count >= TABLES_MAX {
+            let what = format!(
+                "Subscriber limit exceeded: There is a limit of {TABLES_MAX} tables per subscriber"
+            );
+            let error = Error::new(ErrorKind::LimitExceeded, what);
+            return Err(error.with_code(ErrorCode::TooManyTables));
         }
-        if let Some(update) = &request.global_index_update {
-            new.settings = new.settings.with_indexes(update_indexes(node, &record, update)?);
+        let id = self.service.records(cx).next_table_id().await?;
+        let candidates = self.candidates(&tables, cx).await?;
+        let partitions = request.partitions.unwrap_or(self.service.config.table_partitions);
+        let factor = REPLICATION_FACTOR.min(self.catalog.founders());
+        let record = TableRecord {
+            name: request.table_name.clone(),
+            id,
+            status: TableStatus::Creating,
+            key_schema: request.key_schema.clone(),
+            created_ms,
+            deletion_protection: request.deletion_protection,
+            settings,
+            options,
+            partitions: place(id, partitions, factor, candidates),
+        };
+        if !self.service.records(cx).create(&record.to_item()).await? {
+            return Err(exists());
         }
-        if let Some(update) = &request.replica_update {
-            let regions = update_replicas(node, &record, update, cx).await?;
-            new.settings = new.settings.with_regions(regions);
-        }
-        new.options = options(&new)?;
-        if new == record || node.service.records(cx).change(&record, &new).await? {
-            return Ok(new);
-        }
+        Ok(record)
     }
-    Err(busy(&existing_table(node, &request.table_name, cx).await?, "updated"))
-}
 
-/// Changes a table's record, and returns the new one. `change` is called again if another node changes the record at the same time.
-///
-/// # Errors
-/// The errors of `change`. `ResourceInUse` if others keep changing the record; `done` is what the client wanted, such as "deleted".
-pub(super) async fn change_record(
-    node: &Inner,
-    name: &str,
-    done: &str,
-    cx: &CallContext,
-    change: impl Fn(&TableRecord) -> Result<TableRecord>,
-) -> Result<TableRecord> {
-    for _ in 0..ATTEMPTS {
-        let record = existing_table(node, name, cx).await?;
-        let new = change(&record)?;
-        if new == record || node.service.records(cx).change(&record, &new).await? {
-            return Ok(new);
+    /// The nodes on which replicas can be placed, with their loads.
+    async fn candidates(&self, tables: &[TableRecord], cx: &CallContext) -> Result<Vec<Candidate>> {
+        let nodes = self.service.records(cx).nodes().await?;
+        let answering = self.status.answering_nodes(nodes.iter().map(|node| node.id)).await;
+        let nodes =
+            nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
+        let candidates = placement::candidates(tables, nodes);
+        if candidates.len() < REPLICATION_FACTOR.min(self.catalog.founders()) {
+            let what = "The cluster is still starting: not all founding nodes have joined";
+            let error = Error::new(ErrorKind::LimitExceeded, what);
+            return Err(error.with_code(ErrorCode::TooFewNodes));
+        }
+        Ok(candidates)
+    }
+
+    pub(crate) async fn describe_table(
+        &self,
+        request: &DescribeTable,
+        cx: &CallContext,
+    ) -> Result<DescribeTableAnswer> {
+        let record = self.existing_table(&request.table_name, cx).await?;
+        Ok(DescribeTableAnswer { table: self.describe_with_counts(&record).await })
+    }
+
+    pub(crate) async fn list_tables(
+        &self,
+        request: &ListTables,
+        cx: &CallContext,
+    ) -> Result<ListTablesAnswer> {
+        let limit = request.limit.map_or(LIST_TABLES_MAX, |limit| limit as usize);
+        let after = request.exclusive_start_table_name.as_deref();
+        // One more than the limit shows whether there is a next page.
+        let items = self.service.records(cx).list("table", after, Some(limit + 1)).await?;
+        let mut table_names: Vec<String> = items
+            .iter()
+            .filter_map(|item| item.get("id").and_then(AttributeValue::as_s))
+            .map(str::to_owned)
+            .collect();
+        let more = table_names.len() > limit;
+        table_names.truncate(limit);
+        let last_evaluated_table_name = table_names.last().filter(|_| more).cloned();
+        Ok(ListTablesAnswer { table_names, last_evaluated_table_name })
+    }
+
+    pub(crate) async fn update_table(
+        &self,
+        request: &UpdateTable,
+        cx: &CallContext,
+    ) -> Result<UpdateTableAnswer> {
+        let new = self.change_table(request, |new| Ok(new.options.clone()), cx).await?;
+        Ok(UpdateTableAnswer { table: self.describe_with_counts(&new).await })
+    }
+
+    /// Changes a table's record. `options` returns the options for the new record.
+    pub(crate) async fn change_table(
+        &self,
+        request: &UpdateTable,
+        mut options: impl FnMut(&TableRecord) -> Result<Option<String>>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        // Deletion protection can always be changed, so that a table can be deleted although a partition cannot apply its settings.
+        let changes_settings = request.stream.is_some()
+            || request.replica_update.is_some()
+            || request.global_index_update.is_some();
+        // Not `change_record`, because other regions are asked about the change.
+        for _ in 0..ATTEMPTS {
+            let record = self.existing_table(&request.table_name, cx).await?;
+            let is_busy = changes_settings && record.settings.is_updating();
+            if record.status != TableStatus::Active || !record.is_open() || is_busy {
+                return Err(busy(&record, "updated"));
+            }
+            let mut new = record.clone();
+            new.deletion_protection =
+                request.deletion_protection.unwrap_or(record.deletion_protection);
+            if let Some(switch) = request.stream {
+                new.settings = self.switch_stream(&record, switch)?;
+            }
+            if let Some(update) = &request.global_index_update {
+                new.settings =
+                    new.settings.with_indexes(update_indexes(&self.service, &record, update)?);
+            }
+            if let Some(update) = &request.replica_update {
+                let regions = update_replicas(&self.service, &record, update, cx).await?;
+                new.settings = new.settings.with_regions(regions);
+            }
+            new.options = options(&new)?;
+            if new == record || self.service.records(cx).change(&record, &new).await? {
+                return Ok(new);
+            }
+        }
+        Err(busy(&self.existing_table(&request.table_name, cx).await?, "updated"))
+    }
+
+    /// Changes a table's record, and returns the new one. `change` is called again if another node changes the record at the same time.
+    ///
+    /// # Errors
+    /// The errors of `change`. `ResourceInUse` if others keep changing the record; `done` is what the client wanted, such as "deleted".
+    pub(super) async fn change_record(
+        &self,
+        name: &str,
+        done: &str,
+        cx: &CallContext,
+        change: impl Fn(&TableRecord) -> Result<TableRecord>,
+    ) -> Result<TableRecord> {
+        for _ in 0..ATTEMPTS {
+            let record = self.existing_table(name, cx).await?;
+            let new = change(&record)?;
+            if new == record || self.service.records(cx).change(&record, &new).await? {
+                return Ok(new);
+            }
+        }
+        Err(busy(&self.existing_table(name, cx).await?, done))
+    }
+
+    /// The first settings of a table.
+    fn first_settings(&self, request: &CreateTable, created_ms: u64) -> Result<SettingsRecord> {
+        let mut settings = SettingsRecord::default();
+        if let Some(view) = request.stream {
+            self.catalog.check_format(FORMAT_WITH_CHANGES)?;
+            settings = settings.with_stream(view, created_ms, self.service.stream_retention_ms());
+        }
+        if !request.global_indexes.is_empty() {
+            self.catalog.check_format(FORMAT_WITH_FEEDS)?;
+            let indexes = request.global_indexes.iter().cloned();
+            let indexes = indexes.map(|index| IndexRecord::new(index, created_ms));
+            settings = settings.with_indexes(indexes.collect());
+        }
+        Ok(settings)
+    }
+
+    /// The settings after enabling or disabling the stream.
+    fn switch_stream(&self, table: &TableRecord, switch: StreamSwitch) -> Result<SettingsRecord> {
+        let (settings, now_ms) = (&table.settings, self.service.clock.wall_ms());
+        match (switch, settings.stream()) {
+            (StreamSwitch::On(view), None) => {
+                self.catalog.check_format(FORMAT_WITH_CHANGES)?;
+                Ok(settings.with_stream(view, now_ms, self.service.ended_streams_kept_ms()))
+            }
+            (StreamSwitch::Off, Some(_)) => Ok(settings.without_stream(now_ms)),
+            (StreamSwitch::On(_), Some(_)) => Err(Error::validation(format!(
+                "Table already has an enabled stream: TableName: {}",
+                table.name
+            ))
+            .with_code(ErrorCode::StreamAlreadyEnabled)),
+            (StreamSwitch::Off, None) => Err(Error::validation(format!(
+                "Table has no stream to disable: TableName: {}",
+                table.name
+            ))
+            .with_code(ErrorCode::StreamNotEnabled)),
         }
     }
-    Err(busy(&existing_table(node, name, cx).await?, done))
-}
 
-/// The first settings of a table.
-fn first_settings(node: &Inner, request: &CreateTable, created_ms: u64) -> Result<SettingsRecord> {
-    let mut settings = SettingsRecord::default();
-    if let Some(view) = request.stream {
-        node.catalog.check_format(FORMAT_WITH_CHANGES)?;
-        settings = settings.with_stream(view, created_ms, node.service.stream_retention_ms());
+    pub(crate) async fn delete_table(
+        &self,
+        request: &DeleteTable,
+        cx: &CallContext,
+    ) -> Result<DeleteTableAnswer> {
+        let record = self.start_deletion(request, cx).await?;
+        Ok(DeleteTableAnswer { table: self.describe_with_counts(&record).await })
     }
-    if !request.global_indexes.is_empty() {
-        node.catalog.check_format(FORMAT_WITH_FEEDS)?;
-        let indexes = request.global_indexes.iter().cloned();
-        let indexes = indexes.map(|index| IndexRecord::new(index, created_ms));
-        settings = settings.with_indexes(indexes.collect());
-    }
-    Ok(settings)
-}
 
-/// The settings after enabling or disabling the stream.
-fn switch_stream(
-    node: &Inner,
-    table: &TableRecord,
-    switch: StreamSwitch,
-) -> Result<SettingsRecord> {
-    let (settings, now_ms) = (&table.settings, node.clock.wall_ms());
-    match (switch, settings.stream()) {
-        (StreamSwitch::On(view), None) => {
-            node.catalog.check_format(FORMAT_WITH_CHANGES)?;
-            Ok(settings.with_stream(view, now_ms, node.service.ended_streams_kept_ms()))
+    /// Starts to delete a table, and returns its last record.
+    pub(crate) async fn start_deletion(
+        &self,
+        request: &DeleteTable,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        let deleted = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
+        // The catalog's leader does the rest.
+        self.catalog.tables.remove(&deleted.name);
+        Ok(deleted)
+    }
+
+    /// Describes a table, with the number and size of its items.
+    pub(crate) async fn describe_with_counts(&self, record: &TableRecord) -> TableDescription {
+        let mut table = record.describe();
+        (table.item_count, table.size_bytes) = self.status.count_items(record).await;
+        for index in &mut table.global_indexes {
+            let name = entries_of(&record.name, &index.index.name);
+            let entries = self
+                .service
+                .table_record(&name, &self.service.background_context(COUNT_TIMEOUT))
+                .await;
+            // Without an answer, the index is reported as empty.
+            if let Ok(Some(entries)) = entries {
+                (index.item_count, index.size_bytes) = self.status.count_items(&entries).await;
+            }
         }
-        (StreamSwitch::Off, Some(_)) => Ok(settings.without_stream(now_ms)),
-        (StreamSwitch::On(_), Some(_)) => Err(Error::validation(format!(
-            "Table already has an enabled stream: TableName: {}",
-            table.name
-        ))
-        .with_code(ErrorCode::StreamAlreadyEnabled)),
-        (StreamSwitch::Off, None) => Err(Error::validation(format!(
-            "Table has no stream to disable: TableName: {}",
-            table.name
-        ))
-        .with_code(ErrorCode::StreamNotEnabled)),
+        table
+    }
+
+    pub(crate) async fn existing_table(&self, name: &str, cx: &CallContext) -> Result<TableRecord> {
+        let record = self.service.table_record(name, cx).await?;
+        record.ok_or_else(|| {
+            let what = format!("Requested resource not found: Table: {name} not found");
+            Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
+        })
     }
 }
 
 #[cfg(not(feature = "grpc"))]
 async fn update_replicas(
-    _: &Inner,
+    _: &Service,
     _: &TableRecord,
     _: &ReplicaUpdate,
     _: &CallContext,
 ) -> Result<RegionsRecord> {
     Err(Error::validation("This build does not support regions: enable the feature `grpc`"))
-}
-
-pub(crate) async fn delete_table(
-    node: &Inner,
-    request: &DeleteTable,
-    cx: &CallContext,
-) -> Result<DeleteTableAnswer> {
-    let record = start_deletion(node, request, cx).await?;
-    Ok(DeleteTableAnswer { table: describe_with_counts(node, &record).await })
-}
-
-/// Starts to delete a table, and returns its last record.
-pub(crate) async fn start_deletion(
-    node: &Inner,
-    request: &DeleteTable,
-    cx: &CallContext,
-) -> Result<TableRecord> {
-    let deleted = change_record(node, &request.table_name, "deleted", cx, once_deleted).await?;
-    // The catalog's leader does the rest.
-    node.catalog.tables.remove(&deleted.name);
-    Ok(deleted)
-}
-
-/// Describes a table, with the number and size of its items.
-pub(crate) async fn describe_with_counts(node: &Inner, record: &TableRecord) -> TableDescription {
-    let mut table = record.describe();
-    (table.item_count, table.size_bytes) = count_items(node, record).await;
-    for index in &mut table.global_indexes {
-        let name = entries_of(&record.name, &index.index.name);
-        let entries =
-            node.service.table_record(&name, &node.background_context(COUNT_TIMEOUT)).await;
-        // Without an answer, the index is reported as empty.
-        if let Ok(Some(entries)) = entries {
-            (index.item_count, index.size_bytes) = count_items(node, &entries).await;
-        }
-    }
-    table
-}
-
-pub(crate) async fn existing_table(
-    node: &Inner,
-    name: &str,
-    cx: &CallContext,
-) -> Result<TableRecord> {
-    let record = node.service.table_record(name, cx).await?;
-    record.ok_or_else(|| {
-        let what = format!("Requested resource not found: Table: {name} not found");
-        Error::new(ErrorKind::ResourceNotFound, what).with_code(ErrorCode::TableNotFound)
-    })
 }
 
 /// The record of a table that is being deleted.

@@ -11,7 +11,7 @@ use stator_model::Result;
 use tokio::time::Instant;
 
 use super::records::CATALOG_GROUP;
-use crate::node::Inner;
+use crate::serve::Service;
 
 /// A task of the node that leads the catalog.
 pub(crate) trait ReconcileTask {
@@ -27,24 +27,24 @@ pub(crate) trait ReconcileTask {
     const IS_URGENT: bool = false;
 
     /// Does the next step for each record. Returns whether nothing is left to do.
-    async fn step(&mut self, node: &Inner) -> Result<bool>;
+    async fn step(&mut self) -> Result<bool>;
 
     /// Forgets the state of earlier steps, because another node leads the catalog.
     fn reset(&mut self) {}
 }
 
 /// Runs a task until it is cancelled. That can happen between any two steps, like a crash.
-pub(crate) async fn run<T: ReconcileTask>(node: Arc<Inner>, mut task: T) {
+pub(crate) async fn run<T: ReconcileTask>(service: Arc<Service>, mut task: T) {
     // The catalog's applied index when nothing was left to do.
     let mut done_at = None;
     let (mut checked, mut busy, mut has_failed) = (Instant::now(), T::BUSY_INTERVAL, false);
     loop {
         let mut pause = T::INTERVAL;
-        if node.service.leads_catalog() {
-            let applied = node.replicas.get(CATALOG_GROUP).map(|replica| replica.view.applied());
+        if service.leads_catalog() {
+            let applied = service.replicas.get(CATALOG_GROUP).map(|replica| replica.view.applied());
             if applied != done_at || checked.elapsed() >= T::RECHECK_INTERVAL {
                 checked = Instant::now();
-                match task.step(&node).await {
+                match task.step().await {
                     Ok(is_done) => {
                         has_failed = false;
                         if is_done {
@@ -70,7 +70,7 @@ pub(crate) async fn run<T: ReconcileTask>(node: Arc<Inner>, mut task: T) {
         tokio::select! {
             biased;
             () = tokio::time::sleep(pause) => {}
-            () = node.catalog.changed.notified(), if T::IS_URGENT => busy = T::BUSY_INTERVAL,
+            () = service.catalog.changed.notified(), if T::IS_URGENT => busy = T::BUSY_INTERVAL,
         }
     }
 }

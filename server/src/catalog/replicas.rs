@@ -7,6 +7,7 @@
 //! answers again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,15 +16,17 @@ use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
+use stator_replicas::lifecycle::Lifecycle;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, TableSettings};
 use tokio::time::{Instant, timeout};
 
 use super::reconcile::{Cluster, Records, reconcile};
 use super::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
 use crate::catalog::reconcile_loop::ReconcileTask;
-use crate::node::Inner;
+use crate::peers::Peers;
 use crate::routing::Attempt;
-use crate::status::replica_statuses;
+use crate::serve::Service;
+use crate::status::StatusReader;
 
 /// The timeout of a read or write of the catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,10 +41,13 @@ const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 const PARTITIONS_AT_ONCE: usize = 32;
 
 /// Creates and removes the replicas of all tables.
-#[derive(Default)]
 pub(crate) struct ReplicaTask {
     /// The nodes that did not answer in the last pass.
-    skipped: Mutex<BTreeSet<NodeId>>,
+    pub(crate) skipped: Mutex<BTreeSet<NodeId>>,
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) service: Arc<Service>,
 }
 
 impl ReconcileTask for ReplicaTask {
@@ -50,20 +56,13 @@ impl ReconcileTask for ReplicaTask {
     const BUSY_INTERVAL: Duration = Duration::from_millis(20);
     const IS_URGENT: bool = true;
 
-    async fn step(&mut self, node: &Inner) -> Result<bool> {
-        let pass = Pass { node, skipped: &self.skipped };
-        pass.retry_skipped().await;
-        reconcile(&pass).await
+    async fn step(&mut self) -> Result<bool> {
+        self.retry_skipped().await;
+        reconcile(&*self).await
     }
 }
 
-/// One pass over all tables.
-struct Pass<'a> {
-    node: &'a Inner,
-    skipped: &'a Mutex<BTreeSet<NodeId>>,
-}
-
-impl Pass<'_> {
+impl ReplicaTask {
     fn skipped(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -90,7 +89,7 @@ impl Pass<'_> {
         let skipped = self.skipped().clone();
         let answers = join_all(skipped.iter().map(|node| async {
             let groups = [CATALOG_GROUP.0];
-            let statuses = replica_statuses(self.node, *node, &groups, RETRY_TIMEOUT).await;
+            let statuses = self.status.replica_statuses(*node, &groups, RETRY_TIMEOUT).await;
             statuses.ok().map(|_| *node)
         }));
         for node in answers.await.into_iter().flatten() {
@@ -99,13 +98,13 @@ impl Pass<'_> {
     }
 }
 
-impl Cluster for Pass<'_> {
+impl Cluster for ReplicaTask {
     fn records(&self) -> impl Records {
-        self.node.service.records(&self.node.background_context(CATALOG_TIMEOUT))
+        self.service.records(&self.service.background_context(CATALOG_TIMEOUT))
     }
 
     async fn outlast_leases(&self) {
-        tokio::time::sleep(self.node.config.timing.election_timeout()).await;
+        tokio::time::sleep(self.service.config.timing.election_timeout()).await;
     }
 
     async fn ensure(
@@ -115,13 +114,13 @@ impl Cluster for Pass<'_> {
         partitions: &[&PartitionRecord],
     ) -> Result<(), String> {
         let call = async {
-            if to == self.node.id() {
-                let lifecycle = &self.node.lifecycle;
+            if to == self.service.own {
+                let lifecycle = &self.lifecycle;
                 let specs = partitions.iter().map(|partition| lifecycle.spec(table, partition));
                 let created = lifecycle.create_replicas(specs.collect::<Result<_, _>>()?, true);
                 return with_timeout(created).await;
             }
-            let Some(peers) = &self.node.peers else {
+            let Some(peers) = &self.peers else {
                 return Err("this node has no peers".to_owned());
             };
             let specs = partitions.iter();
@@ -135,11 +134,11 @@ impl Cluster for Pass<'_> {
 
     async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String> {
         let call = async {
-            if at == self.node.id() {
+            if at == self.service.own {
                 let groups = partitions.iter().map(|partition| partition.group).collect();
-                return with_timeout(self.node.lifecycle.remove_replicas(groups)).await;
+                return with_timeout(self.lifecycle.remove_replicas(groups)).await;
             }
-            let Some(peers) = &self.node.peers else { return Ok(()) };
+            let Some(peers) = &self.peers else { return Ok(()) };
             let name = |partition: &&PartitionRecord| {
                 let member = partition.members.iter().find(|member| member.node == at)?;
                 Some(wire::ReplicaName { group: partition.group.0, replica_id: member.replica.0 })
@@ -154,7 +153,7 @@ impl Cluster for Pass<'_> {
 
     async fn served(&self, at: NodeId, groups: &[u64]) -> Vec<GroupId> {
         let call = async {
-            let statuses = replica_statuses(self.node, at, groups, CALL_TIMEOUT).await;
+            let statuses = self.status.replica_statuses(at, groups, CALL_TIMEOUT).await;
             statuses.map_err(|why| why.to_string())
         };
         let statuses = self.call(at, call).await.into_iter().flatten();
@@ -164,10 +163,10 @@ impl Cluster for Pass<'_> {
     async fn configure(&self, at: NodeId, table: &TableRecord, groups: &[u64]) -> Vec<GroupId> {
         let settings = table.settings.for_partitions();
         let call = async {
-            if at == self.node.id() {
-                return Ok(apply_settings(self.node, groups, &settings, CALL_TIMEOUT).await);
+            if at == self.service.own {
+                return Ok(apply_settings(&self.service, groups, &settings, CALL_TIMEOUT).await);
             }
-            let Some(peers) = &self.node.peers else { return Ok(Vec::new()) };
+            let Some(peers) = &self.peers else { return Ok(Vec::new()) };
             let settings = Some(crate::wire::to_table_settings(&settings));
             let request = wire::ConfigureRequest { groups: groups.to_vec(), settings };
             let answer = peers.configure(at, request, CALL_TIMEOUT * 2).await;
@@ -179,17 +178,17 @@ impl Cluster for Pass<'_> {
 
 /// Applies the settings of a table to those of its partitions that this node leads. Returns the groups that have applied them.
 pub(crate) async fn apply_settings(
-    node: &Inner,
+    service: &Service,
     groups: &[u64],
     settings: &TableSettings,
     timeout: Duration,
 ) -> Vec<u64> {
-    let cx = node.background_context(timeout);
+    let cx = service.background_context(timeout);
     let configured = groups.iter().copied().map(|group| {
         let (cx, request) = (&cx, PartitionRequest::Configure(settings.clone()));
         async move {
-            let replica = node.replicas.get(GroupId(group))?;
-            let done = node.service.write_here(&replica, request, cx).await;
+            let replica = service.replicas.get(GroupId(group))?;
+            let done = service.write_here(&replica, request, cx).await;
             matches!(done, Attempt::Done(Ok(PartitionOutcome::Done))).then_some(group)
         }
     });

@@ -8,18 +8,18 @@ use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 
-use super::operations::{FORMAT_WITH_CHANGES, busy, change_record, existing_table};
+use super::operations::{FORMAT_WITH_CHANGES, TableOperations, busy};
 use super::records::TableRecord;
 use crate::context::CallContext;
-use crate::node::Inner;
 
-pub(crate) async fn update_time_to_live(
-    node: &Inner,
-    request: &UpdateTimeToLive,
-    cx: &CallContext,
-) -> Result<UpdateTimeToLiveAnswer> {
-    let attribute = &request.attribute_name;
-    change_record(node, &request.table_name, "updated", cx, |record| {
+impl TableOperations {
+    pub(crate) async fn update_time_to_live(
+        &self,
+        request: &UpdateTimeToLive,
+        cx: &CallContext,
+    ) -> Result<UpdateTimeToLiveAnswer> {
+        let attribute = &request.attribute_name;
+        self.change_record(&request.table_name, "updated", cx, |record| {
         if record.describe().status != TableStatus::Active {
             return Err(busy(record, "updated"));
         }
@@ -43,7 +43,7 @@ pub(crate) async fn update_time_to_live(
         if let Some((why, code)) = refused {
             return Err(Error::validation(why).with_code(code));
         }
-        node.catalog.check_format(FORMAT_WITH_CHANGES)?;
+        self.catalog.check_format(FORMAT_WITH_CHANGES)?;
         let settings = record.settings.with_expiry(
             request.enabled.then(|| attribute.clone()),
             request.enabled && request.hide_expired,
@@ -51,25 +51,26 @@ pub(crate) async fn update_time_to_live(
         Ok(TableRecord { settings, ..record.clone() })
     })
     .await?;
-    Ok(UpdateTimeToLiveAnswer { attribute_name: attribute.clone(), enabled: request.enabled })
-}
+        Ok(UpdateTimeToLiveAnswer { attribute_name: attribute.clone(), enabled: request.enabled })
+    }
 
-pub(crate) async fn describe_time_to_live(
-    node: &Inner,
-    request: &DescribeTimeToLive,
-    cx: &CallContext,
-) -> Result<DescribeTimeToLiveAnswer> {
-    let settings = existing_table(node, &request.table_name, cx).await?.settings;
-    let is_taken_up = settings.taken_up >= settings.expiry_version;
-    let status = match (settings.expires_by.is_some(), !is_taken_up) {
-        (true, true) => TimeToLiveStatus::Enabling,
-        (true, false) => TimeToLiveStatus::Enabled,
-        // Other settings may still be applied, but they do not concern the expiry.
-        (false, _) => TimeToLiveStatus::Disabled,
-    };
-    Ok(DescribeTimeToLiveAnswer {
-        status,
-        attribute_name: settings.expires_by,
-        hides_expired: settings.hides_expired,
-    })
+    pub(crate) async fn describe_time_to_live(
+        &self,
+        request: &DescribeTimeToLive,
+        cx: &CallContext,
+    ) -> Result<DescribeTimeToLiveAnswer> {
+        let settings = self.existing_table(&request.table_name, cx).await?.settings;
+        let is_taken_up = settings.taken_up >= settings.expiry_version;
+        let status = match (settings.expires_by.is_some(), !is_taken_up) {
+            (true, true) => TimeToLiveStatus::Enabling,
+            (true, false) => TimeToLiveStatus::Enabled,
+            // Other settings may still be applied, but they do not concern the expiry.
+            (false, _) => TimeToLiveStatus::Disabled,
+        };
+        Ok(DescribeTimeToLiveAnswer {
+            status,
+            attribute_name: settings.expires_by,
+            hides_expired: settings.hides_expired,
+        })
+    }
 }

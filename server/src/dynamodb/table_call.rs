@@ -13,9 +13,7 @@ use super::options::{Options, OptionsChange};
 use super::tags::{self, Tags};
 use super::{changing, description, operations, tables};
 use crate::catalog::indexes::IndexRecord;
-use crate::catalog::operations::{
-    busy, change_table, create_table_with, describe_with_counts, existing_table, start_deletion,
-};
+use crate::catalog::operations::busy;
 use crate::catalog::records::TableRecord;
 use crate::context::CallContext;
 use crate::node::Inner;
@@ -123,7 +121,7 @@ impl TableCall {
                 json!({"Tags": tags.collect::<Value>()})
             }
             _ => operations::disabled(operation, &table).unwrap_or_else(|| {
-                let now_ms = node.clock.wall_ms();
+                let now_ms = node.service.clock.wall_ms();
                 let name = if operation == "DescribeTable" { "Table" } else { "TableDescription" };
                 json!({ name: self.describe(&table, &options, before.as_ref(), now_ms) })
             }),
@@ -185,27 +183,31 @@ impl TableCall {
                 let partitions = options.first_partitions().map(|needed| needed.min(most));
                 let create =
                     CreateTable { partitions: create.partitions.or(partitions), ..create.clone() };
-                create_table_with(node, &create, |settings| settings, Some(options.to_json()?), cx)
+                node.tables
+                    .create_table_with(&create, |settings| settings, Some(options.to_json()?), cx)
                     .await?
             }
             Request::UpdateTable(update) => {
-                let now_ms = node.clock.wall_ms();
+                let now_ms = node.service.clock.wall_ms();
                 let options = |record: &TableRecord| {
                     before = Some(Options::of(record)?);
                     self.change.apply(record, now_ms)
                 };
-                change_table(node, update, options, cx).await?
+                node.tables.change_table(update, options, cx).await?
             }
             Request::DeleteTable(delete) => {
-                check_settled(&existing_table(node, &delete.table_name, cx).await?)?;
-                start_deletion(node, delete, cx).await?
+                check_settled(&node.tables.existing_table(&delete.table_name, cx).await?)?;
+                node.tables.start_deletion(delete, cx).await?
             }
-            request => existing_table(node, request.table_name(), cx).await?,
+            request => node.tables.existing_table(request.table_name(), cx).await?,
         };
         let options = Options::of(&record)?;
         let is_counted = self.arn.is_none() && !matches!(self.request, Request::CreateTable(_));
-        let table =
-            if is_counted { describe_with_counts(node, &record).await } else { record.describe() };
+        let table = if is_counted {
+            node.tables.describe_with_counts(&record).await
+        } else {
+            record.describe()
+        };
         Ok((table, options, before))
     }
 

@@ -14,6 +14,7 @@
 //! The node that leads the catalog does these steps, and each can be repeated. It also deletes entries whose table is
 //! deleted.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::api::{CreateTable, GlobalIndexUpdate, check_global_indexes};
@@ -23,150 +24,163 @@ use stator_model::schema::{GlobalIndex, IndexStatus, TableStatus};
 use stator_model::{Error, ErrorKind, Result};
 
 use crate::catalog::indexes::{IndexOf, IndexRecord, entries_of};
-use crate::catalog::operations::{FORMAT_WITH_FEEDS, create_table_with};
+use crate::catalog::operations::FORMAT_WITH_FEEDS;
+use crate::catalog::operations::TableOperations;
 use crate::catalog::reconcile_loop::ReconcileTask;
 use crate::catalog::records::TableRecord;
 use crate::catalog::settings::SettingsRecord;
-use crate::node::Inner;
-use crate::status::all_partitions;
+use crate::serve::Service;
+use crate::status::StatusReader;
 
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most partitions of an index: each of them receives from each partition of the table.
 const PARTITIONS_MAX: usize = 16;
 
 /// Creates, backfills and deletes the global indexes of all tables.
-pub(crate) struct IndexTask;
+pub(crate) struct IndexTask {
+    pub(crate) tables: Arc<TableOperations>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
+}
 
 impl ReconcileTask for IndexTask {
     const NAME: &'static str = "indexes";
     const INTERVAL: Duration = Duration::from_millis(200);
 
-    async fn step(&mut self, node: &Inner) -> Result<bool> {
-        update_all_indexes(node).await
+    async fn step(&mut self) -> Result<bool> {
+        self.update_all_indexes().await
     }
 }
 
-/// Does the next step for each index. Returns whether nothing is left to do.
-async fn update_all_indexes(node: &Inner) -> Result<bool> {
-    let tables = node.service.records(&node.background_context(CATALOG_TIMEOUT)).tables().await?;
-    let mut is_done = true;
-    for table in &tables {
-        let step = match table.settings.index_of {
-            Some(of) => delete_unused_entries(node, table, of, &tables).await,
-            None if table.settings.indexes.is_empty() => continue,
-            None => update_indexes_of(node, table, &tables).await,
-        };
-        is_done &= step.unwrap_or_else(|error| {
+impl IndexTask {
+    /// Does the next step for each index. Returns whether nothing is left to do.
+    async fn update_all_indexes(&self) -> Result<bool> {
+        let tables = self
+            .service
+            .records(&self.service.background_context(CATALOG_TIMEOUT))
+            .tables()
+            .await?;
+        let mut is_done = true;
+        for table in &tables {
+            let step = match table.settings.index_of {
+                Some(of) => self.delete_unused_entries(table, of, &tables).await,
+                None if table.settings.indexes.is_empty() => continue,
+                None => self.update_indexes_of(table, &tables).await,
+            };
+            is_done &= step.unwrap_or_else(|error| {
             tracing::debug!(table = table.name, %error, "cannot update the indexes of a table: will retry");
             false
         });
+        }
+        Ok(is_done)
     }
-    Ok(is_done)
-}
 
-/// Deletes entries that no table's record names.
-async fn delete_unused_entries(
-    node: &Inner,
-    entries: &TableRecord,
-    of: IndexOf,
-    tables: &[TableRecord],
-) -> Result<bool> {
-    let is_wanted = |table: &TableRecord| {
-        table.id == of.table_id
-            && table.status != TableStatus::Deleting
-            && table.settings.indexes.iter().any(|index| {
-                index.begun_ms == of.begun_ms
-                    && index.status != IndexStatus::Deleting
-                    && entries_of(&table.name, &index.index.name) == entries.name
-            })
-    };
-    if entries.status == TableStatus::Deleting || tables.iter().any(is_wanted) {
-        return Ok(true);
-    }
-    let deleting = TableRecord { status: TableStatus::Deleting, ..entries.clone() };
-    node.service
-        .records(&node.background_context(CATALOG_TIMEOUT))
-        .change(entries, &deleting)
-        .await?;
-    Ok(false)
-}
-
-async fn update_indexes_of(
-    node: &Inner,
-    table: &TableRecord,
-    tables: &[TableRecord],
-) -> Result<bool> {
-    if table.status == TableStatus::Deleting {
-        return Ok(true);
-    }
-    let mut indexes = Vec::new();
-    for index in &table.settings.indexes {
-        let name = entries_of(&table.name, &index.index.name);
-        let of = IndexOf { table_id: table.id, begun_ms: index.begun_ms };
-        // Entries of an earlier table or index with the same names are deleted first.
-        let entries = tables.iter().find(|table| table.name == name);
-        let is_taken = entries.is_some_and(|entries| entries.settings.index_of != Some(of));
-        let status = match (index.status, entries) {
-            (IndexStatus::Deleting, None) => continue,
-            (status, _) if is_taken => status,
-            (_, None) => {
-                create_entries(node, table, index, of, name).await?;
-                IndexStatus::Creating
-            }
-            (IndexStatus::Creating, Some(entries)) if is_backfilled(node, table, entries).await => {
-                IndexStatus::Active
-            }
-            (status, _) => status,
+    /// Deletes entries that no table's record names.
+    async fn delete_unused_entries(
+        &self,
+        entries: &TableRecord,
+        of: IndexOf,
+        tables: &[TableRecord],
+    ) -> Result<bool> {
+        let is_wanted = |table: &TableRecord| {
+            table.id == of.table_id
+                && table.status != TableStatus::Deleting
+                && table.settings.indexes.iter().any(|index| {
+                    index.begun_ms == of.begun_ms
+                        && index.status != IndexStatus::Deleting
+                        && entries_of(&table.name, &index.index.name) == entries.name
+                })
         };
-        indexes.push(IndexRecord { status, ..index.clone() });
+        if entries.status == TableStatus::Deleting || tables.iter().any(is_wanted) {
+            return Ok(true);
+        }
+        let deleting = TableRecord { status: TableStatus::Deleting, ..entries.clone() };
+        self.service
+            .records(&self.service.background_context(CATALOG_TIMEOUT))
+            .change(entries, &deleting)
+            .await?;
+        Ok(false)
     }
-    if indexes != table.settings.indexes {
-        // The partitions do not need to know this change, so the version of the settings stays.
-        let settings = SettingsRecord { indexes, ..table.settings.clone() };
-        let new = TableRecord { settings, ..table.clone() };
-        node.service.records(&node.background_context(CATALOG_TIMEOUT)).change(table, &new).await?;
-        return Ok(false);
+
+    async fn update_indexes_of(&self, table: &TableRecord, tables: &[TableRecord]) -> Result<bool> {
+        if table.status == TableStatus::Deleting {
+            return Ok(true);
+        }
+        let mut indexes = Vec::new();
+        for index in &table.settings.indexes {
+            let name = entries_of(&table.name, &index.index.name);
+            let of = IndexOf { table_id: table.id, begun_ms: index.begun_ms };
+            // Entries of an earlier table or index with the same names are deleted first.
+            let entries = tables.iter().find(|table| table.name == name);
+            let is_taken = entries.is_some_and(|entries| entries.settings.index_of != Some(of));
+            let status = match (index.status, entries) {
+                (IndexStatus::Deleting, None) => continue,
+                (status, _) if is_taken => status,
+                (_, None) => {
+                    self.create_entries(table, index, of, name).await?;
+                    IndexStatus::Creating
+                }
+                (IndexStatus::Creating, Some(entries))
+                    if self.is_backfilled(table, entries).await =>
+                {
+                    IndexStatus::Active
+                }
+                (status, _) => status,
+            };
+            indexes.push(IndexRecord { status, ..index.clone() });
+        }
+        if indexes != table.settings.indexes {
+            // The partitions do not need to know this change, so the version of the settings stays.
+            let settings = SettingsRecord { indexes, ..table.settings.clone() };
+            let new = TableRecord { settings, ..table.clone() };
+            self.service
+                .records(&self.service.background_context(CATALOG_TIMEOUT))
+                .change(table, &new)
+                .await?;
+            return Ok(false);
+        }
+        Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))
     }
-    Ok(indexes.iter().all(|index| index.status == IndexStatus::Active))
-}
 
-async fn create_entries(
-    node: &Inner,
-    table: &TableRecord,
-    index: &IndexRecord,
-    of: IndexOf,
-    name: String,
-) -> Result<()> {
-    let partitions = table.partitions.len().min(PARTITIONS_MAX);
-    let create = CreateTable {
-        table_name: name,
-        key_schema: index.index.key_schema(&table.key_schema),
-        partitions: u32::try_from(partitions).ok(),
-        deletion_protection: false,
-        stream: None,
-        global_indexes: Vec::new(),
-    };
-    let settings = |first: SettingsRecord| SettingsRecord {
-        version: first.version + 1,
-        index_of: Some(of),
-        ..first
-    };
-    let cx = node.background_context(CATALOG_TIMEOUT);
-    create_table_with(node, &create, settings, None, &cx).await.map(|_| ())
-}
+    async fn create_entries(
+        &self,
+        table: &TableRecord,
+        index: &IndexRecord,
+        of: IndexOf,
+        name: String,
+    ) -> Result<()> {
+        let partitions = table.partitions.len().min(PARTITIONS_MAX);
+        let create = CreateTable {
+            table_name: name,
+            key_schema: index.index.key_schema(&table.key_schema),
+            partitions: u32::try_from(partitions).ok(),
+            deletion_protection: false,
+            stream: None,
+            global_indexes: Vec::new(),
+        };
+        let settings = |first: SettingsRecord| SettingsRecord {
+            version: first.version + 1,
+            index_of: Some(of),
+            ..first
+        };
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        self.tables.create_table_with(&create, settings, None, &cx).await.map(|_| ())
+    }
 
-/// Whether an index has received everything that was in its table when the index was created.
-async fn is_backfilled(node: &Inner, table: &TableRecord, entries: &TableRecord) -> bool {
-    let is_settled =
-        |table: &TableRecord| table.status == TableStatus::Active && !table.settings.is_pending();
-    is_settled(table)
-        && is_settled(entries)
-        && all_partitions(node, entries, |partition| partition.is_seeded).await
+    /// Whether an index has received everything that was in its table when the index was created.
+    async fn is_backfilled(&self, table: &TableRecord, entries: &TableRecord) -> bool {
+        let is_settled = |table: &TableRecord| {
+            table.status == TableStatus::Active && !table.settings.is_pending()
+        };
+        is_settled(table)
+            && is_settled(entries)
+            && self.status.all_partitions(entries, |partition| partition.is_seeded).await
+    }
 }
 
 /// Returns the indexes of a table after `update`.
 pub(crate) fn update_indexes(
-    node: &Inner,
+    service: &Service,
     table: &TableRecord,
     update: &GlobalIndexUpdate,
 ) -> Result<Vec<IndexRecord>> {
@@ -199,8 +213,8 @@ pub(crate) fn update_indexes(
             ));
         }
         (GlobalIndexUpdate::Create(index), _) => {
-            node.catalog.check_format(FORMAT_WITH_FEEDS)?;
-            indexes.push(IndexRecord::new(index.clone(), node.clock.wall_ms()));
+            service.catalog.check_format(FORMAT_WITH_FEEDS)?;
+            indexes.push(IndexRecord::new(index.clone(), service.clock.wall_ms()));
             let all: Vec<&GlobalIndex> = indexes.iter().map(|index| &index.index).collect();
             check_global_indexes(&table.key_schema, &all)?;
         }
@@ -213,7 +227,7 @@ pub(crate) fn update_indexes(
         // A rebuilt index is a new one with the same name. Its entries are created once the old entries are
         // deleted.
         (GlobalIndexUpdate::Rebuild(_), Some(index)) => {
-            let begun_ms = node.clock.wall_ms().max(index.begun_ms + 1);
+            let begun_ms = service.clock.wall_ms().max(index.begun_ms + 1);
             *index = IndexRecord::new(index.index.clone(), begun_ms);
         }
         (GlobalIndexUpdate::Delete(_) | GlobalIndexUpdate::Rebuild(_), None) => {

@@ -5,6 +5,7 @@
 //! delete the table once it was removed from the list. Each step can be repeated.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -18,7 +19,7 @@ use stator_storage::partition::regions::OTHERS_MAX;
 use tokio::time::Instant;
 
 use super::links::RemoteNode;
-use crate::catalog::operations::create_table_with;
+use crate::catalog::operations::TableOperations;
 use crate::catalog::reconcile_loop::ReconcileTask;
 use crate::catalog::records::TableRecord;
 use crate::catalog::regions::{RegionRecord, RegionsRecord, ReplicaRecord};
@@ -26,8 +27,8 @@ use crate::catalog::settings::SettingsRecord;
 use crate::context::CallContext;
 use crate::feeds::region_updates::exists;
 use crate::feeds::regions::{own_region, region_records};
-use crate::node::Inner;
-use crate::status::all_partitions;
+use crate::serve::Service;
+use crate::status::StatusReader;
 use crate::wire::{replicas_from_wire, replicas_to_wire};
 
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +42,7 @@ const TABLES_AT_ONCE: usize = 16;
 
 /// What was last done for a table.
 #[derive(Default)]
-struct TableProgress {
+pub(crate) struct TableProgress {
     /// What each region answered last, and when.
     answers: BTreeMap<String, (BTreeMap<String, ReplicaRecord>, Instant)>,
     /// When this region started to remove the table.
@@ -49,9 +50,10 @@ struct TableProgress {
 }
 
 /// Updates the regions of all tables.
-#[derive(Default)]
 pub(crate) struct RegionTask {
-    tables: BTreeMap<u32, TableProgress>,
+    pub(crate) tables: BTreeMap<u32, TableProgress>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
 }
 
 impl ReconcileTask for RegionTask {
@@ -59,8 +61,11 @@ impl ReconcileTask for RegionTask {
     const INTERVAL: Duration = Duration::from_millis(500);
     const RECHECK_INTERVAL: Duration = RESEND_INTERVAL;
 
-    async fn step(&mut self, node: &Inner) -> Result<bool> {
-        update_regions(node, &mut self.tables).await
+    async fn step(&mut self) -> Result<bool> {
+        let mut tables = std::mem::take(&mut self.tables);
+        let is_done = self.update_regions(&mut tables).await;
+        self.tables = tables;
+        is_done
     }
 
     fn reset(&mut self) {
@@ -68,24 +73,25 @@ impl ReconcileTask for RegionTask {
     }
 }
 
-/// Does the next step for each table that is in several regions. Returns whether nothing is left to do.
-async fn update_regions(node: &Inner, seen: &mut BTreeMap<u32, TableProgress>) -> Result<bool> {
-    let cx = node.background_context(CATALOG_TIMEOUT);
-    let tables = node.service.records(&cx).tables().await?;
-    let tables: Vec<_> = tables
-        .into_iter()
-        .filter(|table| table.settings.regions.is_some() && table.status == TableStatus::Active)
-        .collect();
-    seen.retain(|id, _| tables.iter().any(|table| table.id == *id));
-    if tables.is_empty() {
-        return Ok(true);
-    }
-    let regions = &region_records(node, &cx).await?;
-    // A table whose other regions do not answer must not delay the other tables.
-    let steps = tables.into_iter().map(|table| {
+impl RegionTask {
+    /// Does the next step for each table that is in several regions. Returns whether nothing is left to do.
+    async fn update_regions(&self, seen: &mut BTreeMap<u32, TableProgress>) -> Result<bool> {
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        let tables = self.service.records(&cx).tables().await?;
+        let tables: Vec<_> = tables
+            .into_iter()
+            .filter(|table| table.settings.regions.is_some() && table.status == TableStatus::Active)
+            .collect();
+        seen.retain(|id, _| tables.iter().any(|table| table.id == *id));
+        if tables.is_empty() {
+            return Ok(true);
+        }
+        let regions = &region_records(&self.service, &cx).await?;
+        // A table whose other regions do not answer must not delay the other tables.
+        let steps = tables.into_iter().map(|table| {
         let mut of_table = seen.remove(&table.id).unwrap_or_default();
         async move {
-            let step = update_table_regions(node, &table, regions, &mut of_table).await;
+            let step = self.update_table_regions(&table, regions, &mut of_table).await;
             let is_done = step.unwrap_or_else(|error| {
                 tracing::debug!(table = table.name, %error, "cannot update the regions of a table: will retry");
                 false
@@ -93,185 +99,189 @@ async fn update_regions(node: &Inner, seen: &mut BTreeMap<u32, TableProgress>) -
             (table.id, of_table, is_done)
         }
     });
-    let steps: Vec<_> =
-        futures::stream::iter(steps).buffer_unordered(TABLES_AT_ONCE).collect().await;
-    let is_done = steps.iter().all(|(_, _, is_done)| *is_done);
-    seen.extend(steps.into_iter().map(|(id, of_table, _)| (id, of_table)));
-    Ok(is_done)
-}
+        let steps: Vec<_> =
+            futures::stream::iter(steps).buffer_unordered(TABLES_AT_ONCE).collect().await;
+        let is_done = steps.iter().all(|(_, _, is_done)| *is_done);
+        seen.extend(steps.into_iter().map(|(id, of_table, _)| (id, of_table)));
+        Ok(is_done)
+    }
 
-async fn update_table_regions(
-    node: &Inner,
-    table: &TableRecord,
-    known: &[RegionRecord],
-    seen: &mut TableProgress,
-) -> Result<bool> {
-    let Some(regions) = &table.settings.regions else { return Ok(true) };
-    let Some(status) = regions.status() else {
-        // The other regions removed this one as lost. The data stays here until a person deletes the table, which may have happened
-        // before this was known.
-        return if regions.is_deleted {
-            delete_here(node, table, regions, known).await
-        } else {
-            Ok(true)
+    async fn update_table_regions(
+        &self,
+        table: &TableRecord,
+        known: &[RegionRecord],
+        seen: &mut TableProgress,
+    ) -> Result<bool> {
+        let Some(regions) = &table.settings.regions else { return Ok(true) };
+        let Some(status) = regions.status() else {
+            // The other regions removed this one as lost. The data stays here until a person deletes the table, which may have happened
+            // before this was known.
+            return if regions.is_deleted {
+                self.delete_here(table, regions, known).await
+            } else {
+                Ok(true)
+            };
         };
-    };
-    let mut new = regions.clone();
-    let is_settled = !table.settings.is_pending();
-    match status {
-        ReplicaStatus::Creating
-            if is_settled && all_partitions(node, table, |it| it.is_seeded).await =>
-        {
-            new = new.with(&regions.own, ReplicaStatus::Active);
-        }
-        ReplicaStatus::Deleting if table.deletion_protection => {
-            tracing::warn!(
-                table = table.name,
-                "another region asks to remove this table here, but it is protected against deletion: keeping it"
-            );
-            new = new.with(&regions.own, ReplicaStatus::Active);
-        }
-        ReplicaStatus::Deleting if regions.is_last() => {
-            seen.leaving_since = None;
-            // If two regions ask each other to leave, the first by name keeps the table.
-            if regions.others().all(|(name, _)| *name > regions.own) {
+        let mut new = regions.clone();
+        let is_settled = !table.settings.is_pending();
+        match status {
+            ReplicaStatus::Creating
+                if is_settled && self.status.all_partitions(table, |it| it.is_seeded).await =>
+            {
+                new = new.with(&regions.own, ReplicaStatus::Active);
+            }
+            ReplicaStatus::Deleting if table.deletion_protection => {
                 tracing::warn!(
                     table = table.name,
-                    "another region asks to remove this table here, but no other region has it: keeping it"
+                    "another region asks to remove this table here, but it is protected against deletion: keeping it"
                 );
                 new = new.with(&regions.own, ReplicaStatus::Active);
             }
-        }
-        ReplicaStatus::Deleting => {
-            let since = *seen.leaving_since.get_or_insert_with(Instant::now);
-            let is_known = since.elapsed() >= WRITES_END_AFTER && is_settled;
-            if regions.others().next().is_none()
-                || (is_known && all_partitions(node, table, |it| it.is_told).await)
-            {
-                return delete_here(node, table, regions, known).await;
+            ReplicaStatus::Deleting if regions.is_last() => {
+                seen.leaving_since = None;
+                // If two regions ask each other to leave, the first by name keeps the table.
+                if regions.others().all(|(name, _)| *name > regions.own) {
+                    tracing::warn!(
+                        table = table.name,
+                        "another region asks to remove this table here, but no other region has it: keeping it"
+                    );
+                    new = new.with(&regions.own, ReplicaStatus::Active);
+                }
             }
+            ReplicaStatus::Deleting => {
+                let since = *seen.leaving_since.get_or_insert_with(Instant::now);
+                let is_known = since.elapsed() >= WRITES_END_AFTER && is_settled;
+                if regions.others().next().is_none()
+                    || (is_known && self.status.all_partitions(table, |it| it.is_told).await)
+                {
+                    return self.delete_here(table, regions, known).await;
+                }
+            }
+            ReplicaStatus::Active => seen.leaving_since = None,
+            ReplicaStatus::Creating => {}
         }
-        ReplicaStatus::Active => seen.leaving_since = None,
-        ReplicaStatus::Creating => {}
-    }
-    let have_all_answered = send_regions_to_others(node, table, &mut new, known, seen).await;
-    if new.here().is_none() {
-        tracing::warn!(
-            table = table.name,
-            "other regions removed this region as lost, so the table is not replicated here any more: delete the \
+        let have_all_answered = self.send_regions_to_others(table, &mut new, known, seen).await;
+        if new.here().is_none() {
+            tracing::warn!(
+                table = table.name,
+                "other regions removed this region as lost, so the table is not replicated here any more: delete the \
              table in this region, then add the region to it again"
-        );
+            );
+        }
+        if new == *regions {
+            return Ok(have_all_answered && status == ReplicaStatus::Active);
+        }
+        let settings = table.settings.with_regions(new);
+        let cx = self.service.background_context(CATALOG_TIMEOUT);
+        self.service.records(&cx).change(table, &TableRecord { settings, ..table.clone() }).await?;
+        Ok(false)
     }
-    if new == *regions {
-        return Ok(have_all_answered && status == ReplicaStatus::Active);
-    }
-    let settings = table.settings.with_regions(new);
-    let cx = node.background_context(CATALOG_TIMEOUT);
-    node.service.records(&cx).change(table, &TableRecord { settings, ..table.clone() }).await?;
-    Ok(false)
-}
 
-/// Sends the list of a table's regions to the regions that have not acknowledged it, and merges their answers. Returns whether all have
-/// answered.
-async fn send_regions_to_others(
-    node: &Inner,
-    table: &TableRecord,
-    regions: &mut RegionsRecord,
-    known: &[RegionRecord],
-    seen: &mut TableProgress,
-) -> bool {
-    let is_other = |region: &&RegionRecord| {
-        regions.others().any(|(name, _)| *name == region.name)
+    /// Sends the list of a table's regions to the regions that have not acknowledged it, and merges their answers. Returns whether all have
+    /// answered.
+    async fn send_regions_to_others(
+        &self,
+        table: &TableRecord,
+        regions: &mut RegionsRecord,
+        known: &[RegionRecord],
+        seen: &mut TableProgress,
+    ) -> bool {
+        let is_other = |region: &&RegionRecord| {
+            regions.others().any(|(name, _)| *name == region.name)
             // A removed region gets the list, too, until it has answered once.
             || (regions.replicas.contains_key(&region.name)
                 && region.name != regions.own
                 && !seen.answers.contains_key(&region.name))
-    };
-    let is_due = |region: &&RegionRecord| {
-        seen.answers
-            .get(&region.name)
-            .is_none_or(|(what, at)| *what != regions.replicas || at.elapsed() >= RESEND_INTERVAL)
-    };
-    let due: Vec<&RegionRecord> = known.iter().filter(is_other).filter(is_due).collect();
-    let sent = &*regions;
-    let answers = due.iter().map(|region| send_regions(node, table, sent, &region.endpoints));
-    let answers = join_all(answers).await;
-    let mut is_all = true;
-    for (region, answer) in due.into_iter().zip(answers) {
-        match answer {
-            Ok(replicas) => {
-                // A removed region is informed, but its answer does not count.
-                if !regions.has_given_up(&region.name) {
-                    *regions = regions.merged_with(&replicas);
+        };
+        let is_due = |region: &&RegionRecord| {
+            seen.answers.get(&region.name).is_none_or(|(what, at)| {
+                *what != regions.replicas || at.elapsed() >= RESEND_INTERVAL
+            })
+        };
+        let due: Vec<&RegionRecord> = known.iter().filter(is_other).filter(is_due).collect();
+        let sent = &*regions;
+        let answers = due.iter().map(|region| self.send_regions(table, sent, &region.endpoints));
+        let answers = join_all(answers).await;
+        let mut is_all = true;
+        for (region, answer) in due.into_iter().zip(answers) {
+            match answer {
+                Ok(replicas) => {
+                    // A removed region is informed, but its answer does not count.
+                    if !regions.has_given_up(&region.name) {
+                        *regions = regions.merged_with(&replicas);
+                    }
+                    seen.answers.insert(region.name.clone(), (replicas, Instant::now()));
                 }
-                seen.answers.insert(region.name.clone(), (replicas, Instant::now()));
-            }
-            Err(error) => {
-                tracing::debug!(region = region.name, table = table.name, %error, "cannot send a table's regions \
+                Err(error) => {
+                    tracing::debug!(region = region.name, table = table.name, %error, "cannot send a table's regions \
                                                                                    to another region: will retry");
-                is_all &= regions.others().all(|(name, _)| *name != region.name);
+                    is_all &= regions.others().all(|(name, _)| *name != region.name);
+                }
             }
         }
+        is_all
     }
-    is_all
-}
 
-/// Deletes the table here. The other regions have received everything that was written to it.
-async fn delete_here(
-    node: &Inner,
-    table: &TableRecord,
-    regions: &RegionsRecord,
-    known: &[RegionRecord],
-) -> Result<bool> {
-    let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
-    if node
-        .service
-        .records(&node.background_context(CATALOG_TIMEOUT))
-        .change(table, &deleting)
-        .await?
-    {
-        tracing::info!(
-            table = table.name,
-            "the table was removed from this region: deleting it here"
-        );
-        let left = regions.without(&regions.own);
-        let is_other = |region: &&RegionRecord| regions.others().any(|(it, _)| *it == region.name);
-        // A region that cannot be reached now learns this when it sends its own list.
-        let others = known.iter().filter(is_other);
-        join_all(others.map(|region| send_regions(node, table, &left, &region.endpoints))).await;
+    /// Deletes the table here. The other regions have received everything that was written to it.
+    async fn delete_here(
+        &self,
+        table: &TableRecord,
+        regions: &RegionsRecord,
+        known: &[RegionRecord],
+    ) -> Result<bool> {
+        let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
+        if self
+            .service
+            .records(&self.service.background_context(CATALOG_TIMEOUT))
+            .change(table, &deleting)
+            .await?
+        {
+            tracing::info!(
+                table = table.name,
+                "the table was removed from this region: deleting it here"
+            );
+            let left = regions.without(&regions.own);
+            let is_other =
+                |region: &&RegionRecord| regions.others().any(|(it, _)| *it == region.name);
+            // A region that cannot be reached now learns this when it sends its own list.
+            let others = known.iter().filter(is_other);
+            join_all(others.map(|region| self.send_regions(table, &left, &region.endpoints))).await;
+        }
+        Ok(false)
     }
-    Ok(false)
-}
 
-/// Sends the list of a table's regions to another region. Returns the list as that region knows it.
-async fn send_regions(
-    node: &Inner,
-    table: &TableRecord,
-    regions: &RegionsRecord,
-    endpoints: &[String],
-) -> Result<BTreeMap<String, ReplicaRecord>> {
-    let request = v1::ShareTableRequest {
-        region_name: regions.own.clone(),
-        table_name: table.name.clone(),
-        key_schema: Some(table.key_schema.clone().into()),
-        partitions: u32::try_from(table.partitions.len()).unwrap_or(u32::MAX),
-        replicas: replicas_to_wire(&regions.replicas),
-        identity: regions.identity,
-    };
-    let reply = node
-        .regions
-        .links
-        .call(endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
-        .await?;
-    let answer: v1::ShareTableResponse = reply.answer;
-    replicas_from_wire(&answer.replicas).ok_or_else(|| {
-        Error::internal("the other region sent a setting that this version does not support")
-    })
+    /// Sends the list of a table's regions to another region. Returns the list as that region knows it.
+    async fn send_regions(
+        &self,
+        table: &TableRecord,
+        regions: &RegionsRecord,
+        endpoints: &[String],
+    ) -> Result<BTreeMap<String, ReplicaRecord>> {
+        let request = v1::ShareTableRequest {
+            region_name: regions.own.clone(),
+            table_name: table.name.clone(),
+            key_schema: Some(table.key_schema.clone().into()),
+            partitions: u32::try_from(table.partitions.len()).unwrap_or(u32::MAX),
+            replicas: replicas_to_wire(&regions.replicas),
+            identity: regions.identity,
+        };
+        let reply = self
+            .service
+            .regions
+            .links
+            .call(endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
+            .await?;
+        let answer: v1::ShareTableResponse = reply.answer;
+        replicas_from_wire(&answer.replicas).ok_or_else(|| {
+            Error::internal("the other region sent a setting that this version does not support")
+        })
+    }
 }
 
 /// Handles a list of a table's regions from another region. Returns the list as it is known here afterwards.
 pub(crate) async fn share_table(
-    node: &Inner,
+    service: &Service,
+    tables: &TableOperations,
     request: v1::ShareTableRequest,
     cx: &CallContext,
 ) -> Result<v1::ShareTableResponse> {
@@ -281,13 +291,13 @@ pub(crate) async fn share_table(
             "The other region sent a table setting that this version does not support",
         )
     })?;
-    let own = own_region(node, cx).await?.name;
+    let own = own_region(service, cx).await?.name;
     let received =
         RegionsRecord { identity: request.identity, own: own.clone(), replicas, is_deleted: false };
     if received.others().count() >= OTHERS_MAX {
         return Err(Error::validation("The table is in too many regions"));
     }
-    let record = node.service.table_record(&request.table_name, cx).await?;
+    let record = service.table_record(&request.table_name, cx).await?;
     let is_new = received.status() == Some(ReplicaStatus::Creating);
     let known = record.as_ref().and_then(|record| record.settings.regions.as_ref());
     let now = match (&record, known.filter(|known| known.identity == received.identity)) {
@@ -298,7 +308,7 @@ pub(crate) async fn share_table(
             if new != *known && record.status == TableStatus::Active {
                 let settings = record.settings.with_regions(new.clone());
                 let changed = TableRecord { settings, ..record.clone() };
-                if !node.service.records(cx).change(record, &changed).await? {
+                if !service.records(cx).change(record, &changed).await? {
                     return Err(busy(&record.name));
                 }
                 new
@@ -308,7 +318,7 @@ pub(crate) async fn share_table(
         }
         (Some(record), None) if is_new => return Err(exists(&record.name)),
         (None, _) if is_new => {
-            create_shared_table(node, request, &received, cx).await?;
+            create_shared_table(tables, request, &received, cx).await?;
             received
         }
         // The table was deleted here. A table of that name now is another one.
@@ -320,7 +330,7 @@ pub(crate) async fn share_table(
 
 /// Creates a table that other regions already have.
 async fn create_shared_table(
-    node: &Inner,
+    tables: &TableOperations,
     request: v1::ShareTableRequest,
     regions: &RegionsRecord,
     cx: &CallContext,
@@ -336,7 +346,7 @@ async fn create_shared_table(
     };
     create.validate()?;
     let settings = |first: SettingsRecord| first.with_regions(regions.clone());
-    create_table_with(node, &create, settings, None, cx).await.map(|_| ())
+    tables.create_table_with(&create, settings, None, cx).await.map(|_| ())
 }
 
 fn busy(table: &str) -> Error {

@@ -16,19 +16,19 @@ use crate::catalog::operations::FORMAT_WITH_FEEDS;
 use crate::catalog::records::TableRecord;
 use crate::catalog::regions::{RegionRecord, RegionsRecord};
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::serve::Service;
 
 const REGION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a table's regions after `update` has added or removed one.
 pub(crate) async fn update_replicas(
-    node: &Inner,
+    service: &Service,
     table: &TableRecord,
     update: &ReplicaUpdate,
     cx: &CallContext,
 ) -> Result<RegionsRecord> {
-    node.catalog.check_format(FORMAT_WITH_FEEDS)?;
-    let own = own_region(node, cx).await?.name;
+    service.catalog.check_format(FORMAT_WITH_FEEDS)?;
+    let own = own_region(service, cx).await?.name;
     let name = update.region_name();
     if *name == own {
         return Err(Error::validation(
@@ -46,17 +46,17 @@ pub(crate) async fn update_replicas(
             Err(Error::new(ErrorKind::LimitExceeded, what))
         }
         ReplicaUpdate::Create(_) => {
-            let region = find_region(node, name).await?;
+            let region = find_region(service, name).await?;
             let all = regions.others().map(|(region, _)| region).chain([&own]);
-            check_all_known(node, &region, all.collect()).await?;
-            match describe_table_in(node, &region, &table.name).await? {
-                None => Ok(regions.with_new(name, node.clock.wall_ms())),
+            check_all_known(service, &region, all.collect()).await?;
+            match describe_table_in(service, &region, &table.name).await? {
+                None => Ok(regions.with_new(name, service.clock.wall_ms())),
                 Some(_) => Err(exists(&table.name)),
             }
         }
         ReplicaUpdate::Delete(_) if is_there => {
             // A region that cannot be asked now refuses when it receives the list.
-            let there = describe_table_in(node, &find_region(node, name).await?, &table.name).await;
+            let there = describe_table_in(service, &find_region(service, name).await?, &table.name).await;
             if there.is_ok_and(|there| there.is_some_and(|there| there.deletion_protection)) {
                 return Err(Error::validation(format!(
                     "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first. \
@@ -76,12 +76,12 @@ pub(crate) async fn update_replicas(
 
 /// Describes a table in another region. `None` if no table has this name there.
 async fn describe_table_in(
-    node: &Inner,
+    service: &Service,
     region: &RegionRecord,
     table: &str,
 ) -> Result<Option<v1::TableDescription>> {
     let message = v1::DescribeTableRequest { table_name: table.to_owned() };
-    let links = &node.regions.links;
+    let links = &service.regions.links;
     match links.call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::describe_table).await {
         Ok(reply) => Ok(reply.answer.table),
         Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
@@ -93,9 +93,13 @@ async fn describe_table_in(
 ///
 /// # Errors
 /// `ValidationException` if `region` does not know one of them.
-async fn check_all_known(node: &Inner, region: &RegionRecord, others: Vec<&String>) -> Result<()> {
+async fn check_all_known(
+    service: &Service,
+    region: &RegionRecord,
+    others: Vec<&String>,
+) -> Result<()> {
     let message = v1::ListRegionsRequest {};
-    let links = &node.regions.links;
+    let links = &service.regions.links;
     let reply =
         links.call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::list_regions).await?;
     let answer: v1::ListRegionsResponse = reply.answer;

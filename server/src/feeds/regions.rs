@@ -12,7 +12,7 @@ use crate::catalog::operations::FORMAT_WITH_FEEDS;
 use crate::catalog::records::{TableRecord, record_key};
 use crate::catalog::regions::RegionRecord;
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::serve::Service;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const ENDPOINTS_MAX: usize = 64;
@@ -54,8 +54,11 @@ fn is_endpoint(endpoint: &str) -> bool {
 }
 
 /// Lists the regions that this cluster knows. Its own is among them once it knows another one.
-pub(crate) async fn region_records(node: &Inner, cx: &CallContext) -> Result<Vec<RegionRecord>> {
-    let items = node.service.records(cx).list("region", None, None).await?;
+pub(crate) async fn region_records(
+    service: &Service,
+    cx: &CallContext,
+) -> Result<Vec<RegionRecord>> {
+    let items = service.records(cx).list("region", None, None).await?;
     items.iter().map(RegionRecord::from_item).collect()
 }
 
@@ -63,10 +66,9 @@ pub(crate) async fn region_records(node: &Inner, cx: &CallContext) -> Result<Vec
 ///
 /// # Errors
 /// `ValidationException` if the region is unknown.
-pub(crate) async fn find_region(node: &Inner, name: &str) -> Result<RegionRecord> {
-    let found = node
-        .service
-        .records(&node.background_context(TIMEOUT))
+pub(crate) async fn find_region(service: &Service, name: &str) -> Result<RegionRecord> {
+    let found = service
+        .records(&service.background_context(TIMEOUT))
         .get(record_key("region", name))
         .await?;
     let found = found.map(|item| RegionRecord::from_item(&item)).transpose()?;
@@ -78,13 +80,13 @@ pub(crate) async fn find_region(node: &Inner, name: &str) -> Result<RegionRecord
 }
 
 /// Describes this cluster to other clusters.
-pub(crate) async fn own_region(node: &Inner, cx: &CallContext) -> Result<RegionRecord> {
-    let known = region_records(node, cx).await?.into_iter().find(|region| region.is_own);
-    let name = known.map_or_else(|| node.config.region.clone(), |region| region.name);
+pub(crate) async fn own_region(service: &Service, cx: &CallContext) -> Result<RegionRecord> {
+    let known = region_records(service, cx).await?.into_iter().find(|region| region.is_own);
+    let name = known.map_or_else(|| service.config.region.clone(), |region| region.name);
     check_name(&name)?;
-    let nodes = node.service.records(cx).nodes().await?;
+    let nodes = service.records(cx).nodes().await?;
     let endpoints = nodes.iter().take(ENDPOINTS_MAX).map(|it| format!("http://{}", it.address));
-    let cluster_id = node.peers.as_ref().and_then(|peers| peers.cluster_id());
+    let cluster_id = service.router.peers.as_ref().and_then(|peers| peers.cluster_id());
     let cluster_id = cluster_id.ok_or_else(|| {
         Error::new(
             ErrorKind::Unavailable,
@@ -96,7 +98,7 @@ pub(crate) async fn own_region(node: &Inner, cx: &CallContext) -> Result<RegionR
 
 /// Introduces this cluster and another one to each other.
 pub(crate) async fn add_region(
-    node: &Inner,
+    service: &Service,
     request: v1::AddRegionRequest,
     cx: &CallContext,
 ) -> Result<v1::AddRegionResponse> {
@@ -106,7 +108,7 @@ pub(crate) async fn add_region(
         let what = "Specify the other region's endpoints, for example http://10.1.0.1:7400";
         return Err(Error::validation(what));
     }
-    let own = own_region(node, cx).await?;
+    let own = own_region(service, cx).await?;
     if name == own.name {
         return Err(Error::validation(format!(
             "{name} is this cluster's own region. Give the name of the other cluster's region. If both have the \
@@ -114,7 +116,7 @@ pub(crate) async fn add_region(
         )));
     }
     let meet = v1::MeetRequest { region_name: name, from: Some(describe(&own)) };
-    let reply = node.regions.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
+    let reply = service.regions.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
     // Nothing was written here, and the other cluster can be introduced again.
     let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
     let answer: v1::MeetResponse = reply.answer;
@@ -124,13 +126,13 @@ pub(crate) async fn add_region(
     // The other nodes' own addresses may not be reachable from here, so the given endpoints stay first.
     endpoints.retain(|endpoint| !region.endpoints.contains(endpoint));
     region.endpoints.splice(0..0, endpoints);
-    store_region(node, &own, &region, cx).await?;
+    store_region(service, &own, &region, cx).await?;
     Ok(v1::AddRegionResponse { region: Some(describe(&region)) })
 }
 
 /// Handles the introduction of another cluster.
 pub(crate) async fn accept_region(
-    node: &Inner,
+    service: &Service,
     request: v1::MeetRequest,
     cx: &CallContext,
 ) -> Result<v1::MeetResponse> {
@@ -138,7 +140,7 @@ pub(crate) async fn accept_region(
         .from
         .ok_or_else(|| Error::validation("The other region sent no description of itself"))?;
     let from = record_of(from)?;
-    let own = own_region(node, cx).await?;
+    let own = own_region(service, cx).await?;
     if from.cluster_id == own.cluster_id {
         return Err(Error::validation("These endpoints belong to this cluster itself"));
     }
@@ -154,19 +156,19 @@ pub(crate) async fn accept_region(
             own.name, request.region_name
         )));
     }
-    store_region(node, &own, &from, cx).await?;
+    store_region(service, &own, &from, cx).await?;
     Ok(v1::MeetResponse { region: Some(describe(&own)) })
 }
 
 /// Stores another region in the catalog, and this cluster's own.
 async fn store_region(
-    node: &Inner,
+    service: &Service,
     own: &RegionRecord,
     region: &RegionRecord,
     cx: &CallContext,
 ) -> Result<()> {
-    node.catalog.check_format(FORMAT_WITH_FEEDS)?;
-    let known = region_records(node, cx).await?;
+    service.catalog.check_format(FORMAT_WITH_FEEDS)?;
+    let known = region_records(service, cx).await?;
     let known = known.iter().find(|known| known.name == region.name);
     if known.is_some_and(|known| known.cluster_id != region.cluster_id) {
         return Err(Error::new(
@@ -177,30 +179,30 @@ async fn store_region(
             ),
         ));
     }
-    node.service.records(cx).put(&own.to_item()).await?;
-    node.service.records(cx).put(&region.to_item()).await
+    service.records(cx).put(&own.to_item()).await?;
+    service.records(cx).put(&region.to_item()).await
 }
 
 pub(crate) async fn list_regions(
-    node: &Inner,
+    service: &Service,
     cx: &CallContext,
 ) -> Result<v1::ListRegionsResponse> {
-    let regions = region_records(node, cx).await?;
+    let regions = region_records(service, cx).await?;
     Ok(v1::ListRegionsResponse { regions: regions.iter().map(describe).collect() })
 }
 
 /// Disconnects another cluster.
 pub(crate) async fn remove_region(
-    node: &Inner,
+    service: &Service,
     request: v1::RemoveRegionRequest,
     cx: &CallContext,
 ) -> Result<v1::RemoveRegionResponse> {
-    let name = find_region(node, &request.region_name).await?.name;
+    let name = find_region(service, &request.region_name).await?.name;
     let is_in = |table: &&TableRecord| {
         let regions = table.settings.regions.as_ref();
         regions.is_some_and(|regions| regions.others().any(|(region, _)| *region == name))
     };
-    let tables = node.service.records(cx).tables().await?;
+    let tables = service.records(cx).tables().await?;
     let tables: Vec<&TableRecord> = tables.iter().filter(is_in).collect();
     if !tables.is_empty() && !request.is_lost {
         let names: Vec<&str> = tables.iter().take(10).map(|table| &table.name[..]).collect();
@@ -215,14 +217,14 @@ pub(crate) async fn remove_region(
     }
     for table in tables {
         let Some(regions) = &table.settings.regions else { continue };
-        let regions = regions.without_lost(&name, node.clock.wall_ms());
+        let regions = regions.without_lost(&name, service.clock.wall_ms());
         let settings = table.settings.with_regions(regions);
         let new = TableRecord { settings, ..table.clone() };
-        if !node.service.records(cx).change(table, &new).await? {
+        if !service.records(cx).change(table, &new).await? {
             let what = format!("The table {} was changed at the same time: try again", table.name);
             return Err(Error::new(ErrorKind::ResourceInUse, what));
         }
     }
-    node.service.records(cx).delete(record_key("region", &name)).await?;
+    service.records(cx).delete(record_key("region", &name)).await?;
     Ok(v1::RemoveRegionResponse {})
 }

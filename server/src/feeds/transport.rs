@@ -17,15 +17,15 @@ use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec
 use super::{links::RemoteNode, regions::find_region};
 use crate::catalog::indexes::entries_of;
 use crate::context::Freshness;
-use crate::node::Inner;
 use crate::routing::Attempt;
+use crate::serve::Service;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The transport of a node's feeds.
 pub(crate) struct FeedRoutes {
-    pub(crate) node: Arc<Inner>,
+    pub(crate) service: Arc<Service>,
 }
 
 impl FeedTransport for FeedRoutes {
@@ -46,7 +46,7 @@ impl FeedTransport for FeedRoutes {
         read: ReadDelivery,
     ) -> BoxFuture<'a, Result<Option<Delivery>>> {
         Box::pin(async move {
-            let (service, cx) = (&self.node.service, self.node.background_context(READ_TIMEOUT));
+            let (service, cx) = (&self.service, self.service.background_context(READ_TIMEOUT));
             let attempt = service.read_here(replica, Freshness::Strong, &cx, || {
                 let read = read.clone();
                 service.pooled(&cx, move || Ok(read()?))
@@ -73,8 +73,8 @@ impl FeedTransport for FeedRoutes {
             let MergeItemsAnswer { source, taken, conflicts } = match to {
                 Follower::Region(_) => self.merge_remote(target, request).await?,
                 Follower::Index(_) => {
-                    let cx = self.node.background_context(ANSWER_TIMEOUT);
-                    self.node.service.merge_items(&request, &cx).await?
+                    let cx = self.service.background_context(ANSWER_TIMEOUT);
+                    self.service.merge_items(&request, &cx).await?
                 }
             };
             Ok(Merged { source, taken: taken as usize, conflicts })
@@ -85,9 +85,9 @@ impl FeedTransport for FeedRoutes {
 impl FeedRoutes {
     async fn index_targets(&self, from: &PartitionSpec, index: &str) -> Result<Vec<Target>> {
         let name = entries_of(&from.table_name, index);
-        self.node.catalog.tables.remove(&name);
-        let cx = self.node.background_context(READ_TIMEOUT);
-        let table = self.node.service.table(&name, &cx).await?;
+        self.service.catalog.tables.remove(&name);
+        let cx = self.service.background_context(READ_TIMEOUT);
+        let table = self.service.table(&name, &cx).await?;
         let targets = table.partitions().iter().map(|partition| Target {
             group: partition.group.0,
             hashes: partition.first_hash..=partition.last_hash,
@@ -125,7 +125,7 @@ impl FeedRoutes {
             source_partition: merge.from.group,
             source: merge.source,
             versions: versions.collect(),
-            wall_ms: self.node.clock.wall_ms(),
+            wall_ms: self.service.clock.wall_ms(),
         }
     }
 }
@@ -133,9 +133,9 @@ impl FeedRoutes {
 #[cfg(feature = "grpc")]
 impl FeedRoutes {
     async fn remote_targets(&self, spec: &PartitionSpec, region: &str) -> Result<Vec<Target>> {
-        let region = find_region(&self.node, region).await?;
+        let region = find_region(&self.service, region).await?;
         let message = v1::DescribeRoutesRequest { table_name: spec.table_name.clone() };
-        let links = &self.node.regions.links;
+        let links = &self.service.regions.links;
         let reply = links
             .call(&region.endpoints, ANSWER_TIMEOUT, message, RemoteNode::describe_routes)
             .await?;
@@ -164,7 +164,7 @@ impl FeedRoutes {
         request: MergeItems,
     ) -> Result<MergeItemsAnswer> {
         let message = v1::MergeItemsRequest::from(request);
-        let links = &self.node.regions.links;
+        let links = &self.service.regions.links;
         let reply =
             links.call(&target.endpoints, ANSWER_TIMEOUT, message, RemoteNode::merge_items).await?;
         if target.endpoints.first() != Some(&reply.endpoint) {

@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 
 use crate::admin::{AdminSource, run};
 use crate::node::Inner;
-use crate::status::cluster::gather;
+use crate::node::gauges::gather;
 
 struct Source(Arc<Inner>);
 

@@ -25,10 +25,8 @@ use crate::admission::Limit;
 use crate::context::CallContext;
 use crate::feeds::regions::{add_region, list_regions, remove_region};
 use crate::node::Inner;
-use crate::status::cluster::endpoint_of;
 use crate::status::cluster::{describe_cluster, describe_routes};
 use crate::verify::VERIFY_TIME_MAX;
-use crate::verify::verify_partition;
 
 mod pages;
 
@@ -125,7 +123,7 @@ impl ClientService {
 
     /// Adds the endpoint of the node that served the request, so that the client uses it the next time.
     fn add_route(&self, cx: &CallContext, metadata: &mut MetadataMap) {
-        let endpoint = cx.served_by().and_then(|node| endpoint_of(&self.node, node));
+        let endpoint = cx.served_by().and_then(|node| self.node.membership.endpoint_of(node));
         if let Some(endpoint) = endpoint.and_then(|endpoint| endpoint.parse().ok()) {
             metadata.insert(FORWARDED_TO, endpoint);
         }
@@ -296,7 +294,7 @@ macro_rules! unary {
                 request: tonic::Request<v1::DescribeRoutesRequest>,
             ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
                 let routes = async |message: v1::DescribeRoutesRequest, cx: &CallContext| {
-                    describe_routes(&self.node, &message.table_name, cx).await
+                    describe_routes(&self.node.service, &self.node.membership, &message.table_name, cx).await
                 };
                 self.answer_other(request, routes).await
             }
@@ -305,7 +303,7 @@ macro_rules! unary {
                 &self,
                 request: tonic::Request<v1::AddRegionRequest>,
             ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                let add = async |message, cx: &CallContext| add_region(&self.node, message, cx).await;
+                let add = async |message, cx: &CallContext| add_region(&self.node.service, message, cx).await;
                 self.answer_other(request, add).await
             }
 
@@ -314,7 +312,7 @@ macro_rules! unary {
                 request: tonic::Request<v1::RemoveRegionRequest>,
             ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
                 let remove =
-                    async |message, cx: &CallContext| remove_region(&self.node, message, cx).await;
+                    async |message, cx: &CallContext| remove_region(&self.node.service, message, cx).await;
                 self.answer_other(request, remove).await
             }
 
@@ -322,7 +320,7 @@ macro_rules! unary {
                 &self,
                 request: tonic::Request<v1::ListRegionsRequest>,
             ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-                self.answer_other(request, async |_, cx: &CallContext| list_regions(&self.node, cx).await).await
+                self.answer_other(request, async |_, cx: &CallContext| list_regions(&self.node.service, cx).await).await
             }
 
             async fn describe_cluster(
@@ -333,7 +331,7 @@ macro_rules! unary {
                     let Ok(_permit) = self.descriptions.try_acquire() else {
                         return Err(Limit::ClusterDescriptions.refuse(&self.node.metrics));
                     };
-                    Ok(describe_cluster(&self.node, cx).await)
+                    Ok(describe_cluster(&self.node.service, &self.node.membership, &self.node.status, cx).await)
                 };
                 self.answer_other(request, cluster).await
             }
@@ -343,9 +341,9 @@ macro_rules! unary {
                 request: tonic::Request<v1::VerifyPartitionRequest>,
             ) -> Result<Response<v1::VerifyPartitionResponse>, Status> {
                 let time = time(request.metadata()).unwrap_or(VERIFY_TIME_MAX);
-                let cx = self.node.background_context(time.min(VERIFY_TIME_MAX));
+                let cx = self.node.service.background_context(time.min(VERIFY_TIME_MAX));
                 let verify = async |message: v1::VerifyPartitionRequest, cx: &CallContext| {
-                    verify_partition(&self.node, GroupId(message.group), cx).await
+                    self.node.verify.verify_partition(GroupId(message.group), cx).await
                 };
                 self.answer_other_within(request, cx, verify).await
             }

@@ -185,7 +185,7 @@ async fn open(node: &Arc<Inner>, parts: Parts, body: Bytes) -> Result<(Parts, By
     let is_quick = body.len() <= QUICK_MAX || node.config.access_keys.is_empty();
     let node = node.clone();
     let open = move || {
-        let now_ms = node.clock.wall_ms();
+        let now_ms = node.service.clock.wall_ms();
         let body = signature::open(&node.config.access_keys, &parts, body, now_ms)?;
         Ok((parts, body))
     };

@@ -48,26 +48,26 @@ impl MessageReceiver {
         if node.state.has_failed() || peers.incarnation(*from) != Some(self.incarnation) {
             return false;
         }
-        let now_ns = node.clock.monotonic_ns();
+        let now_ns = node.service.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();
         if is_due {
             // Before the messages: a replica that becomes a leader through them needs the cluster's time.
-            node.time.hear(*from, batch.wall_ms);
+            node.service.time.hear(*from, batch.wall_ms);
         }
-        node.liveness.record_contact(*from, now_ns);
+        node.service.router.liveness.record_contact(*from, now_ns);
         peers.full.update(*from, full(&batch));
         for message in batch.messages {
             take(node, *from, message);
         }
         // After all messages, so that each host processes them in one turn.
-        node.replicas.ring_hosts();
+        node.resources.replicas.ring_hosts();
         // Hosts count silence in ticks, so it is enough to wake them once per tick.
         if is_due {
             self.pinged_ns = now_ns;
-            node.replicas.send_to_hosts(|| Event::Ping(*from));
+            node.resources.replicas.send_to_hosts(|| Event::Ping(*from));
         }
         // If the hosts cannot keep up, read no more. The messages then wait at the sender, which has a bounded queue.
-        while node.replicas.is_flooded() && !node.state.is_stopping() {
+        while node.resources.replicas.is_flooded() && !node.state.is_stopping() {
             tokio::time::sleep(FLOODED_PAUSE).await;
         }
         true
@@ -128,7 +128,7 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
 /// Passes a message to the host of its group, if its sender has the replica that it names.
 fn take(node: &Inner, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
-    let Some(replica) = node.replicas.get(message.group) else { return };
+    let Some(replica) = node.resources.replicas.get(message.group) else { return };
     let is_theirs = |member: &Member| (member.replica, member.node) == (message.from.0, from.0);
     if replica.spec.members.iter().any(is_theirs) {
         replica.host.leave(Event::Message(message));

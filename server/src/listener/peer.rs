@@ -24,15 +24,12 @@ use crate::catalog::records::CATALOG_GROUP;
 use crate::catalog::replicas::apply_settings;
 use crate::context::CallContext;
 use crate::context::Target;
-use crate::membership::joining::add_node;
 use crate::metrics::Outcome;
 use crate::node::Inner;
 use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
-use crate::status::statuses_here;
 use crate::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
-use crate::verify::{checksum_here, record_comparison, verify_here};
 use crate::wire::{from_replica_spec, from_table_settings};
 
 /// How long creating or removing some replicas, or adding a node, may take.
@@ -156,10 +153,10 @@ impl Peer for PeerService {
             if partition.group == CATALOG_GROUP || partition.group.0 >> 32 != u64::from(table.id) {
                 return Err(Status::invalid_argument("the partition does not belong to the table"));
             }
-            let spec = self.node.lifecycle.spec(&table, &partition);
+            let spec = self.node.service.lifecycle.spec(&table, &partition);
             specs.push(spec.map_err(Status::failed_precondition)?);
         }
-        let made = self.node.lifecycle.create_replicas(specs, true);
+        let made = self.node.service.lifecycle.create_replicas(specs, true);
         let made = tokio::time::timeout(REPLICA_TIMEOUT, made).await;
         made.map_err(|_| Status::deadline_exceeded("the replicas were not created in time"))?
             .map_err(Status::failed_precondition)?;
@@ -178,7 +175,7 @@ impl Peer for PeerService {
             return Err(Status::invalid_argument("the catalog has no settings"));
         }
         let groups =
-            apply_settings(&self.node, &request.groups, &settings, CONFIGURE_TIMEOUT).await;
+            apply_settings(&self.node.service, &request.groups, &settings, CONFIGURE_TIMEOUT).await;
         Ok(Response::new(wire::ConfigureResponse { groups }))
     }
 
@@ -193,14 +190,20 @@ impl Peer for PeerService {
             if group == CATALOG_GROUP {
                 return Err(Status::invalid_argument("the catalog cannot be removed"));
             }
-            if self.node.replicas.get(group).is_some_and(|it| it.spec.replica != name.replica_id) {
+            if self
+                .node
+                .resources
+                .replicas
+                .get(group)
+                .is_some_and(|it| it.spec.replica != name.replica_id)
+            {
                 return Err(Status::failed_precondition(
                     "this node has another replica of the partition",
                 ));
             }
         }
         let groups = named.iter().map(|name| GroupId(name.group)).collect();
-        let removed = self.node.lifecycle.remove_replicas(groups);
+        let removed = self.node.service.lifecycle.remove_replicas(groups);
         let removed = tokio::time::timeout(REPLICA_TIMEOUT, removed).await;
         removed
             .map_err(|_| Status::deadline_exceeded("the replicas were not removed in time"))?
@@ -212,8 +215,8 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::JoinRequest>,
     ) -> Result<Response<wire::JoinResponse>, Status> {
-        let cx = self.node.background_context(REPLICA_TIMEOUT);
-        let joined = add_node(&self.node, request.into_inner(), &cx).await;
+        let cx = self.node.service.background_context(REPLICA_TIMEOUT);
+        let joined = self.node.membership.add_node(request.into_inner(), &cx).await;
         joined.map(Response::new).map_err(|error| {
             stator_proto::status::to_status(
                 &error,
@@ -231,7 +234,7 @@ impl Peer for PeerService {
             return Err(Status::unavailable("this node is stopping"));
         }
         let wanted = request.into_inner().groups;
-        let groups = statuses_here(&self.node, &wanted).await;
+        let groups = self.node.status.statuses_here(&wanted).await;
         Ok(Response::new(wire::ReplicaStatusResponse {
             node_id: self.node.id().0,
             groups,
@@ -245,8 +248,11 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::ComparePartitionResponse>, Status> {
         let wire::ComparePartitionRequest { group, deadline_ms } = request.into_inner();
         let time = Duration::from_millis(deadline_ms.into()).min(VERIFY_TIME_MAX);
-        let compared =
-            verify_here(&self.node, GroupId(group), &self.node.background_context(time)).await;
+        let compared = self
+            .node
+            .verify
+            .verify_here(GroupId(group), &self.node.service.background_context(time))
+            .await;
         Ok(Response::new(wire::ComparePartitionResponse { compared }))
     }
 
@@ -254,7 +260,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::SumReplicaRequest>,
     ) -> Result<Response<wire::SumReplicaResponse>, Status> {
-        let summed = checksum_here(&self.node, &request.into_inner()).await;
+        let summed = self.node.verify.checksum_here(&request.into_inner()).await;
         Ok(Response::new(sum_to_wire(summed)))
     }
 
@@ -264,9 +270,9 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::TellComparisonResponse>, Status> {
         let wire::TellComparisonRequest { group, compared_at, differs, suspects } =
             request.into_inner();
-        if let Some(replica) = self.node.replicas.get(GroupId(group)) {
+        if let Some(replica) = self.node.resources.replicas.get(GroupId(group)) {
             let comparison = Comparison { index: compared_at, differs, suspects };
-            record_comparison(&self.node, &replica, comparison);
+            self.node.verify.record_comparison(&replica, comparison);
         }
         Ok(Response::new(wire::TellComparisonResponse {}))
     }
@@ -275,9 +281,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<Streaming<wire::SnapshotFrame>>,
     ) -> Result<Response<wire::SnapshotReceipt>, Status> {
-        crate::snapshots::receive::receive(&self.node, request.into_inner())
-            .await
-            .map(Response::new)
+        self.node.snapshots.receive(request.into_inner()).await.map(Response::new)
     }
 }
 
@@ -323,7 +327,7 @@ impl PeerService {
             return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
         };
         let group = GroupId(target.group);
-        let Some(replica) = self.node.replicas.get(group) else {
+        let Some(replica) = self.node.resources.replicas.get(group) else {
             return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
         };
         if replica.spec.generation != target.generation {

@@ -17,7 +17,9 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::MeetRequest>,
     ) -> Result<Response<v1::MeetResponse>, Status> {
-        let meet = async |message, cx: &CallContext| accept_region(self.node(), message, cx).await;
+        let meet = async |message, cx: &CallContext| {
+            accept_region(&self.node().service, message, cx).await
+        };
         self.answer_other(request, meet).await
     }
 
@@ -25,7 +27,9 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::ShareTableRequest>,
     ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        let share = async |message, cx: &CallContext| share_table(self.node(), message, cx).await;
+        let share = async |message, cx: &CallContext| {
+            share_table(&self.node().service, &self.node().tables, message, cx).await
+        };
         self.answer_other(request, share).await
     }
 

@@ -7,9 +7,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_consensus::NodeId;
 
+use crate::clock::Clock;
 use crate::clock::cluster::ClockReport;
+use crate::clock::cluster::ClusterClock;
 use crate::clock::steady::Steady;
-use crate::node::Inner;
+use crate::dir::DataDir;
+use crate::membership::liveness::NodeLiveness;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
 use crate::runtime::run_blocking;
 
 /// How often to compare the clocks.
@@ -19,40 +24,52 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// A clock is reported after it was wrong in this many comparisons, because a node that was paused briefly sends old times.
 const WRONG_FOR: u32 = 3;
 
-/// Runs until it is cancelled.
-pub(crate) async fn run(node: Arc<Inner>) {
-    let mut watched = Watched::default();
-    let mut stored = Steady::default();
-    loop {
-        tokio::time::sleep(COMPARE_EVERY).await;
-        read_outdated(&node).await;
-        let report = node.time.compare();
-        let own_ms = report.ahead_ms.get(&node.own).copied().unwrap_or_default();
-        node.metrics.clock(own_ms, report.is_agreed);
-        for warning in watched.warnings(&report) {
-            tracing::warn!("{warning}");
-        }
-        let steady = node.time.steady();
-        if let Some(dir) = &node.dir
-            && !steady.is_close_to(&stored)
-        {
-            let (path, latest) = (dir.path().to_owned(), steady.clone());
-            if let Ok(Err(error)) = run_blocking(move || latest.store(&path)).await {
-                tracing::debug!(%error, "cannot store the cluster's time");
-            }
-            stored = steady;
-        }
-    }
+/// Compares the clocks of the nodes.
+pub(crate) struct ClockWatch {
+    pub(crate) own: NodeId,
+    pub(crate) time: Arc<ClusterClock>,
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) liveness: Arc<NodeLiveness>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) dir: Option<Arc<DataDir>>,
 }
 
-/// Reads the clocks of connected nodes that do not send them with their messages.
-async fn read_outdated(node: &Inner) {
-    let Some(peers) = &node.peers else { return };
-    let outdated = peers.nodes().into_iter();
-    let now_ns = node.clock.monotonic_ns();
-    let is_unreachable = |it| node.liveness.is_unreachable(it, now_ns);
-    let outdated = outdated.filter(|it| node.time.is_outdated(*it) && !is_unreachable(*it));
-    join_all(outdated.map(|it| peers.read_clock(it, READ_TIMEOUT))).await;
+impl ClockWatch {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(self) {
+        let mut watched = Watched::default();
+        let mut stored = Steady::default();
+        loop {
+            tokio::time::sleep(COMPARE_EVERY).await;
+            self.read_outdated().await;
+            let report = self.time.compare();
+            let own_ms = report.ahead_ms.get(&self.own).copied().unwrap_or_default();
+            self.metrics.clock(own_ms, report.is_agreed);
+            for warning in watched.warnings(&report) {
+                tracing::warn!("{warning}");
+            }
+            let steady = self.time.steady();
+            if let Some(dir) = &self.dir
+                && !steady.is_close_to(&stored)
+            {
+                let (path, latest) = (dir.path().to_owned(), steady.clone());
+                if let Ok(Err(error)) = run_blocking(move || latest.store(&path)).await {
+                    tracing::debug!(%error, "cannot store the cluster's time");
+                }
+                stored = steady;
+            }
+        }
+    }
+
+    /// Reads the clocks of connected nodes that do not send them with their messages.
+    async fn read_outdated(&self) {
+        let Some(peers) = &self.peers else { return };
+        let outdated = peers.nodes().into_iter();
+        let now_ns = self.time.monotonic_ns();
+        let is_unreachable = |it| self.liveness.is_unreachable(it, now_ns);
+        let outdated = outdated.filter(|it| self.time.is_outdated(*it) && !is_unreachable(*it));
+        join_all(outdated.map(|it| peers.read_clock(it, READ_TIMEOUT))).await;
+    }
 }
 
 /// The clock faults found, each with its number of consecutive comparisons.

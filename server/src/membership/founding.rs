@@ -14,13 +14,12 @@ use stator_machine::random;
 use stator_model::{AttributeValue, Error, Item, Number, Result};
 use tokio::time::Instant;
 
+use super::Membership;
 use crate::catalog::format;
 use crate::catalog::records::{CATALOG_GROUP, record_key};
 use crate::context::CallContext;
 use crate::dir::{DirError, Lengths};
-use crate::node::Inner;
 use crate::peers::Peers;
-use crate::status::replica_statuses;
 
 /// How often to check whether all founders are connected, and how often to log which are missing.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -28,159 +27,182 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the first founder waits for the replicas of the others: no longer than an election without it.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether this node is a founder that must connect to the others before it creates its replica of the catalog.
-pub(crate) fn must_meet(node: &Inner) -> bool {
-    let is_member = node.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
-    let is_here =
-        node.replicas.get(CATALOG_GROUP).is_some() || node.replicas.has_failed(CATALOG_GROUP);
-    holds_catalog(node) && node.peers.is_some() && !is_member && !is_here
-}
-
-/// Creates this node's replica of the catalog, if it should have one. The replica can vote from then on.
-///
-/// # Errors
-/// Why the node cannot continue.
-pub(crate) async fn create_catalog(node: &Inner) -> std::result::Result<(), String> {
-    if let Some(peers) = &node.peers {
-        peers.fix_founders();
+impl Membership {
+    /// Whether this node is a founder that must connect to the others before it creates its replica of the catalog.
+    pub(crate) fn must_meet(&self) -> bool {
+        let is_member = self.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
+        let is_here = self.service.replicas.get(CATALOG_GROUP).is_some()
+            || self.service.replicas.has_failed(CATALOG_GROUP);
+        self.holds_catalog() && self.peers.is_some() && !is_member && !is_here
     }
-    if !holds_catalog(node) || node.replicas.has_failed(CATALOG_GROUP) {
-        return Ok(());
-    }
-    // If the replica exists, only the catalog knows the cluster's election and lease durations.
-    let lengths = lengths(node).filter(|_| must_meet(node));
-    store_identities(node, lengths).map_err(|error| error.to_string())?;
-    let catalog = node.catalog.table.clone();
-    node.lifecycle.create_replica(&catalog.record, &catalog.partitions()[0], true).await
-}
 
-/// Stores what the next start needs: the data directories of the catalog's nodes, and the lengths of elections and leases if they are given.
-pub(super) fn store_identities(
-    node: &Inner,
-    lengths: Option<Lengths>,
-) -> std::result::Result<(), DirError> {
-    let (Some(dir), Some(peers)) = (&node.dir, &node.peers) else { return Ok(()) };
-    dir.remember(|identity| {
-        identity.lengths = lengths.or(identity.lengths);
-        for member in &mut identity.catalog {
-            member.incarnation = peers.incarnation(NodeId(member.node_id)).or(member.incarnation);
+    /// Creates this node's replica of the catalog, if it should have one. The replica can vote from then on.
+    ///
+    /// # Errors
+    /// Why the node cannot continue.
+    pub(crate) async fn create_catalog(&self) -> std::result::Result<(), String> {
+        if let Some(peers) = &self.peers {
+            peers.fix_founders();
         }
-    })
-}
-
-fn holds_catalog(node: &Inner) -> bool {
-    node.catalog.nodes().any(|holder| holder == node.own)
-}
-
-/// Creates this node's replica of the catalog once the other founders have accepted this node.
-///
-/// # Errors
-/// Why the node cannot continue.
-pub(super) async fn create_catalog_with_founders(node: &Inner) -> std::result::Result<(), String> {
-    if let Some(peers) = node.peers.as_ref().filter(|_| must_meet(node)) {
-        wait_for_founders(node, peers).await?;
-        if node.catalog.nodes().next() == Some(node.own) {
-            // It starts an election at once, and only existing replicas can vote.
-            let _ = tokio::time::timeout(OTHERS_TIMEOUT, wait_for_replicas(node)).await;
-        }
-        create_catalog(node).await?;
-    }
-    Ok(())
-}
-
-/// Waits until all other founders with a replica of the catalog have accepted this node.
-async fn wait_for_founders(node: &Inner, peers: &Peers) -> std::result::Result<(), String> {
-    let mut logged = Instant::now();
-    loop {
-        if peers.is_id_taken() {
-            return Err(super::rounds::known_by_another_directory(node));
-        }
-        let missing = missing(node, peers);
-        if missing.is_empty() {
+        if !self.holds_catalog() || self.service.replicas.has_failed(CATALOG_GROUP) {
             return Ok(());
         }
-        if logged.elapsed() >= LOG_INTERVAL {
-            logged = Instant::now();
-            tracing::info!(?missing, "waiting for the other founders before the cluster starts");
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // If the replica exists, only the catalog knows the cluster's election and lease durations.
+        let lengths = self.lengths().filter(|_| self.must_meet());
+        self.store_identities(lengths).map_err(|error| error.to_string())?;
+        let catalog = self.catalog.table.clone();
+        self.service.lifecycle.create_replica(&catalog.record, &catalog.partitions()[0], true).await
     }
-}
 
-/// Waits until the other founders have created their replicas of the catalog.
-async fn wait_for_replicas(node: &Inner) {
-    for other in node.catalog.nodes().filter(|other| *other != node.own) {
-        let has_replica = async || {
-            let statuses = replica_statuses(node, other, &[CATALOG_GROUP.0], OTHERS_TIMEOUT).await;
-            statuses.is_ok_and(|statuses| !statuses.is_empty())
-        };
-        while !has_replica().await {
+    /// Stores what the next start needs: the data directories of the catalog's nodes, and the lengths of elections and leases if they are given.
+    pub(super) fn store_identities(
+        &self,
+        lengths: Option<Lengths>,
+    ) -> std::result::Result<(), DirError> {
+        let (Some(dir), Some(peers)) = (&self.dir, &self.peers) else { return Ok(()) };
+        dir.remember(|identity| {
+            identity.lengths = lengths.or(identity.lengths);
+            for member in &mut identity.catalog {
+                member.incarnation =
+                    peers.incarnation(NodeId(member.node_id)).or(member.incarnation);
+            }
+        })
+    }
+
+    fn holds_catalog(&self) -> bool {
+        self.catalog.nodes().any(|holder| holder == self.record.id)
+    }
+
+    /// Creates this node's replica of the catalog once the other founders have accepted this node.
+    ///
+    /// # Errors
+    /// Why the node cannot continue.
+    pub(super) async fn create_catalog_with_founders(&self) -> std::result::Result<(), String> {
+        if let Some(peers) = self.peers.as_ref().filter(|_| self.must_meet()) {
+            self.wait_for_founders(peers).await?;
+            if self.catalog.nodes().next() == Some(self.record.id) {
+                // It starts an election at once, and only existing replicas can vote.
+                let _ = tokio::time::timeout(OTHERS_TIMEOUT, self.wait_for_replicas()).await;
+            }
+            self.create_catalog().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all other founders with a replica of the catalog have accepted this node.
+    async fn wait_for_founders(&self, peers: &Peers) -> std::result::Result<(), String> {
+        let mut logged = Instant::now();
+        loop {
+            if peers.is_id_taken() {
+                return Err(self.known_by_another_directory());
+            }
+            let missing = self.missing(peers);
+            if missing.is_empty() {
+                return Ok(());
+            }
+            if logged.elapsed() >= LOG_INTERVAL {
+                logged = Instant::now();
+                tracing::info!(
+                    ?missing,
+                    "waiting for the other founders before the cluster starts"
+                );
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-}
 
-/// Describes the founders for which this one waits.
-pub(crate) fn missing_founders(node: &Inner) -> Option<String> {
-    let peers = node.peers.as_ref().filter(|_| must_meet(node))?;
-    let missing = missing(node, peers).join(", ");
-    Some(format!("the cluster starts when all founders are connected: waiting for {missing}"))
-}
-
-/// The addresses of the founders with a replica of the catalog that have not accepted this node yet.
-fn missing(node: &Inner, peers: &Peers) -> Vec<String> {
-    node.catalog
-        .nodes()
-        .filter(|other| *other != node.own && !peers.is_connected(*other))
-        .map(|other| peers.address(other).unwrap_or_else(|| other.to_string()))
-        .collect()
-}
-
-/// Reads the cluster's record from the catalog, or creates it, and checks that this node fits.
-pub(super) async fn agree_on_cluster(node: &Inner, cx: &CallContext) -> Result<()> {
-    if node.state.has_joined() {
-        return Ok(());
-    }
-    let key = record_key("cluster", "cluster");
-    let mut record = node.service.records(cx).get(key.clone()).await?;
-    if record.is_none() {
-        let mut new = key.clone();
-        new.insert(
-            "cluster_id".into(),
-            format!("{:016x}", random() ^ node.record.incarnation).into(),
-        );
-        new.insert("format_version".into(), AttributeValue::N(Number::from(format::FIRST)));
-        new.extend(as_attributes(Lengths::of(&node.config.consensus()).named()));
-        // Founders that have not started yet have their ids, too.
-        let founders = node.config.initial_nodes.len().max(node.catalog.founders());
-        new.insert("founders".into(), AttributeValue::N(Number::from(founders as u64)));
-        if !node.config.initial_nodes.is_empty() {
-            let list = node.config.initial_nodes.iter().map(|node| node.as_str().into());
-            new.insert("initial_nodes".into(), AttributeValue::L(list.collect()));
+    /// Waits until the other founders have created their replicas of the catalog.
+    async fn wait_for_replicas(&self) {
+        for other in self.catalog.nodes().filter(|other| *other != self.record.id) {
+            let has_replica = async || {
+                let statuses =
+                    self.status.replica_statuses(other, &[CATALOG_GROUP.0], OTHERS_TIMEOUT).await;
+                statuses.is_ok_and(|statuses| !statuses.is_empty())
+            };
+            while !has_replica().await {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
         }
-        node.service.records(cx).create(&new).await?;
-        record = node.service.records(cx).get(key).await?;
     }
-    let record = record.unwrap_or_default();
-    format::check(node, &record)?;
-    let why = other_founders(&record, &node.config.initial_nodes);
-    let why = why.or_else(|| other_length(node, &record));
-    if let Some(why) = why {
-        node.state.fail(&why);
-        return Err(Error::internal(why));
+
+    /// Describes the founders for which this one waits.
+    pub(crate) fn missing_founders(&self) -> Option<String> {
+        let peers = self.peers.as_ref().filter(|_| self.must_meet())?;
+        let missing = self.missing(peers).join(", ");
+        Some(format!("the cluster starts when all founders are connected: waiting for {missing}"))
     }
-    let id = record.get("cluster_id").and_then(AttributeValue::as_s);
-    let id = id.ok_or_else(|| Error::internal("the catalog has no cluster id"))?;
-    if let Some(dir) = &node.dir
-        && let Err(error) = dir.join(id, node.own.0)
-    {
-        node.state.fail(&error.to_string());
-        return Err(Error::internal(error.to_string()));
+
+    /// The addresses of the founders with a replica of the catalog that have not accepted this node yet.
+    fn missing(&self, peers: &Peers) -> Vec<String> {
+        self.catalog
+            .nodes()
+            .filter(|other| *other != self.record.id && !peers.is_connected(*other))
+            .map(|other| peers.address(other).unwrap_or_else(|| other.to_string()))
+            .collect()
     }
-    if let Some(peers) = &node.peers {
-        peers.set_cluster_id(id);
+
+    /// Reads the cluster's record from the catalog, or creates it, and checks that this node fits.
+    pub(super) async fn agree_on_cluster(&self, cx: &CallContext) -> Result<()> {
+        if self.state.has_joined() {
+            return Ok(());
+        }
+        let key = record_key("cluster", "cluster");
+        let mut record = self.service.records(cx).get(key.clone()).await?;
+        if record.is_none() {
+            let mut new = key.clone();
+            new.insert(
+                "cluster_id".into(),
+                format!("{:016x}", random() ^ self.record.incarnation).into(),
+            );
+            new.insert("format_version".into(), AttributeValue::N(Number::from(format::FIRST)));
+            new.extend(as_attributes(Lengths::of(&self.service.config.consensus()).named()));
+            // Founders that have not started yet have their ids, too.
+            let founders = self.service.config.initial_nodes.len().max(self.catalog.founders());
+            new.insert("founders".into(), AttributeValue::N(Number::from(founders as u64)));
+            if !self.service.config.initial_nodes.is_empty() {
+                let list =
+                    self.service.config.initial_nodes.iter().map(|node| node.as_str().into());
+                new.insert("initial_nodes".into(), AttributeValue::L(list.collect()));
+            }
+            self.service.records(cx).create(&new).await?;
+            record = self.service.records(cx).get(key).await?;
+        }
+        let record = record.unwrap_or_default();
+        format::check(&self.service, &self.state, &record)?;
+        let why = other_founders(&record, &self.service.config.initial_nodes);
+        let why = why.or_else(|| self.other_length(&record));
+        if let Some(why) = why {
+            self.state.fail(&why);
+            return Err(Error::internal(why));
+        }
+        let id = record.get("cluster_id").and_then(AttributeValue::as_s);
+        let id = id.ok_or_else(|| Error::internal("the catalog has no cluster id"))?;
+        if let Some(dir) = &self.dir
+            && let Err(error) = dir.join(id, self.record.id.0)
+        {
+            self.state.fail(&error.to_string());
+            return Err(Error::internal(error.to_string()));
+        }
+        if let Some(peers) = &self.peers {
+            peers.set_cluster_id(id);
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// The lengths of elections and leases. `None` for a single voter, whose lease does not depend on others.
+    pub(super) fn lengths(&self) -> Option<Lengths> {
+        (self.catalog.founders() > 1).then(|| Lengths::of(&self.service.config.consensus()))
+    }
+
+    /// Compares this node's election and lease durations to the cluster's. Returns how they differ.
+    fn other_length(&self, cluster: &Item) -> Option<String> {
+        let (own, agreed, dir) = (self.lengths()?, agreed_lengths(cluster)?, self.dir.as_ref()?);
+        // Store the cluster's lengths in any case: the next start is checked against them.
+        match dir.remember(|identity| identity.lengths = Some(agreed)) {
+            Ok(()) => own.refusal("this build", agreed, "the cluster"),
+            Err(error) => Some(error.to_string()),
+        }
+    }
 }
 
 /// Compares the list of founders with which this node was started to that of the cluster. Returns why they differ.
@@ -194,11 +216,6 @@ fn other_founders(cluster: &Item, initial_nodes: &[String]) -> Option<String> {
     })
 }
 
-/// The lengths of elections and leases. `None` for a single voter, whose lease does not depend on others.
-pub(super) fn lengths(node: &Inner) -> Option<Lengths> {
-    (node.catalog.founders() > 1).then(|| Lengths::of(&node.config.consensus()))
-}
-
 fn as_attributes<const N: usize>(lengths: [(&str, u64); N]) -> [(String, AttributeValue); N] {
     lengths.map(|(name, length)| (name.to_owned(), AttributeValue::N(Number::from(length))))
 }
@@ -207,16 +224,6 @@ fn as_attributes<const N: usize>(lengths: [(&str, u64); N]) -> [(String, Attribu
 fn agreed_lengths(cluster: &Item) -> Option<Lengths> {
     let length = |name| cluster.get(name)?.as_n()?.to_u64();
     Some(Lengths { election_us: length("election_us")?, lease_us: length("lease_us")? })
-}
-
-/// Compares this node's election and lease durations to the cluster's. Returns how they differ.
-fn other_length(node: &Inner, cluster: &Item) -> Option<String> {
-    let (own, agreed, dir) = (lengths(node)?, agreed_lengths(cluster)?, node.dir.as_ref()?);
-    // Store the cluster's lengths in any case: the next start is checked against them.
-    match dir.remember(|identity| identity.lengths = Some(agreed)) {
-        Ok(()) => own.refusal("this build", agreed, "the cluster"),
-        Err(error) => Some(error.to_string()),
-    }
 }
 
 #[cfg(test)]

@@ -9,14 +9,12 @@ use stator_consensus::NodeId;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
 
-use super::founding;
+use super::Membership;
 use crate::catalog::records::{NodeRecord, record_key};
 use crate::config::{is_address, is_name};
 use crate::context::CallContext;
 use crate::dir::Lengths;
-use crate::node::Inner;
 use crate::peers::grpc;
-use crate::status::cluster::address_of;
 
 /// How long one member may take to add a node. If the node asks again, it gets the same id.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,73 +79,75 @@ pub(crate) async fn ask_to_join(
     }
 }
 
-/// Adds a node to the cluster. A node that asks again gets the same id.
-///
-/// # Errors
-/// The request is invalid, the cluster is full, or the catalog does not answer.
-pub(crate) async fn add_node(
-    node: &Inner,
-    request: wire::JoinRequest,
-    cx: &CallContext,
-) -> Result<wire::JoinResponse> {
-    let cluster_id = node.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let cluster_id = cluster_id
-        .ok_or_else(|| crate::routing::unavailable("this node has not joined a cluster yet"))?;
-    // Check it first, because ids are never reused.
-    if let Some(why) = check_request(&request, founding::lengths(node)) {
-        return Err(Error::new(ErrorKind::Validation, why));
+impl Membership {
+    /// Adds a node to the cluster. A node that asks again gets the same id.
+    ///
+    /// # Errors
+    /// The request is invalid, the cluster is full, or the catalog does not answer.
+    pub(crate) async fn add_node(
+        &self,
+        request: wire::JoinRequest,
+        cx: &CallContext,
+    ) -> Result<wire::JoinResponse> {
+        let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
+        let cluster_id = cluster_id
+            .ok_or_else(|| crate::routing::unavailable("this node has not joined a cluster yet"))?;
+        // Check it first, because ids are never reused.
+        if let Some(why) = check_request(&request, self.lengths()) {
+            return Err(Error::new(ErrorKind::Validation, why));
+        }
+        let others = self.service.records(cx).nodes().await?;
+        let is_taken = |node: &&NodeRecord| {
+            node.address == request.address && node.incarnation != request.incarnation
+        };
+        if let Some(other) = others.iter().find(is_taken) {
+            return Err(Error::new(
+                ErrorKind::Validation,
+                format!(
+                    "the address {} belongs to node {}, which has another data directory: join with another address (advertise)",
+                    request.address, other.id
+                ),
+            ));
+        }
+        let is_new = others.iter().all(|node| node.incarnation != request.incarnation);
+        if is_new && others.len() >= NODES_MAX {
+            let what = format!("the cluster is full: it has {} nodes", others.len());
+            return Err(Error::new(ErrorKind::Validation, what));
+        }
+        let id = self.id_for(request.incarnation, cx).await?;
+        let record = NodeRecord {
+            id,
+            address: request.address,
+            zone: request.zone,
+            version: request.version,
+            incarnation: request.incarnation,
+        };
+        self.service.records(cx).put(&record.to_item()).await?;
+        let catalog_nodes = self.catalog.nodes().filter_map(|id| {
+            let address = self.address_of(id)?;
+            Some(wire::NodeAddress { node_id: id.0, address })
+        });
+        Ok(wire::JoinResponse { cluster_id, node_id: id.0, catalog_nodes: catalog_nodes.collect() })
     }
-    let others = node.service.records(cx).nodes().await?;
-    let is_taken = |node: &&NodeRecord| {
-        node.address == request.address && node.incarnation != request.incarnation
-    };
-    if let Some(other) = others.iter().find(is_taken) {
-        return Err(Error::new(
-            ErrorKind::Validation,
-            format!(
-                "the address {} belongs to node {}, which has another data directory: join with another address (advertise)",
-                request.address, other.id
-            ),
-        ));
-    }
-    let is_new = others.iter().all(|node| node.incarnation != request.incarnation);
-    if is_new && others.len() >= NODES_MAX {
-        let what = format!("the cluster is full: it has {} nodes", others.len());
-        return Err(Error::new(ErrorKind::Validation, what));
-    }
-    let id = id_for(node, request.incarnation, cx).await?;
-    let record = NodeRecord {
-        id,
-        address: request.address,
-        zone: request.zone,
-        version: request.version,
-        incarnation: request.incarnation,
-    };
-    node.service.records(cx).put(&record.to_item()).await?;
-    let catalog_nodes = node.catalog.nodes().filter_map(|id| {
-        let address = address_of(node, id)?;
-        Some(wire::NodeAddress { node_id: id.0, address })
-    });
-    Ok(wire::JoinResponse { cluster_id, node_id: id.0, catalog_nodes: catalog_nodes.collect() })
-}
 
-/// Returns the id for a node with this data directory, which is the same for each request and on each member.
-async fn id_for(node: &Inner, incarnation: u64, cx: &CallContext) -> Result<NodeId> {
-    let key = record_key("joined", &format!("{incarnation:016x}"));
-    let number_of = |item: &Item, name: &str| item.get(name)?.as_n()?.to_u64();
-    if node.service.records(cx).get(key.clone()).await?.is_none() {
-        let cluster = node.service.records(cx).get(record_key("cluster", "cluster")).await?;
-        let founders = cluster.and_then(|cluster| number_of(&cluster, "founders"));
-        let founders = founders.unwrap_or(node.catalog.founders() as u64);
-        let id = founders + node.service.records(cx).next_id("node").await?;
-        let mut joined = key.clone();
-        joined.insert("node".into(), AttributeValue::N(Number::from(id)));
-        node.service.records(cx).create(&joined).await?;
+    /// Returns the id for a node with this data directory, which is the same for each request and on each member.
+    async fn id_for(&self, incarnation: u64, cx: &CallContext) -> Result<NodeId> {
+        let key = record_key("joined", &format!("{incarnation:016x}"));
+        let number_of = |item: &Item, name: &str| item.get(name)?.as_n()?.to_u64();
+        if self.service.records(cx).get(key.clone()).await?.is_none() {
+            let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
+            let founders = cluster.and_then(|cluster| number_of(&cluster, "founders"));
+            let founders = founders.unwrap_or(self.catalog.founders() as u64);
+            let id = founders + self.service.records(cx).next_id("node").await?;
+            let mut joined = key.clone();
+            joined.insert("node".into(), AttributeValue::N(Number::from(id)));
+            self.service.records(cx).create(&joined).await?;
+        }
+        let joined = self.service.records(cx).get(key).await?;
+        let id = joined.and_then(|joined| number_of(&joined, "node"));
+        id.map(NodeId)
+            .ok_or_else(|| Error::internal("the catalog did not return the new node's number"))
     }
-    let joined = node.service.records(cx).get(key).await?;
-    let id = joined.and_then(|joined| number_of(&joined, "node"));
-    id.map(NodeId)
-        .ok_or_else(|| Error::internal("the catalog did not return the new node's number"))
 }
 
 #[cfg(test)]

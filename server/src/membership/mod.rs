@@ -9,3 +9,43 @@ pub(crate) mod identity;
 pub(crate) mod joining;
 pub(crate) mod liveness;
 pub(crate) mod rounds;
+
+use std::sync::Arc;
+
+use stator_consensus::NodeId;
+
+use crate::catalog::records::NodeRecord;
+use crate::catalog::state::Catalog;
+use crate::dir::DataDir;
+use crate::node::state::NodeState;
+use crate::peers::Peers;
+use crate::serve::Service;
+use crate::status::StatusReader;
+
+/// This node's membership in its cluster.
+pub(crate) struct Membership {
+    /// This node's record for the catalog.
+    pub(crate) record: NodeRecord,
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) dir: Option<Arc<DataDir>>,
+}
+
+impl Membership {
+    /// The URL of a node, if it is known.
+    pub(crate) fn endpoint_of(&self, id: NodeId) -> Option<String> {
+        self.address_of(id).map(|address| format!("http://{address}"))
+    }
+
+    /// The address of a node, if it is known.
+    pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
+        if id == self.record.id {
+            Some(self.record.address.clone())
+        } else {
+            self.peers.as_ref()?.address(id)
+        }
+    }
+}

@@ -30,6 +30,7 @@ use super::state::NodeState;
 use super::storage::Storage;
 use super::{Inner, Node};
 use crate::admission::{Admission, AdmissionContext};
+use crate::catalog::operations::TableOperations;
 use crate::catalog::records::NodeRecord;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
@@ -39,6 +40,7 @@ use crate::config::NodeConfig;
 use crate::dir::DataDir;
 use crate::faults::Faults;
 use crate::feeds::OtherRegions;
+use crate::membership::Membership;
 use crate::membership::identity::NodeIdentity;
 use crate::membership::liveness::NodeLiveness;
 use crate::metrics::Metrics;
@@ -48,6 +50,7 @@ use crate::routing::{Router, RoutingState};
 use crate::runtime::{TokioExecutor, run_blocking};
 use crate::serve::Service;
 use crate::snapshots::ReceivedSnapshots;
+use crate::status::StatusReader;
 use crate::telemetry::{RequestIds, SlowLog};
 use crate::upkeep::disk_pace::DiskPace;
 use crate::verify::Verify;
@@ -206,48 +209,74 @@ pub(super) fn assemble_node(
     let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
     let feeds = Arc::<FeedProgress>::default();
     let service = create_service(&storage, &replication, &catalog, &liveness, &feeds);
-    let OpenStorage { config, time, incarnation, metrics, stores, dir, .. } = storage;
+    let OpenStorage { config, incarnation, metrics, stores, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
     let own = identity.own;
-    let inner = Arc::new(Inner {
-        own,
-        record: NodeRecord {
-            id: own,
-            address,
-            zone: config.zone.clone().unwrap_or_default(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            incarnation,
-        },
-        dir,
-        state,
-        clock,
-        time,
-        engine: stores.engine,
-        log: stores.log,
-        replicas: resources.replicas.clone(),
-        lifecycle: service.lifecycle.clone(),
-        metrics,
-        request_ids: RequestIds::new(incarnation, random()),
-        slow_log: SlowLog::new(own.0, config.slow_request),
-        background_requests: AtomicU64::new(0),
-        peers,
+    let record = NodeRecord {
+        id: own,
+        address,
+        zone: config.zone.clone().unwrap_or_default(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        incarnation,
+    };
+    let disk_pace = Arc::new(DiskPace::new(stores.syncs));
+    let status = Arc::new(StatusReader {
+        peers: peers.clone(),
         liveness,
-        catalog,
         admission: service.admission.clone(),
         feeds,
-        verify: Verify::new(config.scrub_rate.bytes(), handles.views.clone()),
-        regions: service.regions.clone(),
-        loops: handles,
-        snapshots: ReceivedSnapshots::new(resources.snapshots.clone()),
-        disk_pace: DiskPace::new(stores.syncs),
-        disk_space: resources.disk_space.clone(),
-        old_engine: stores.old_engine,
-        damage_found: service.damage_found.clone(),
-        resources,
-        service,
-        config,
+        disk_pace,
+        lifecycle: service.lifecycle.clone(),
+        resources: resources.clone(),
     });
-    Node { inner, threads, flusher, tasks: Vec::new(), listening: None, admin: None, http: None }
+    let membership = Arc::new(Membership {
+        record,
+        state: state.clone(),
+        peers: peers.clone(),
+        catalog: catalog.clone(),
+        status: status.clone(),
+        service: service.clone(),
+        dir: dir.clone(),
+    });
+    let tables =
+        Arc::new(TableOperations { catalog, status: status.clone(), service: service.clone() });
+    let verify = Arc::new(Verify::new(
+        &handles,
+        state.clone(),
+        peers.clone(),
+        status.clone(),
+        service.clone(),
+        resources.clone(),
+        dir.clone(),
+    ));
+    let inner = Arc::new(Inner {
+        request_ids: RequestIds::new(incarnation, random()),
+        slow_log: SlowLog::new(own.0, config.slow_request),
+        admission: service.admission.clone(),
+        snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
+        loops: handles,
+        config,
+        state,
+        metrics,
+        peers,
+        service,
+        tables,
+        status,
+        membership,
+        verify,
+        resources,
+        dir,
+    });
+    Node {
+        inner,
+        threads,
+        flusher,
+        tasks: Vec::new(),
+        old_engine: stores.old_engine,
+        listening: None,
+        admin: None,
+        http: None,
+    }
 }
 
 /// Creates the service for items and streams, with its replica lifecycle, router and admission control.
@@ -307,6 +336,7 @@ fn create_service(
         admission,
         metrics: metrics.clone(),
         damage_found,
+        background_requests: AtomicU64::new(0),
     })
 }
 

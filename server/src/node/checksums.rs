@@ -24,7 +24,7 @@ impl Node {
     /// # Errors
     /// An error of the engine, or damaged data.
     pub async fn checksums(&self) -> stator_storage::Result<Vec<ReplicaChecksum>> {
-        let replicas = self.inner.replicas.all();
+        let replicas = self.inner.resources.replicas.all();
         let summed = run_on_storage(&self.inner.resources, move |resources| {
             let of_one = |replica: &Arc<stator_replicas::Replica>| {
                 let checksum = checksum(resources.engine.as_ref(), &replica.spec)?;

@@ -16,6 +16,8 @@
 
 mod assembly;
 mod checksums;
+#[cfg(feature = "server")]
+pub(crate) mod gauges;
 mod loops;
 mod metered_disk;
 mod open;
@@ -30,40 +32,28 @@ mod tasks;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use stator_consensus::NodeId;
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
-use stator_replicas::disk_space::DiskSpace;
-use stator_replicas::feeds::FeedProgress;
-use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::Resources;
 use stator_replicas::mailbox::Mailbox;
 use stator_replicas::wiring::LoopHandles;
-use stator_replicas::{Replicas, Resources};
-use stator_storage::engine::Engine;
-use stator_storage::log::Log;
-use tokio::sync::Notify;
 
 use crate::admission::{Admission, request_bytes};
-use crate::catalog::records::NodeRecord;
-use crate::catalog::state::Catalog;
-use crate::clock::Clock;
-use crate::clock::cluster::ClusterClock;
+use crate::catalog::operations::TableOperations;
 use crate::config::NodeConfig;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::dir::DataDir;
-use crate::feeds::OtherRegions;
-use crate::membership::founding;
-use crate::membership::liveness::NodeLiveness;
+use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::node::state::NodeState;
 use crate::peers::Peers;
 use crate::serve::Service;
 use crate::snapshots::ReceivedSnapshots;
+use crate::status::StatusReader;
 use crate::telemetry::{RequestIds, SlowLog};
-use crate::upkeep::disk_pace::DiskPace;
 use crate::verify::Verify;
 
 pub use self::checksums::ReplicaChecksum;
@@ -72,43 +62,23 @@ pub use self::sockets::Sockets;
 pub use self::start::StartError;
 pub use self::storage::{FileStorage, Storage};
 
-/// The parts of a node. Each part owns its state.
+/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the other parts that it needs.
 pub(crate) struct Inner {
     pub(crate) config: Arc<NodeConfig>,
-    /// This node's id.
-    pub(crate) own: NodeId,
-    /// This node's record for the catalog.
-    pub(crate) record: NodeRecord,
     pub(crate) state: Arc<NodeState>,
-    pub(crate) clock: Arc<dyn Clock>,
-    /// The time that the nodes agree on.
-    pub(crate) time: Arc<ClusterClock>,
-    pub(crate) engine: Arc<dyn Engine>,
-    pub(crate) log: Arc<Log>,
-    pub(crate) replicas: Arc<Replicas>,
-    pub(crate) loops: LoopHandles,
-    pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) request_ids: RequestIds,
     pub(crate) slow_log: SlowLog,
-    /// How many requests this node has made itself.
-    background_requests: AtomicU64,
     /// The other nodes. `None` for an embedded database.
     pub(crate) peers: Option<Arc<Peers>>,
-    pub(crate) liveness: Arc<NodeLiveness>,
-    pub(crate) catalog: Arc<Catalog>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) service: Arc<Service>,
-    pub(crate) feeds: Arc<FeedProgress>,
-    pub(crate) regions: Arc<OtherRegions>,
-    pub(crate) verify: Verify,
+    pub(crate) tables: Arc<TableOperations>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) verify: Arc<Verify>,
     pub(crate) snapshots: ReceivedSnapshots,
-    pub(crate) disk_pace: DiskPace,
-    pub(crate) disk_space: Arc<DiskSpace>,
-    /// Where the damaged engine was moved, if this start has begun a rebuild.
-    old_engine: Option<std::path::PathBuf>,
-    /// Notified when a read or a merge finds damaged data in the engine.
-    pub(crate) damage_found: Arc<Notify>,
+    pub(crate) loops: LoopHandles,
     pub(crate) resources: Arc<Resources>,
     pub(crate) dir: Option<Arc<DataDir>>,
 }
@@ -120,6 +90,8 @@ pub struct Node {
     /// Closing it ends the flusher.
     flusher: Mailbox<Infallible>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
+    /// Where the damaged engine was moved, if this start has begun a rebuild.
+    old_engine: Option<std::path::PathBuf>,
     listening: Option<std::net::SocketAddr>,
     admin: Option<std::net::SocketAddr>,
     http: Option<std::net::SocketAddr>,
@@ -127,32 +99,25 @@ pub struct Node {
 
 impl Inner {
     /// This node's id.
-    pub(crate) const fn id(&self) -> NodeId {
-        self.own
-    }
-
-    /// The context of a request that this node makes itself.
-    pub(crate) fn background_context(&self, timeout: Duration) -> CallContext {
-        let number = self.background_requests.fetch_add(1, Ordering::Relaxed);
-        self.context_for(format!("node-{}-{number}", self.own).into(), timeout)
+    pub(crate) fn id(&self) -> NodeId {
+        self.resources.own
     }
 
     /// The context of a client's request. Its deadline is limited.
     pub(crate) fn context(&self, request_id: Arc<str>, timeout: Option<Duration>) -> CallContext {
         let default = self.config.request_timeout;
         let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
-        self.context_for(request_id, timeout)
-    }
-
-    fn context_for(&self, request_id: Arc<str>, timeout: Duration) -> CallContext {
-        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
-        let now_ns = self.clock.monotonic_ns();
-        CallContext::new(request_id, now_ns, now_ns.saturating_add(timeout_ns))
+        self.service.context(request_id, timeout)
     }
 
     /// How many replicas on this node know no leader.
     pub(crate) fn leaderless(&self) -> usize {
-        self.replicas.all().iter().filter(|replica| replica.view.leader().is_none()).count()
+        self.resources
+            .replicas
+            .all()
+            .iter()
+            .filter(|replica| replica.view.leader().is_none())
+            .count()
     }
 
     /// Why this node is not ready to serve; empty if it is.
@@ -163,17 +128,17 @@ impl Inner {
         }
         if !self.state.has_joined() {
             reasons.push("the node has not connected to the catalog yet".to_owned());
-            reasons.extend(founding::missing_founders(self));
+            reasons.extend(self.membership.missing_founders());
             reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
         }
         let leaderless = self.leaderless();
         if leaderless > 0 {
             reasons.push(format!("{leaderless} partitions here have no leader"));
         }
-        if let Some(count) = self.lifecycle.replicas_without_data() {
+        if let Some(count) = self.service.lifecycle.replicas_without_data() {
             reasons.push(format!("rebuilding the engine: {count} replicas are missing their data"));
         }
-        for (group, why) in self.replicas.failures() {
+        for (group, why) in self.resources.replicas.failures() {
             reasons.push(format!("the replica of group {} has stopped: {why}", group.0));
         }
         reasons
@@ -216,7 +181,7 @@ impl Node {
     /// The node's id in its cluster.
     #[must_use]
     pub fn id(&self) -> u64 {
-        self.inner.own.0
+        self.inner.resources.own.0
     }
 
     /// The address for clients and other nodes, if the node listens.
@@ -240,7 +205,7 @@ impl Node {
     /// The path of the old engine, if the engine is being rebuilt from other nodes.
     #[must_use]
     pub fn former_engine(&self) -> Option<&std::path::Path> {
-        self.inner.old_engine.as_deref()
+        self.old_engine.as_deref()
     }
 
     /// Why the node is not ready to serve; empty if it is.

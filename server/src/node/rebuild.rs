@@ -3,16 +3,17 @@
 //! The operator orders this, or the engine has recorded that a file is damaged; see `docs/decisions/005`. The node asks the others whether they
 //! have its data, moves its engine aside, and starts an empty one. [`stator_replicas::lifecycle::rebuild`] then restores the replicas.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use stator_proto::v1;
+use stator_replicas::lifecycle::Lifecycle;
 use stator_storage::engine::noted_damage;
 use tokio::time::Instant;
 
 use crate::config::NodeConfig;
 use crate::dir::{DataDir, Identity};
-use crate::node::Inner;
 use crate::node::start::{StartError, refused};
 use crate::peers::grpc;
 
@@ -173,11 +174,15 @@ fn check(cluster: &v1::DescribeClusterResponse, own: u64) -> Result<(), Objectio
 }
 
 /// Waits until every replica has its data, and then deletes the marker of the rebuild.
-pub(crate) async fn run(node: Arc<Inner>) {
-    let delete_marker = || node.dir.iter().try_for_each(|dir| dir.end_rebuild());
-    if node.lifecycle.finish_rebuild(delete_marker).await {
+pub(crate) async fn run(
+    lifecycle: Arc<Lifecycle>,
+    dir: Option<Arc<DataDir>>,
+    old_engine: Option<PathBuf>,
+) {
+    let delete_marker = || dir.iter().try_for_each(|dir| dir.end_rebuild());
+    if lifecycle.finish_rebuild(delete_marker).await {
         tracing::info!(
-            former = ?node.old_engine,
+            former = ?old_engine,
             "the engine is rebuilt: every replica has its data, and the old engine can be deleted"
         );
     }

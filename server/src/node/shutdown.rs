@@ -51,9 +51,9 @@ impl Node {
         if peers.nodes().is_empty() {
             return;
         }
-        self.inner.replicas.send_to_hosts(|| Event::Retire);
+        self.inner.resources.replicas.send_to_hosts(|| Event::Retire);
         let deadline = tokio::time::Instant::now() + HAND_OVER_TIMEOUT;
-        while self.inner.replicas.led_by(self.inner.own) > 0
+        while self.inner.resources.replicas.led_by(self.inner.resources.own) > 0
             && tokio::time::Instant::now() < deadline
         {
             tokio::time::sleep(Duration::from_millis(10)).await;

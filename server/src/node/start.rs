@@ -111,7 +111,7 @@ impl Node {
         }
         // The others did not agree to a rebuild when the node started.
         if !is_rebuilt && is_engine_damaged {
-            node.inner.damage_found.notify_one();
+            node.inner.service.damage_found.notify_one();
         }
         node.begin_tasks(snapshot_orders);
         Ok(node)

@@ -5,7 +5,6 @@ use stator_replicas::inventory::Inventory;
 
 use super::Inner;
 use crate::dir::CatalogMember;
-use crate::membership::{founding, rounds};
 
 /// Starts the replicas, continues interrupted deletions, loads the addresses of the other nodes, and creates the catalog if this node is a founder.
 pub(super) async fn resume(
@@ -23,11 +22,11 @@ pub(super) async fn resume(
             }
         }
     }
-    node.lifecycle.resume(inventory, is_rebuilt);
+    node.service.lifecycle.resume(inventory, is_rebuilt);
     // Before other nodes can connect.
-    rounds::load_nodes(node).map_err(|error| error.to_string())?;
-    if founding::must_meet(node) {
+    node.membership.load_nodes().map_err(|error| error.to_string())?;
+    if node.membership.must_meet() {
         return Ok(());
     }
-    founding::create_catalog(node).await
+    node.membership.create_catalog().await
 }

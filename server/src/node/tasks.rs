@@ -10,64 +10,121 @@ use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::Node;
+use super::{Inner, Node};
 use crate::catalog::replicas::ReplicaTask;
 use crate::catalog::{format, reconcile_loop};
 use crate::feeds::FeedRoutes;
 use crate::feeds::index_tables::IndexTask;
 #[cfg(feature = "grpc")]
 use crate::feeds::region_tables::RegionTask;
-use crate::membership::{clocks, rounds};
+use crate::membership::clocks::ClockWatch;
 use crate::node::rebuild;
 use crate::runtime::fatal_on_panic;
 use crate::snapshots::send::SnapshotSender;
-use crate::upkeep::{balance, damage, disk_pace, reclaim};
-use crate::verify;
+use crate::upkeep::balance::Balancer;
+use crate::upkeep::damage::DamageWatch;
+use crate::upkeep::disk_pace::DiskWatch;
+use crate::upkeep::reclaim::Reclaimer;
+
+impl Inner {
+    /// Creates the task that balances the leaders.
+    pub(crate) fn balancer(&self) -> Balancer {
+        Balancer {
+            disk_pace: self.status.disk_pace.clone(),
+            status: self.status.clone(),
+            resources: self.resources.clone(),
+        }
+    }
+}
 
 impl Node {
     /// Starts the background tasks.
     pub(super) fn begin_tasks(&mut self, snapshot_orders: UnboundedReceiver<Order>) {
-        let node = || self.inner.clone();
-        let has_peers = self.inner.peers.is_some();
-        let config = &self.inner.config;
-        let sender = SnapshotSender::new(self.inner.peers.clone(), config.snapshot_rate.bytes());
-        let applier = self.inner.loops.applier.clone();
+        let node = &*self.inner;
+        let Inner { config, state, peers, service, status, loops, resources, dir, .. } = node;
+        let sender = SnapshotSender::new(peers.clone(), config.snapshot_rate.bytes());
+        let applier = loops.applier.clone();
         let snapshots =
-            outgoing::run(self.inner.resources.clone(), applier, Arc::new(sender), snapshot_orders);
+            outgoing::run(resources.clone(), applier, Arc::new(sender), snapshot_orders);
         let upkeep = Upkeep {
-            node: self.inner.resources.clone(),
-            service: node(),
-            feeds: self.inner.feeds.clone(),
+            node: resources.clone(),
+            service: service.clone(),
+            feeds: status.feeds.clone(),
             retention: ChangeRetention {
                 age: config.stream_retention,
                 budget_bytes: config.change_log_budget.bytes(),
             },
         };
+        let clocks = ClockWatch {
+            own: resources.own,
+            time: service.time.clone(),
+            peers: peers.clone(),
+            liveness: status.liveness.clone(),
+            metrics: node.metrics.clone(),
+            dir: dir.clone(),
+        };
+        let damage = DamageWatch {
+            config: config.clone(),
+            state: state.clone(),
+            damage_found: service.damage_found.clone(),
+            inspector: loops.damage.clone(),
+            resources: resources.clone(),
+            dir: dir.clone(),
+        };
+        let reclaim = Reclaimer {
+            config: config.clone(),
+            damage_found: service.damage_found.clone(),
+            lifecycle: service.lifecycle.clone(),
+            resources: resources.clone(),
+        };
+        let replicas = ReplicaTask {
+            skipped: Default::default(),
+            peers: peers.clone(),
+            status: status.clone(),
+            lifecycle: service.lifecycle.clone(),
+            service: service.clone(),
+        };
+        let indexes = IndexTask {
+            tables: node.tables.clone(),
+            status: status.clone(),
+            service: service.clone(),
+        };
+        let rebuild = rebuild::run(service.lifecycle.clone(), dir.clone(), self.old_engine.clone());
         let mut tasks: Vec<(&'static str, BoxFuture<'static, ()>)> = vec![
             ("the sending of snapshots", snapshots.boxed()),
-            ("the membership", rounds::run(node()).boxed()),
-            ("the comparison of clocks", clocks::run(node()).boxed()),
-            ("the format", format::run(node()).boxed()),
-            ("the rebuild", rebuild::run(node()).boxed()),
-            ("the search for damage", damage::run(node()).boxed()),
-            ("the freeing of disk space", reclaim::run(node()).boxed()),
-            ("the verification", verify::run(node()).boxed()),
+            ("the membership", node.membership.clone().run().boxed()),
+            ("the comparison of clocks", clocks.run().boxed()),
+            ("the format", format::run(service.clone(), state.clone()).boxed()),
+            ("the rebuild", rebuild.boxed()),
+            ("the search for damage", damage.run().boxed()),
+            ("the freeing of disk space", reclaim.run().boxed()),
+            ("the verification", node.verify.clone().run().boxed()),
             // These run on the node that leads the catalog.
-            (
-                "the control of replicas",
-                reconcile_loop::run(node(), ReplicaTask::default()).boxed(),
-            ),
-            ("the control of indexes", reconcile_loop::run(node(), IndexTask).boxed()),
+            ("the control of replicas", reconcile_loop::run(service.clone(), replicas).boxed()),
+            ("the control of indexes", reconcile_loop::run(service.clone(), indexes).boxed()),
         ];
-        tasks.extend(upkeep.tasks(Arc::new(FeedRoutes { node: node() })));
-        if has_peers {
+        tasks.extend(upkeep.tasks(Arc::new(FeedRoutes { service: service.clone() })));
+        if peers.is_some() {
             #[cfg(feature = "grpc")]
             tasks.push((
                 "the control of regions",
-                reconcile_loop::run(node(), RegionTask::default()).boxed(),
+                reconcile_loop::run(
+                    service.clone(),
+                    RegionTask {
+                        tables: Default::default(),
+                        status: status.clone(),
+                        service: service.clone(),
+                    },
+                )
+                .boxed(),
             ));
-            tasks.push(("the balance of leaders", balance::run(node()).boxed()));
-            tasks.push(("the pace of the disk", disk_pace::run(node()).boxed()));
+            tasks.push(("the balance of leaders", node.balancer().run().boxed()));
+            let disk_pace = DiskWatch {
+                disk_pace: status.disk_pace.clone(),
+                status: status.clone(),
+                resources: resources.clone(),
+            };
+            tasks.push(("the pace of the disk", disk_pace.run().boxed()));
         }
         for (name, task) in tasks {
             self.until_stopped(name, task);

@@ -17,8 +17,8 @@ async fn node() -> Node {
 #[tokio::test]
 async fn a_node_that_did_not_answer_is_not_the_next() {
     let node = node().await;
-    let (router, table) = (&node.inner.service.router, node.inner.catalog.table.clone());
-    let cx = node.inner.background_context(Duration::from_secs(60));
+    let (router, table) = (&node.inner.service.router, node.inner.service.catalog.table.clone());
+    let cx = node.inner.service.background_context(Duration::from_secs(60));
     let mut attempts = Attempts::new(&cx);
     let partition = &table.partitions()[0];
     let again = router.evaluate(&mut attempts, &table, partition, Miss::NoAnswer(NodeId(2)));
@@ -32,9 +32,9 @@ async fn a_node_that_did_not_answer_is_not_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_retries_gets_an_error_before_the_deadline() {
     let node = node().await;
-    let (router, table) = (&node.inner.service.router, node.inner.catalog.table.clone());
+    let (router, table) = (&node.inner.service.router, node.inner.service.catalog.table.clone());
     let long = Duration::from_secs(1 << 30);
-    let cx = node.inner.background_context(long).for_an_attempt(long, 0);
+    let cx = node.inner.service.background_context(long).for_an_attempt(long, 0);
     let mut attempts = Attempts::new(&cx);
     let mut count = 0;
     let error = loop {
@@ -62,7 +62,10 @@ async fn reads_find_the_only_node_with_a_replica() {
     };
     call(new_table("songs").into()).await.expect("created");
     let table = loop {
-        match inner.service.table("songs", &inner.background_context(Duration::from_secs(1))).await
+        match inner
+            .service
+            .table("songs", &inner.service.background_context(Duration::from_secs(1)))
+            .await
         {
             Ok(table) => break table,
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
@@ -70,9 +73,13 @@ async fn reads_find_the_only_node_with_a_replica() {
     };
     // Other nodes are asked in the order of the members.
     let PartitionRecord { group, members, .. } = &table.partitions()[0];
-    let first = members.iter().find(|member| member.node != inner.own).expect("another node");
-    for node in nodes.iter().filter(|node| [inner.own, first.node].contains(&node.inner.own)) {
-        node.inner.lifecycle.stop_replica(*group, "the test stops it");
+    let first =
+        members.iter().find(|member| member.node != inner.resources.own).expect("another node");
+    for node in nodes
+        .iter()
+        .filter(|node| [inner.resources.own, first.node].contains(&node.inner.resources.own))
+    {
+        node.inner.service.lifecycle.stop_replica(*group, "the test stops it");
     }
     let key = Item::from([("id".to_owned(), "a".into())]);
     let keys = KeysAndAttributes { keys: vec![key], ..KeysAndAttributes::default() };

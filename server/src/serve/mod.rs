@@ -14,6 +14,7 @@ pub(crate) mod streams;
 mod watch;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use stator_consensus::NodeId;
@@ -25,12 +26,8 @@ use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
 use crate::admission::Admission;
-use crate::catalog::operations::{
-    create_table, delete_table, describe_table, list_tables, update_table,
-};
 use crate::catalog::records::CATALOG_GROUP;
 use crate::catalog::state::Catalog;
-use crate::catalog::time_to_live::{describe_time_to_live, update_time_to_live};
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
@@ -56,11 +53,26 @@ pub(crate) struct Service {
     pub(crate) metrics: Arc<Metrics>,
     /// Notified when a read finds damaged data.
     pub(crate) damage_found: Arc<Notify>,
+    /// How many requests this node has made itself.
+    pub(crate) background_requests: AtomicU64,
     /// The last field, because it keeps the data directory locked.
     pub(crate) lifecycle: Arc<Lifecycle>,
 }
 
 impl Service {
+    /// The context of a request that this node makes itself.
+    pub(crate) fn background_context(&self, timeout: Duration) -> CallContext {
+        let number = self.background_requests.fetch_add(1, Ordering::Relaxed);
+        self.context(format!("node-{}-{number}", self.own).into(), timeout)
+    }
+
+    /// The context of a request that starts at this moment.
+    pub(crate) fn context(&self, request_id: Arc<str>, timeout: Duration) -> CallContext {
+        let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        let now_ns = self.clock.monotonic_ns();
+        CallContext::new(request_id, now_ns, now_ns.saturating_add(timeout_ns))
+    }
+
     /// Whether this node leads the catalog, as far as is known.
     pub(crate) fn leads_catalog(&self) -> bool {
         self.replicas.get(CATALOG_GROUP).is_some_and(|replica| replica.is_led_by(self.own))
@@ -128,7 +140,7 @@ impl Inner {
         cx: &CallContext,
     ) {
         let outcome = Outcome::of(answer);
-        let took_ns = self.clock.monotonic_ns().saturating_sub(cx.came_ns);
+        let took_ns = self.service.clock.monotonic_ns().saturating_sub(cx.came_ns);
         let took = Duration::from_nanos(took_ns);
         counted.end(outcome, took);
         self.slow_log.ended(&cx.request_id, request, outcome, took);
@@ -167,19 +179,19 @@ impl Inner {
                 Answer::BatchWriteItem(service.batch_write_item(request, cx).await?)
             }
             Request::CreateTable(request) => {
-                Answer::CreateTable(create_table(self, request, cx).await?)
+                Answer::CreateTable(self.tables.create_table(request, cx).await?)
             }
             Request::DescribeTable(request) => {
-                Answer::DescribeTable(describe_table(self, request, cx).await?)
+                Answer::DescribeTable(self.tables.describe_table(request, cx).await?)
             }
             Request::ListTables(request) => {
-                Answer::ListTables(list_tables(self, request, cx).await?)
+                Answer::ListTables(self.tables.list_tables(request, cx).await?)
             }
             Request::UpdateTable(request) => {
-                Answer::UpdateTable(update_table(self, request, cx).await?)
+                Answer::UpdateTable(self.tables.update_table(request, cx).await?)
             }
             Request::DeleteTable(request) => {
-                Answer::DeleteTable(delete_table(self, request, cx).await?)
+                Answer::DeleteTable(self.tables.delete_table(request, cx).await?)
             }
             Request::ListStreams(request) => {
                 Answer::ListStreams(service.list_streams(request, cx).await?)
@@ -195,10 +207,10 @@ impl Inner {
             }
             Request::Watch(request) => Answer::Watch(service.watch(request, cx).await?),
             Request::UpdateTimeToLive(request) => {
-                Answer::UpdateTimeToLive(update_time_to_live(self, request, cx).await?)
+                Answer::UpdateTimeToLive(self.tables.update_time_to_live(request, cx).await?)
             }
             Request::DescribeTimeToLive(request) => {
-                Answer::DescribeTimeToLive(describe_time_to_live(self, request, cx).await?)
+                Answer::DescribeTimeToLive(self.tables.describe_time_to_live(request, cx).await?)
             }
             Request::MergeItems(request) => {
                 Answer::MergeItems(service.merge_items(request, cx).await?)

@@ -33,6 +33,7 @@ mod turns;
 
 use std::sync::Arc;
 
+use stator_replicas::Replicas;
 use stator_replicas::snapshots::files::SnapshotFiles;
 use tokio::sync::Semaphore;
 
@@ -48,12 +49,13 @@ const STREAMS_MAX: usize = 4;
 /// The snapshots that this node receives.
 pub(crate) struct ReceivedSnapshots {
     /// `None` for a database in memory.
-    pub(crate) files: Option<Arc<SnapshotFiles>>,
-    pub(crate) permits: Semaphore,
+    files: Option<Arc<SnapshotFiles>>,
+    permits: Semaphore,
+    replicas: Arc<Replicas>,
 }
 
 impl ReceivedSnapshots {
-    pub(crate) fn new(files: Option<Arc<SnapshotFiles>>) -> Self {
-        Self { files, permits: Semaphore::new(STREAMS_MAX) }
+    pub(crate) fn new(files: Option<Arc<SnapshotFiles>>, replicas: Arc<Replicas>) -> Self {
+        Self { files, permits: Semaphore::new(STREAMS_MAX), replicas }
     }
 }

@@ -20,8 +20,7 @@ use tonic::Status;
 
 use super::files::{Announced, Begun, Rejected, SnapshotFiles};
 use super::incoming::Incoming;
-use super::{FORMAT, FRAME_BYTES_MAX, Name};
-use crate::node::Inner;
+use super::{FORMAT, FRAME_BYTES_MAX, Name, ReceivedSnapshots};
 use crate::runtime::run_blocking;
 
 /// How long to wait for the next frame.
@@ -29,41 +28,43 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// The largest Raft message that announces a snapshot.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// Receives a snapshot for a replica on this node.
-///
-/// # Errors
-/// Why the snapshot is refused.
-pub(crate) async fn receive(
-    node: &Inner,
-    frames: impl Stream<Item = Result<wire::SnapshotFrame, Status>> + Unpin,
-) -> Result<wire::SnapshotReceipt, Status> {
-    let Some(files) = &node.snapshots.files else {
-        return Err(Status::failed_precondition("this node cannot receive snapshots"));
-    };
-    let Ok(_permit) = node.snapshots.permits.try_acquire() else {
-        return Err(Status::resource_exhausted("this node is receiving other snapshots"));
-    };
-    let mut frames = Frames(frames);
-    let Some(Frame::Header(header)) = frames.next().await? else {
-        return Err(Status::invalid_argument("the first frame is not a header"));
-    };
-    let replica = node.replicas.get(GroupId(header.group));
-    let Some(replica) = replica else {
-        return Err(Status::not_found("this node has no replica of the partition"));
-    };
-    let announced = announced(&header, &replica.spec).map_err(Status::invalid_argument)?;
-    let receipt = take(files, announced, &mut frames).await?;
-    if receipt.complete {
-        let message = PeerMessage {
-            group: replica.spec.group,
-            from: ReplicaId(header.from_replica),
-            to: ReplicaId(header.to_replica),
-            class: Class::Snapshot,
-            payload: header.message,
+impl ReceivedSnapshots {
+    /// Receives a snapshot for a replica on this node.
+    ///
+    /// # Errors
+    /// Why the snapshot is refused.
+    pub(crate) async fn receive(
+        &self,
+        frames: impl Stream<Item = Result<wire::SnapshotFrame, Status>> + Unpin,
+    ) -> Result<wire::SnapshotReceipt, Status> {
+        let Some(files) = &self.files else {
+            return Err(Status::failed_precondition("this node cannot receive snapshots"));
         };
-        replica.host.push(Event::Message(message));
+        let Ok(_permit) = self.permits.try_acquire() else {
+            return Err(Status::resource_exhausted("this node is receiving other snapshots"));
+        };
+        let mut frames = Frames(frames);
+        let Some(Frame::Header(header)) = frames.next().await? else {
+            return Err(Status::invalid_argument("the first frame is not a header"));
+        };
+        let replica = self.replicas.get(GroupId(header.group));
+        let Some(replica) = replica else {
+            return Err(Status::not_found("this node has no replica of the partition"));
+        };
+        let announced = announced(&header, &replica.spec).map_err(Status::invalid_argument)?;
+        let receipt = take(files, announced, &mut frames).await?;
+        if receipt.complete {
+            let message = PeerMessage {
+                group: replica.spec.group,
+                from: ReplicaId(header.from_replica),
+                to: ReplicaId(header.to_replica),
+                class: Class::Snapshot,
+                payload: header.message,
+            };
+            replica.host.push(Event::Message(message));
+        }
+        Ok(receipt)
     }
-    Ok(receipt)
 }
 
 /// Checks that a header belongs to the replica on this node.

@@ -11,25 +11,27 @@ use stator_proto::v1;
 use super::partitions::partitions;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::context::CallContext;
-use crate::node::Inner;
-use crate::status::statuses_on;
+use crate::membership::Membership;
+use crate::serve::Service;
+use crate::status::StatusReader;
 
 /// How long to wait for the catalog before the cluster is described without it.
 const CATALOG_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Describes which nodes serve a table, for clients that call the leaders directly.
 pub(crate) async fn describe_routes(
-    node: &Inner,
+    service: &Service,
+    membership: &Membership,
     name: &str,
     cx: &CallContext,
 ) -> Result<v1::DescribeRoutesResponse> {
-    let table = node.service.table(name, cx).await?;
+    let table = service.table(name, cx).await?;
     let mut nodes = BTreeMap::new();
     let mut partitions = Vec::new();
     for partition in table.partitions() {
-        let leader = node.service.router.leader_of(partition.group);
+        let leader = service.router.leader_of(partition.group);
         for member in &partition.members {
-            if let Some(endpoint) = endpoint_of(node, member.node) {
+            if let Some(endpoint) = membership.endpoint_of(member.node) {
                 nodes.insert(member.node, endpoint);
             }
         }
@@ -61,41 +63,27 @@ pub(crate) async fn describe_routes(
     })
 }
 
-/// The URL of a node, if it is known.
-pub(crate) fn endpoint_of(node: &Inner, id: NodeId) -> Option<String> {
-    address_of(node, id).map(|address| format!("http://{address}"))
-}
-
-/// The address of a node, if it is known.
-pub(crate) fn address_of(node: &Inner, id: NodeId) -> Option<String> {
-    if id == node.own {
-        Some(node.record.address.clone())
-    } else {
-        node.peers.as_ref()?.address(id)
-    }
-}
-
 /// Describes the state of the cluster. While the catalog has no leader, the description contains only the nodes that this node knows, and no tables.
 pub(crate) async fn describe_cluster(
-    node: &Inner,
+    service: &Service,
+    membership: &Membership,
+    status: &StatusReader,
     cx: &CallContext,
 ) -> v1::DescribeClusterResponse {
-    let cx = &cx.for_at_most(CATALOG_TIMEOUT, node.clock.monotonic_ns());
+    let cx = &cx.for_at_most(CATALOG_TIMEOUT, service.clock.monotonic_ns());
     let known = async {
-        Ok::<_, Error>((
-            node.service.records(cx).nodes().await?,
-            node.service.records(cx).tables().await?,
-        ))
+        Ok::<_, Error>((service.records(cx).nodes().await?, service.records(cx).tables().await?))
     };
-    let (records, tables) = known.await.unwrap_or_else(|_| (known_nodes(node), Vec::new()));
+    let (records, tables) =
+        known.await.unwrap_or_else(|_| (known_nodes(service, membership), Vec::new()));
     // The time before the calls, so that one slow node does not make the others seem silent.
-    let now_ns = node.clock.monotonic_ns();
-    let statuses = statuses_on(node, records.iter().map(|record| record.id), &[]).await;
-    let clocks = node.time.compare();
+    let now_ns = service.clock.monotonic_ns();
+    let statuses = status.statuses_on(records.iter().map(|record| record.id), &[]).await;
+    let clocks = service.time.compare();
     let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
     let nodes = records.iter().map(|record| {
         let own = statuses.get(&record.id);
-        let (liveness, silent_ms) = node.liveness.of(record.id, now_ns);
+        let (liveness, silent_ms) = service.router.liveness.of(record.id, now_ns);
         let count = |wanted: &dyn Fn(&wire::GroupStatus) -> bool| {
             own.map_or(0, |own| own.iter().filter(|status| wanted(status)).count())
         };
@@ -116,16 +104,16 @@ pub(crate) async fn describe_cluster(
             clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
         }
     });
-    let catalog_leader = node.service.router.leader_of(CATALOG_GROUP);
-    let cluster_id = node.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let catalog = node.catalog.table.clone();
+    let catalog_leader = service.router.leader_of(CATALOG_GROUP);
+    let cluster_id = service.router.peers.as_ref().and_then(|peers| peers.cluster_id());
+    let catalog = service.catalog.table.clone();
     let all = std::iter::once(&catalog.record).chain(&tables);
     let (partitions, partition_count) = partitions(all, &statuses);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
-        answering_node_id: node.own.0,
+        answering_node_id: service.own.0,
         catalog_leader_node_id: catalog_leader.map(|leader| leader.0),
-        format_version: node.catalog.required_format(),
+        format_version: service.catalog.required_format(),
         nodes: nodes.collect(),
         partitions,
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
@@ -134,45 +122,14 @@ pub(crate) async fn describe_cluster(
 }
 
 /// The nodes that are known without the catalog.
-fn known_nodes(node: &Inner) -> Vec<NodeRecord> {
-    let others = node.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
+fn known_nodes(service: &Service, membership: &Membership) -> Vec<NodeRecord> {
+    let others = service.router.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
     let mut nodes: BTreeSet<NodeId> = others.into_iter().collect();
-    nodes.insert(node.own);
+    nodes.insert(service.own);
     let record = |id: NodeId| {
-        let address = address_of(node, id)?;
+        let address = membership.address_of(id)?;
         let (zone, version) = (String::new(), String::new());
         Some(NodeRecord { id, address, zone, version, incarnation: 0 })
     };
     nodes.into_iter().filter_map(record).collect()
-}
-
-/// Refreshes the gauges.
-#[cfg(feature = "server")]
-pub(crate) fn gather(node: &Inner) {
-    let replicas = node.replicas.all();
-    let leads = replicas.iter().filter(|replica| replica.is_led_by(node.own)).count();
-    let states = || replicas.iter().filter_map(|replica| node.replicas.state(replica.spec.group));
-    node.metrics.groups(crate::metrics::GroupCounts {
-        replicas: replicas.len() as u64,
-        leading: leads as u64,
-        leaderless: node.leaderless() as u64,
-        asleep: states().filter(|state| state.asleep).count() as u64,
-        failed: node.replicas.failures().len() as u64,
-        unapplied: states().filter(stator_consensus::GroupStatus::is_unapplied).count() as u64,
-        behind: states().map(|state| state.behind as u64).sum(),
-    });
-    node.metrics.ready(node.unready().is_empty());
-    node.metrics.lags(node.feeds.lags(&node.replicas, node.clock.wall_ms()));
-    let differing = replicas.iter().filter(|replica| replica.compared.last().differs).count();
-    node.metrics.differing(differing as u64);
-    node.metrics.log(&node.log.stats(), node.config.log_budget.bytes());
-    node.metrics.disk_slow(node.disk_pace.is_slow());
-    node.metrics.engine(node.engine.size());
-    node.metrics.mailbox(0, node.loops.host.len());
-    node.metrics.apply_backlog(node.loops.applier.0.len() + node.replicas.held_up());
-    if let Some(dir) = &node.dir
-        && let Ok(free) = crate::dir::free_bytes(dir.path())
-    {
-        node.metrics.disk_free(free);
-    }
 }

@@ -1,6 +1,6 @@
-//! Reports the state of replicas, tables and the cluster, and refreshes the gauges.
+//! Reports the state of replicas, tables and the cluster.
 //!
-//! Each node reports its own replicas ([`statuses_here`]). [`cluster`] asks all nodes, and [`partitions`] combines their answers.
+//! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`cluster`] asks all nodes, and [`partitions`] combines their answers.
 
 pub(crate) mod cluster;
 mod partitions;
@@ -13,195 +13,219 @@ use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::RegionLag;
-use stator_replicas::Replica;
+use stator_replicas::feeds::FeedProgress;
 use stator_replicas::feeds::Receiver;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::{Replica, Resources};
 use stator_storage::partition::{AppliedRecord, Counters};
 use tokio::sync::OwnedSemaphorePermit;
 
 use self::partitions::Statuses;
+use crate::admission::Admission;
 use crate::catalog::records::{CATALOG_GROUP, TableRecord};
-use crate::node::Inner;
+use crate::membership::liveness::NodeLiveness;
 use crate::peers::CallFailure;
+use crate::peers::Peers;
 use crate::runtime::run_on_storage;
+use crate::upkeep::disk_pace::DiskPace;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Callers that name at most so many groups do not wait for other callers.
 const FEW_GROUPS: usize = 16;
 
-/// Returns the states of the replicas on this node: of these groups, or of all if the list is empty.
-pub(crate) async fn statuses_here(node: &Inner, wanted: &[u64]) -> Vec<wire::GroupStatus> {
-    let wanted: BTreeSet<u64> = wanted.iter().copied().collect();
-    let is_wanted = |group: u64| wanted.is_empty() || wanted.contains(&group);
-    let mut replicas = node.replicas.all();
-    replicas.retain(|replica| is_wanted(replica.spec.group.0));
-    let are_few = (1..=FEW_GROUPS).contains(&wanted.len());
-    let permit = if are_few { None } else { node.admission.status_read().await };
-    let counters = counters_of(node, &replicas, permit).await;
-    let states = replicas.iter().zip(counters);
-    let mut statuses: Vec<_> =
-        states.map(|(replica, counters)| status_of(node, replica, counters)).collect();
-    let failed = node.replicas.failures().into_iter().map(|(group, _)| wire::GroupStatus {
-        group: group.0,
-        role: wire::ReplicaRole::Stopped.into(),
-        ..wire::GroupStatus::default()
-    });
-    // Only the log knows these groups until the node has read the catalog.
-    let lost = node.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
-        group: group.0,
-        role: wire::ReplicaRole::Lacking.into(),
-        ..wire::GroupStatus::default()
-    });
-    statuses.extend(failed.chain(lost).filter(|status| is_wanted(status.group)));
-    statuses
+/// Reads the states of replicas, on this node and on others.
+pub(crate) struct StatusReader {
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) liveness: Arc<NodeLiveness>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) feeds: Arc<FeedProgress>,
+    pub(crate) disk_pace: Arc<DiskPace>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) resources: Arc<Resources>,
 }
 
-/// Reads the number and size of the items in these replicas.
-async fn counters_of(
-    node: &Inner,
-    replicas: &[Arc<Replica>],
-    permit: Option<OwnedSemaphorePermit>,
-) -> Vec<Counters> {
-    let groups: Vec<_> = replicas.iter().map(|replica| replica.spec.group).collect();
-    let read = run_on_storage(&node.resources, move |resources| {
-        let _permit = permit;
-        let record = |group| AppliedRecord::read(resources.engine.as_ref(), group).ok().flatten();
-        let counters = |group| record(group).map(|record| record.counters).unwrap_or_default();
-        groups.into_iter().map(counters).collect()
-    });
-    read.await.unwrap_or_else(|_| vec![Counters::default(); replicas.len()])
-}
-
-fn status_of(node: &Inner, replica: &Replica, counters: Counters) -> wire::GroupStatus {
-    let spec = &replica.spec;
-    let leader = replica.view.leader();
-    let leads = leader == Some(node.own);
-    let of_node = |node: NodeId| {
-        spec.members.iter().find(|member| member.node == node.0).map(|member| member.replica)
-    };
-    let state = node.replicas.state(spec.group);
-    let role = match replica.data.note() {
-        _ if leads => wire::ReplicaRole::Leader,
-        Some(_) => wire::ReplicaRole::Follower,
-        None => wire::ReplicaRole::Lacking,
-    };
-    let compared = replica.compared.last();
-    wire::GroupStatus {
-        group: spec.group.0,
-        replica_id: spec.replica,
-        role: role.into(),
-        leader_replica_id: leader.and_then(of_node),
-        term: state.as_ref().map_or(0, |state| state.term),
-        commit_index: state.as_ref().map_or(0, |state| state.committed),
-        applied_index: replica.view.applied(),
-        first_index: state.as_ref().map_or(0, |state| state.first_index),
-        last_index: state.as_ref().map_or(0, |state| state.last_index),
-        generation: spec.generation,
-        item_count: counters.item_count,
-        size_bytes: counters.size_bytes,
-        serves: leads && replica.view.serves(),
-        cannot_apply: node.disk_space.reads_refusal().is_some(),
-        slow_disk: node.disk_pace.is_slow(),
-        log_sync_us: node.disk_pace.recent_us(),
-        is_seeded: leads && node.feeds.replication_state(spec.group).is_seeded,
-        is_told: leads && node.feeds.replication_state(spec.group).is_replicated,
-        region_lags: if leads { region_lags(node, spec.group) } else { Vec::new() },
-        compared_at: compared.index,
-        differs: compared.differs,
-        suspects: compared.suspects,
-    }
-}
-
-/// Returns the lag of each other region behind a partition.
-fn region_lags(node: &Inner, group: GroupId) -> Vec<RegionLag> {
-    let lags = node.feeds.lags_of(group, node.clock.wall_ms()).into_iter();
-    let of_regions = lags.filter_map(|(to, lag_ms)| match to {
-        Receiver::Region(name) => Some(RegionLag { region_name: name.as_str().to_owned(), lag_ms }),
-        Receiver::Index(_) => None,
-    });
-    of_regions.collect()
-}
-
-/// Returns the states of the replicas on any node: of these groups, or of all if the list is empty.
-pub(crate) async fn replica_statuses(
-    node: &Inner,
-    at: NodeId,
-    groups: &[u64],
-    timeout: Duration,
-) -> Result<Vec<wire::GroupStatus>, CallFailure> {
-    if at == node.own {
-        let statuses = tokio::time::timeout(timeout, statuses_here(node, groups)).await;
-        return statuses.map_err(|_| {
-            CallFailure::NotSent("this node is busy with other requests for its status".into())
+impl StatusReader {
+    /// Returns the states of the replicas on this node: of these groups, or of all if the list is empty.
+    pub(crate) async fn statuses_here(&self, wanted: &[u64]) -> Vec<wire::GroupStatus> {
+        let wanted: BTreeSet<u64> = wanted.iter().copied().collect();
+        let is_wanted = |group: u64| wanted.is_empty() || wanted.contains(&group);
+        let mut replicas = self.resources.replicas.all();
+        replicas.retain(|replica| is_wanted(replica.spec.group.0));
+        let are_few = (1..=FEW_GROUPS).contains(&wanted.len());
+        let permit = if are_few { None } else { self.admission.status_read().await };
+        let counters = self.counters_of(&replicas, permit).await;
+        let states = replicas.iter().zip(counters);
+        let mut statuses: Vec<_> =
+            states.map(|(replica, counters)| self.status_of(replica, counters)).collect();
+        let failed =
+            self.resources.replicas.failures().into_iter().map(|(group, _)| wire::GroupStatus {
+                group: group.0,
+                role: wire::ReplicaRole::Stopped.into(),
+                ..wire::GroupStatus::default()
+            });
+        // Only the log knows these groups until the node has read the catalog.
+        let lost = self.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
+            group: group.0,
+            role: wire::ReplicaRole::Lacking.into(),
+            ..wire::GroupStatus::default()
         });
+        statuses.extend(failed.chain(lost).filter(|status| is_wanted(status.group)));
+        statuses
     }
-    let Some(peers) = &node.peers else {
-        return Err(CallFailure::NotSent("this node has no peers".into()));
-    };
-    let request = wire::ReplicaStatusRequest { groups: groups.to_vec() };
-    Ok(peers.replica_status(at, request, timeout).await?.groups)
-}
 
-/// Returns the states of the replicas on several nodes, without the nodes that do not answer.
-pub(crate) async fn statuses_on(
-    node: &Inner,
-    nodes: impl Iterator<Item = NodeId>,
-    groups: &[u64],
-) -> Statuses {
-    let calls = nodes.map(|at| async move {
-        let statuses = replica_statuses(node, at, groups, ANSWER_TIMEOUT).await;
-        match &statuses {
-            Ok(_) => node.liveness.record_contact(at, node.clock.monotonic_ns()),
-            Err(_) => node.liveness.record_missed_call(at),
+    /// Reads the number and size of the items in these replicas.
+    async fn counters_of(
+        &self,
+        replicas: &[Arc<Replica>],
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Vec<Counters> {
+        let groups: Vec<_> = replicas.iter().map(|replica| replica.spec.group).collect();
+        let read = run_on_storage(&self.resources, move |resources| {
+            let _permit = permit;
+            let record =
+                |group| AppliedRecord::read(resources.engine.as_ref(), group).ok().flatten();
+            let counters = |group| record(group).map(|record| record.counters).unwrap_or_default();
+            groups.into_iter().map(counters).collect()
+        });
+        read.await.unwrap_or_else(|_| vec![Counters::default(); replicas.len()])
+    }
+
+    fn status_of(&self, replica: &Replica, counters: Counters) -> wire::GroupStatus {
+        let spec = &replica.spec;
+        let leader = replica.view.leader();
+        let leads = leader == Some(self.resources.own);
+        let of_node = |node: NodeId| {
+            spec.members.iter().find(|member| member.node == node.0).map(|member| member.replica)
+        };
+        let state = self.resources.replicas.state(spec.group);
+        let role = match replica.data.note() {
+            _ if leads => wire::ReplicaRole::Leader,
+            Some(_) => wire::ReplicaRole::Follower,
+            None => wire::ReplicaRole::Lacking,
+        };
+        let compared = replica.compared.last();
+        wire::GroupStatus {
+            group: spec.group.0,
+            replica_id: spec.replica,
+            role: role.into(),
+            leader_replica_id: leader.and_then(of_node),
+            term: state.as_ref().map_or(0, |state| state.term),
+            commit_index: state.as_ref().map_or(0, |state| state.committed),
+            applied_index: replica.view.applied(),
+            first_index: state.as_ref().map_or(0, |state| state.first_index),
+            last_index: state.as_ref().map_or(0, |state| state.last_index),
+            generation: spec.generation,
+            item_count: counters.item_count,
+            size_bytes: counters.size_bytes,
+            serves: leads && replica.view.serves(),
+            cannot_apply: self.resources.disk_space.reads_refusal().is_some(),
+            slow_disk: self.disk_pace.is_slow(),
+            log_sync_us: self.disk_pace.recent_us(),
+            is_seeded: leads && self.feeds.replication_state(spec.group).is_seeded,
+            is_told: leads && self.feeds.replication_state(spec.group).is_replicated,
+            region_lags: if leads { self.region_lags(spec.group) } else { Vec::new() },
+            compared_at: compared.index,
+            differs: compared.differs,
+            suspects: compared.suspects,
         }
-        statuses.ok().map(|statuses| (at, statuses))
-    });
-    join_all(calls).await.into_iter().flatten().collect()
-}
+    }
 
-/// Returns the nodes that answer now.
-pub(crate) async fn answering_nodes(
-    node: &Inner,
-    nodes: impl Iterator<Item = NodeId>,
-) -> BTreeSet<NodeId> {
-    statuses_on(node, nodes, &[CATALOG_GROUP.0]).await.into_keys().collect()
-}
+    /// Returns the lag of each other region behind a partition.
+    fn region_lags(&self, group: GroupId) -> Vec<RegionLag> {
+        let lags = self.feeds.lags_of(group, self.resources.runtime.clock.wall_ms()).into_iter();
+        let of_regions = lags.filter_map(|(to, lag_ms)| match to {
+            Receiver::Region(name) => {
+                Some(RegionLag { region_name: name.as_str().to_owned(), lag_ms })
+            }
+            Receiver::Index(_) => None,
+        });
+        of_regions.collect()
+    }
 
-/// Returns the number of items in a table and their size, without partitions whose nodes do not answer.
-pub(crate) async fn count_items(node: &Inner, table: &TableRecord) -> (u64, u64) {
-    let mut nodes: Vec<NodeId> = table
-        .partitions
-        .iter()
-        .flat_map(|partition| partition.members.iter().map(|member| member.node))
-        .collect();
-    nodes.sort_unstable();
-    nodes.dedup();
-    let groups: Vec<u64> = table.partitions.iter().map(|partition| partition.group.0).collect();
-    let statuses = statuses_on(node, nodes.into_iter(), &groups).await;
-    let mut best: BTreeMap<u64, &wire::GroupStatus> = BTreeMap::new();
-    for status in statuses.values().flatten() {
-        if u32::try_from(status.group >> 32) == Ok(table.id) {
-            let known = best.entry(status.group).or_insert(status);
-            if status.applied_index > known.applied_index {
-                *known = status;
+    /// Returns the states of the replicas on any node: of these groups, or of all if the list is empty.
+    pub(crate) async fn replica_statuses(
+        &self,
+        at: NodeId,
+        groups: &[u64],
+        timeout: Duration,
+    ) -> Result<Vec<wire::GroupStatus>, CallFailure> {
+        if at == self.resources.own {
+            let statuses = tokio::time::timeout(timeout, self.statuses_here(groups)).await;
+            return statuses.map_err(|_| {
+                CallFailure::NotSent("this node is busy with other requests for its status".into())
+            });
+        }
+        let Some(peers) = &self.peers else {
+            return Err(CallFailure::NotSent("this node has no peers".into()));
+        };
+        let request = wire::ReplicaStatusRequest { groups: groups.to_vec() };
+        Ok(peers.replica_status(at, request, timeout).await?.groups)
+    }
+
+    /// Returns the states of the replicas on several nodes, without the nodes that do not answer.
+    pub(crate) async fn statuses_on(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        groups: &[u64],
+    ) -> Statuses {
+        let calls = nodes.map(|at| async move {
+            let statuses = self.replica_statuses(at, groups, ANSWER_TIMEOUT).await;
+            match &statuses {
+                Ok(_) => {
+                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns())
+                }
+                Err(_) => self.liveness.record_missed_call(at),
+            }
+            statuses.ok().map(|statuses| (at, statuses))
+        });
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the nodes that answer now.
+    pub(crate) async fn answering_nodes(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> BTreeSet<NodeId> {
+        self.statuses_on(nodes, &[CATALOG_GROUP.0]).await.into_keys().collect()
+    }
+
+    /// Returns the number of items in a table and their size, without partitions whose nodes do not answer.
+    pub(crate) async fn count_items(&self, table: &TableRecord) -> (u64, u64) {
+        let mut nodes: Vec<NodeId> = table
+            .partitions
+            .iter()
+            .flat_map(|partition| partition.members.iter().map(|member| member.node))
+            .collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        let groups: Vec<u64> = table.partitions.iter().map(|partition| partition.group.0).collect();
+        let statuses = self.statuses_on(nodes.into_iter(), &groups).await;
+        let mut best: BTreeMap<u64, &wire::GroupStatus> = BTreeMap::new();
+        for status in statuses.values().flatten() {
+            if u32::try_from(status.group >> 32) == Ok(table.id) {
+                let known = best.entry(status.group).or_insert(status);
+                if status.applied_index > known.applied_index {
+                    *known = status;
+                }
             }
         }
+        let items = best.values().map(|status| status.item_count).sum();
+        (items, best.values().map(|status| status.size_bytes).sum())
     }
-    let items = best.values().map(|status| status.item_count).sum();
-    (items, best.values().map(|status| status.size_bytes).sum())
-}
 
-/// Whether the leaders of all partitions of a table report that something is true.
-pub(crate) async fn all_partitions(
-    node: &Inner,
-    table: &TableRecord,
-    is: fn(&wire::GroupStatus) -> bool,
-) -> bool {
-    let members = table.partitions.iter().flat_map(|partition| &partition.members);
-    let nodes: BTreeSet<_> = members.map(|member| member.node).collect();
-    let groups: Vec<u64> = table.partitions.iter().map(|partition| partition.group.0).collect();
-    let statuses = statuses_on(node, nodes.into_iter(), &groups).await;
-    let those = statuses.values().flatten().filter(|status| is(status));
-    let those: BTreeSet<u64> = those.map(|status| status.group).collect();
-    groups.iter().all(|group| those.contains(group))
+    /// Whether the leaders of all partitions of a table report that something is true.
+    pub(crate) async fn all_partitions(
+        &self,
+        table: &TableRecord,
+        is: fn(&wire::GroupStatus) -> bool,
+    ) -> bool {
+        let members = table.partitions.iter().flat_map(|partition| &partition.members);
+        let nodes: BTreeSet<_> = members.map(|member| member.node).collect();
+        let groups: Vec<u64> = table.partitions.iter().map(|partition| partition.group.0).collect();
+        let statuses = self.statuses_on(nodes.into_iter(), &groups).await;
+        let those = statuses.values().flatten().filter(|status| is(status));
+        let those: BTreeSet<u64> = those.map(|status| status.group).collect();
+        groups.iter().all(|group| those.contains(group))
+    }
 }

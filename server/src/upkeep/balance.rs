@@ -16,10 +16,10 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use stator_consensus::{Event, NodeId, ReplicaId};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
-use stator_replicas::Replica;
+use stator_replicas::{Replica, Resources};
 
-use crate::node::Inner;
-use crate::status::replica_statuses;
+use crate::status::StatusReader;
+use crate::upkeep::disk_pace::DiskPace;
 
 /// How often to check, and how long another node may take to report its state.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,24 +29,51 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How many entries the new leader may lack. The transfer sends the rest.
 const LAG_MAX: u64 = 64;
 
-/// Runs until it is cancelled.
-pub(crate) async fn run(node: Arc<Inner>) {
-    loop {
-        tokio::select! {
-            biased;
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            () = node.disk_pace.slowed() => {}
+/// Hands over leaderships to the nodes that should have them.
+pub(crate) struct Balancer {
+    pub(crate) disk_pace: Arc<DiskPace>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) resources: Arc<Resources>,
+}
+
+impl Balancer {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(self) {
+        loop {
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep(CHECK_INTERVAL) => {}
+                () = self.disk_pace.slowed() => {}
+            }
+            let get_status = |at: NodeId, group: u64| {
+                let status = self.status.clone();
+                async move { status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok() }
+                    .boxed()
+            };
+            let pass = Pass { balancer: &self, get_status: &get_status, silent: BTreeSet::new() };
+            if self.reason().is_some() {
+                pass.hand_over_all().await;
+            } else {
+                pass.restore_leaders().await;
+            }
         }
-        let get_status = |at: NodeId, group: u64| {
-            let node = node.clone();
-            async move { replica_statuses(&node, at, &[group], ANSWER_TIMEOUT).await.ok() }.boxed()
-        };
-        let pass = Pass { node: &node, get_status: &get_status, silent: BTreeSet::new() };
-        if Reason::of(&node).is_some() {
-            pass.hand_over_all().await;
+    }
+
+    /// Why this node has to hand over everything that it leads, if it has to.
+    fn reason(&self) -> Option<Reason> {
+        if self.resources.disk_space.reads_refusal().is_some() {
+            Some(Reason::Full)
         } else {
-            pass.restore_leaders().await;
+            self.disk_pace.is_slow().then_some(Reason::Slow)
         }
+    }
+
+    /// Returns the first-ranked replica of a partition that this node leads, if it is on another node.
+    fn first_ranked(&self, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
+        let first = replica.spec.members.first()?;
+        let is_sound = !replica.compared.last().suspects(0);
+        let strays = replica.view.serves() && first.node != self.resources.own.0 && is_sound;
+        strays.then_some((NodeId(first.node), ReplicaId(first.replica)))
     }
 }
 
@@ -60,14 +87,6 @@ enum Reason {
 }
 
 impl Reason {
-    fn of(node: &Inner) -> Option<Self> {
-        if node.disk_space.reads_refusal().is_some() {
-            Some(Self::Full)
-        } else {
-            node.disk_pace.is_slow().then_some(Self::Slow)
-        }
-    }
-
     /// How many entries the new leader may lack.
     const fn lag_max(self) -> u64 {
         match self {
@@ -83,7 +102,7 @@ type GetStatus<'a> =
 
 /// One check of the partitions that this node leads.
 struct Pass<'a> {
-    node: &'a Inner,
+    balancer: &'a Balancer,
     get_status: GetStatus<'a>,
     /// The nodes that have not answered.
     silent: BTreeSet<NodeId>,
@@ -92,11 +111,11 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Moves leaders to the first-ranked replicas, unless this node has to hand over everything.
     async fn restore_leaders(mut self) {
-        for replica in self.node.replicas.all() {
-            if Reason::of(self.node).is_some() {
+        for replica in self.balancer.resources.replicas.all() {
+            if self.balancer.reason().is_some() {
                 return;
             }
-            let Some((at, target)) = first_ranked(self.node, &replica) else { continue };
+            let Some((at, target)) = self.balancer.first_ranked(&replica) else { continue };
             let reports = self.statuses(vec![at], replica.spec.group.0).await;
             let may = |own: &GroupStatus| {
                 can_lead_again(own, replica.spec.replica, replica.view.applied())
@@ -109,8 +128,8 @@ impl Pass<'_> {
 
     /// Hands over all partitions that this node leads, while there is a reason.
     async fn hand_over_all(mut self) {
-        for replica in self.node.replicas.all() {
-            let Some(why) = Reason::of(self.node) else { return };
+        for replica in self.balancer.resources.replicas.all() {
+            let Some(why) = self.balancer.reason() else { return };
             if !replica.view.serves() {
                 continue;
             }
@@ -119,9 +138,10 @@ impl Pass<'_> {
             let members = (0..).zip(&replica.spec.members);
             let healthy = members.filter(|(rank, _)| !compared.suspects(*rank));
             let healthy = healthy.map(|(_, member)| NodeId(member.node));
-            let own = self.node.id();
+            let own = self.balancer.resources.own;
             // Before the nodes are asked. Otherwise they would always lag behind the writes that are committed meanwhile.
-            let committed = self.node.replicas.state(group).map_or(0, |state| state.committed);
+            let committed =
+                self.balancer.resources.replicas.state(group).map_or(0, |state| state.committed);
             let needed = committed.max(replica.view.applied());
             let reports =
                 self.statuses(healthy.filter(|node| *node != own).collect(), group.0).await;
@@ -173,14 +193,6 @@ fn follows(status: &GroupStatus, leader: u64) -> bool {
     status.role() == ReplicaRole::Follower && status.leader_replica_id == Some(leader)
 }
 
-/// Returns the first-ranked replica of a partition that this node leads, if it is on another node.
-fn first_ranked(node: &Inner, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
-    let first = replica.spec.members.first()?;
-    let is_sound = !replica.compared.last().suspects(0);
-    let strays = replica.view.serves() && first.node != node.id().0 && is_sound;
-    strays.then_some((NodeId(first.node), ReplicaId(first.replica)))
-}
-
 /// Whether the first-ranked follower can lead again.
 fn can_lead_again(home: &GroupStatus, leader: u64, applied: u64) -> bool {
     let is_close = home.applied_index.saturating_add(LAG_MAX) >= applied;
@@ -223,14 +235,14 @@ mod tests {
     async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
         let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
         node.wait_ready(Duration::from_secs(30)).await.expect("ready");
-        let catalog = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
+        let catalog = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
         let (host, inbox) = mailbox(1000);
         for (number, home) in (0..).zip(homes) {
             let mut spec = Arc::unwrap_or_clone(spec(1));
             spec.group = group(number);
             let members = [(2, *home), (1, 1), (3, 5 - *home)];
             spec.members = members.map(|(replica, node)| Member { replica, node }).to_vec();
-            node.inner.replicas.insert(Arc::new(Replica {
+            node.inner.resources.replicas.insert(Arc::new(Replica {
                 spec: Arc::new(spec),
                 view: catalog.view.clone(),
                 data: catalog.data.clone(),
@@ -261,7 +273,11 @@ mod tests {
             let own = GroupStatus { group, ..follower(replica, u64::MAX) };
             async move { (at.0 != 2).then(|| vec![own]) }.boxed()
         };
-        let pass = Pass { node: &node.inner, get_status: &get_status, silent: BTreeSet::new() };
+        let pass = Pass {
+            balancer: &node.inner.balancer(),
+            get_status: &get_status,
+            silent: BTreeSet::new(),
+        };
         if leaves {
             pass.hand_over_all().await;
         } else {
@@ -277,7 +293,7 @@ mod tests {
         assert_eq!(asked(&node, false, || {}).await, [2, 3]);
         assert_eq!(handed_over(&mut inbox), [(group(3).0, 2)]);
 
-        node.inner.disk_space.note_waited_for(true);
+        node.inner.resources.disk_space.note_waited_for(true);
         let asked = asked(&node, true, || {}).await;
         assert_eq!(asked.iter().filter(|at| **at == 2).count(), 1, "{asked:?}");
         let all: Vec<_> = (0..4).map(|number| (group(number).0, 3)).collect();
@@ -287,10 +303,10 @@ mod tests {
     #[tokio::test]
     async fn a_full_disk_interrupts_the_rebalancing_of_leaders() {
         let (node, mut inbox) = leader_of(&[3, 3, 3]).await;
-        let fills = || node.inner.disk_space.note_waited_for(true);
+        let fills = || node.inner.resources.disk_space.note_waited_for(true);
         assert_eq!(asked(&node, false, fills).await, [3]);
         assert_eq!(handed_over(&mut inbox).len(), 1);
-        let empties = || node.inner.disk_space.note_waited_for(false);
+        let empties = || node.inner.resources.disk_space.note_waited_for(false);
         assert_eq!(asked(&node, true, empties).await.len(), 2, "of one partition");
     }
 
@@ -337,7 +353,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_disk_leads_nothing() {
         let (node, mut inbox) = leader_of(&[2, 3]).await;
-        node.inner.disk_pace.note(true);
+        node.inner.status.disk_pace.note(true);
         asked(&node, true, || {}).await;
         let all: Vec<_> = (0..2).map(|number| (group(number).0, 3)).collect();
         assert_eq!(handed_over(&mut inbox), all);
@@ -345,7 +361,7 @@ mod tests {
             asked(&node, false, || {}).await.is_empty(),
             "a slow node does not rebalance leaders"
         );
-        node.inner.disk_pace.note(false);
+        node.inner.status.disk_pace.note(false);
         assert!(
             asked(&node, true, || {}).await.is_empty(),
             "a recovered node keeps its leaderships"

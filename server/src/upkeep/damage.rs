@@ -6,13 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::config::NodeConfig;
 use crate::dir::DataDir;
-use crate::node::Inner;
 use crate::node::rebuild;
 use crate::node::rebuild::AGREE_TIMEOUT;
 use crate::node::start::{StartError, refused};
+use crate::node::state::NodeState;
 use crate::runtime::run_on_storage;
+use stator_replicas::Resources;
+use stator_replicas::damage::Inspector;
 use stator_replicas::damage::{DamagedFile, with_remedy};
+use tokio::sync::Notify;
 
 /// How often to ask the other nodes.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
@@ -22,45 +26,63 @@ const TURNS: u64 = 5;
 /// How long a node may ask in its turn.
 const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
 
-/// Runs until it is cancelled.
-pub(crate) async fn run(node: Arc<Inner>) {
-    loop {
-        node.damage_found.notified().await;
-        let Some(dir) = &node.dir else { return };
-        while let Some(DamagedFile { what, file }) = find(&node).await {
-            tracing::error!(what, "the engine is damaged");
-            // A single node keeps the data that it can still read.
-            if dir.identity().catalog.len() < 2 {
-                break;
-            }
-            loop {
-                let Err(why) = others_agree(&node, dir).await else {
-                    return node.state.fail(&with_remedy(&what));
-                };
-                tracing::warn!(%why, "cannot rebuild the damaged engine yet: will retry");
-                tokio::time::sleep(ASK_INTERVAL).await;
-                // The damaged data may have been deleted with its table.
-                if !file.exists() {
+/// Stops the node for a rebuild when its engine is damaged.
+pub(crate) struct DamageWatch {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) damage_found: Arc<Notify>,
+    pub(crate) inspector: Arc<Inspector>,
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) dir: Option<Arc<DataDir>>,
+}
+
+impl DamageWatch {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(self) {
+        loop {
+            self.damage_found.notified().await;
+            let Some(dir) = &self.dir else { return };
+            while let Some(DamagedFile { what, file }) = self.find().await {
+                tracing::error!(what, "the engine is damaged");
+                // A single node keeps the data that it can still read.
+                if dir.identity().catalog.len() < 2 {
                     break;
+                }
+                loop {
+                    let Err(why) = self.others_agree(dir).await else {
+                        return self.state.fail(&with_remedy(&what));
+                    };
+                    tracing::warn!(%why, "cannot rebuild the damaged engine yet: will retry");
+                    tokio::time::sleep(ASK_INTERVAL).await;
+                    // The damaged data may have been deleted with its table.
+                    if !file.exists() {
+                        break;
+                    }
                 }
             }
         }
     }
-}
 
-async fn find(node: &Inner) -> Option<DamagedFile> {
-    let inspector = node.loops.damage.clone();
-    run_on_storage(&node.resources, move |_| inspector.find()).await.ok().flatten()
-}
+    async fn find(&self) -> Option<DamagedFile> {
+        let inspector = self.inspector.clone();
+        run_on_storage(&self.resources, move |_| inspector.find()).await.ok().flatten()
+    }
 
-/// Asks the other nodes at once, and again in this node's turn.
-async fn others_agree(node: &Inner, dir: &DataDir) -> Result<(), StartError> {
-    rebuild::others_agree(&node.config, dir, AGREE_TIMEOUT).await?;
-    tokio::time::sleep(until_turn(node.own.0, node.clock.wall_ms())).await;
-    // Not after the turn, because several nodes could then stop at the same time.
-    let agreed = rebuild::others_agree(&node.config, dir, AGREE_TIMEOUT);
-    let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
-    agreed.unwrap_or_else(|_| Err(refused("the other nodes did not agree within this node's turn")))
+    /// Asks the other nodes at once, and again in this node's turn.
+    async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
+        rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT).await?;
+        tokio::time::sleep(until_turn(
+            self.resources.own.0,
+            self.resources.runtime.clock.wall_ms(),
+        ))
+        .await;
+        // Not after the turn, because several nodes could then stop at the same time.
+        let agreed = rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT);
+        let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
+        agreed.unwrap_or_else(|_| {
+            Err(refused("the other nodes did not agree within this node's turn"))
+        })
+    }
 }
 
 /// How long it is until a node's next turn begins.

@@ -22,11 +22,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_consensus::NodeId;
+use stator_replicas::Resources;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::node::Inner;
-use crate::status::replica_statuses;
+use crate::status::StatusReader;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How many values the median is taken from.
@@ -196,46 +196,57 @@ fn median(mut all: Vec<Duration>) -> Duration {
     all.get(all.len() / 2).copied().unwrap_or_default()
 }
 
-/// Runs until it is cancelled.
-pub(crate) async fn run(node: Arc<Inner>) {
-    let mut judge = Judge::new();
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let Some(took) = node.disk_pace.syncs.take() else { continue };
-        let own = judge.note(took);
-        let own_us = u64::try_from(own.as_micros()).unwrap_or(u64::MAX);
-        node.disk_pace.recent_us.store(own_us, Ordering::Relaxed);
-        let others = if judge.is_relative(own) { times_on_others(&node).await } else { Vec::new() };
-        let Some(is_slow) = judge.judge(own, &others) else { continue };
-        if is_slow {
-            tracing::warn!(
-                sync_ms = own.as_millis(),
-                others_ms = ?others.iter().map(Duration::as_millis).collect::<Vec<_>>(),
-                "this node's log syncs much more slowly than the other nodes' logs: handing its leaderships to them until it recovers"
-            );
-        } else {
-            tracing::info!(
-                sync_ms = own.as_millis(),
-                "this node's log syncs at normal speed again: it can lead again"
-            );
-        }
-        node.disk_pace.note(is_slow);
-    }
+/// Compares this node's disk to those of other nodes.
+pub(crate) struct DiskWatch {
+    pub(crate) disk_pace: Arc<DiskPace>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) resources: Arc<Resources>,
 }
 
-/// Asks the nodes that share partitions with this one how long their syncs take.
-async fn times_on_others(node: &Inner) -> Vec<Duration> {
-    let mut in_common = BTreeMap::new();
-    for replica in node.replicas.all() {
-        let group = replica.spec.group.0;
-        in_common.extend(replica.spec.members.iter().map(|member| (NodeId(member.node), group)));
+impl DiskWatch {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(self) {
+        let mut judge = Judge::new();
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let Some(took) = self.disk_pace.syncs.take() else { continue };
+            let own = judge.note(took);
+            let own_us = u64::try_from(own.as_micros()).unwrap_or(u64::MAX);
+            self.disk_pace.recent_us.store(own_us, Ordering::Relaxed);
+            let others =
+                if judge.is_relative(own) { self.times_on_others().await } else { Vec::new() };
+            let Some(is_slow) = judge.judge(own, &others) else { continue };
+            if is_slow {
+                tracing::warn!(
+                    sync_ms = own.as_millis(),
+                    others_ms = ?others.iter().map(Duration::as_millis).collect::<Vec<_>>(),
+                    "this node's log syncs much more slowly than the other nodes' logs: handing its leaderships to them until it recovers"
+                );
+            } else {
+                tracing::info!(
+                    sync_ms = own.as_millis(),
+                    "this node's log syncs at normal speed again: it can lead again"
+                );
+            }
+            self.disk_pace.note(is_slow);
+        }
     }
-    in_common.remove(&node.id());
-    let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {
-        let statuses = replica_statuses(node, at, &[group], ANSWER_TIMEOUT).await.ok()?;
-        statuses.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
-    });
-    join_all(asked).await.into_iter().flatten().map(Duration::from_micros).collect()
+
+    /// Asks the nodes that share partitions with this one how long their syncs take.
+    async fn times_on_others(&self) -> Vec<Duration> {
+        let mut in_common = BTreeMap::new();
+        for replica in self.resources.replicas.all() {
+            let group = replica.spec.group.0;
+            in_common
+                .extend(replica.spec.members.iter().map(|member| (NodeId(member.node), group)));
+        }
+        in_common.remove(&self.resources.own);
+        let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {
+            let statuses = self.status.replica_statuses(at, &[group], ANSWER_TIMEOUT).await.ok()?;
+            statuses.iter().map(|status| status.log_sync_us).max().filter(|took| *took > 0)
+        });
+        join_all(asked).await.into_iter().flatten().map(Duration::from_micros).collect()
+    }
 }
 
 #[cfg(test)]

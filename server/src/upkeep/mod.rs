@@ -4,7 +4,7 @@
 //! balance     moves leaders to where they belong       reclaim     frees the disk space of deleted data
 //! disk_pace   detects a slow disk                      damage      rebuilds the engine after damage was found
 //! ```
-//! Each file has a `run` that works until the node stops.
+//! Each file has a task that holds its own dependencies and runs until the node stops.
 
 pub(crate) mod balance;
 pub(crate) mod damage;
@@ -18,17 +18,17 @@ use stator_replicas::Replica;
 use stator_replicas::upkeep::UpkeepService;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
-use crate::node::Inner;
 use crate::routing::Attempt;
+use crate::serve::Service;
 
 /// How long a write of a background task may take.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl UpkeepService for Inner {
+impl UpkeepService for Service {
     fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let cx = self.background_context(WRITE_TIMEOUT);
-            let written = self.service.write_here(replica, request, &cx).await;
+            let written = self.write_here(replica, request, &cx).await;
             matches!(written, Attempt::Done(Ok(PartitionOutcome::Done)))
         })
     }

@@ -8,11 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_replicas::Resources;
+use stator_replicas::lifecycle::Lifecycle;
 use stator_storage::{Error, Result};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::config::NodeConfig;
 use crate::dir::ASIDE;
-use crate::node::Inner;
 use crate::runtime::run_on_storage;
 
 /// How often to ask the engine, if there was nothing to do.
@@ -22,40 +25,50 @@ const INTERVAL_TIGHT: Duration = Duration::from_millis(100);
 /// The shortest rest between two steps, so that others can use what a step locks.
 const REST_MIN: Duration = Duration::from_millis(20);
 
-/// Runs until it is cancelled.
-pub(crate) async fn run(node: Arc<Inner>) {
-    let (mut is_failing, mut checked) = (false, None::<Instant>);
-    loop {
-        let is_short = node.disk_space.is_short();
-        let begun = Instant::now();
-        // Steps may follow each other within milliseconds.
-        let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
-        // A rebuild needs space for the data from the other nodes, which have agreed that they have all of it.
-        let is_needed = match node.lifecycle.is_rebuilding() {
-            true => !node.disk_space.is_ample(),
-            false => is_short,
-        };
-        let old_engines = (is_needed && is_due).then(|| {
-            checked = Some(begun);
-            node.config.data_dir.clone()
-        });
-        let step = run_on_storage(&node.resources, move |resources| {
-            if let Some(dir) = old_engines {
-                delete_old_engines(&dir);
+/// Makes the engine free disk space.
+pub(crate) struct Reclaimer {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) damage_found: Arc<Notify>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) resources: Arc<Resources>,
+}
+
+impl Reclaimer {
+    /// Runs until it is cancelled.
+    pub(crate) async fn run(self) {
+        let (mut is_failing, mut checked) = (false, None::<Instant>);
+        loop {
+            let is_short = self.resources.disk_space.is_short();
+            let begun = Instant::now();
+            // Steps may follow each other within milliseconds.
+            let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
+            // A rebuild needs space for the data from the other nodes, which have agreed that they have all of it.
+            let is_needed = match self.lifecycle.is_rebuilding() {
+                true => !self.resources.disk_space.is_ample(),
+                false => is_short,
+            };
+            let old_engines = (is_needed && is_due).then(|| {
+                checked = Some(begun);
+                self.config.data_dir.clone()
+            });
+            let step = run_on_storage(&self.resources, move |resources| {
+                if let Some(dir) = old_engines {
+                    delete_old_engines(&dir);
+                }
+                resources.engine.reclaim(is_short)
+            });
+            let Ok(step) = step.await else { return };
+            if matches!(step, Err(Error::Corruption { .. })) {
+                self.damage_found.notify_one();
             }
-            resources.engine.reclaim(is_short)
-        });
-        let Ok(step) = step.await else { return };
-        if matches!(step, Err(Error::Corruption { .. })) {
-            node.damage_found.notify_one();
+            let rest = match log_first_failure(step, &mut is_failing) {
+                true if is_short => REST_MIN,
+                true => REST_MIN.max(begun.elapsed()),
+                false if self.resources.disk_space.is_tight() => INTERVAL_TIGHT,
+                false => INTERVAL,
+            };
+            tokio::time::sleep(rest).await;
         }
-        let rest = match log_first_failure(step, &mut is_failing) {
-            true if is_short => REST_MIN,
-            true => REST_MIN.max(begun.elapsed()),
-            false if node.disk_space.is_tight() => INTERVAL_TIGHT,
-            false => INTERVAL,
-        };
-        tokio::time::sleep(rest).await;
     }
 }
 

@@ -12,13 +12,12 @@ use stator_consensus::Event;
 use stator_storage::log::Position;
 use stator_storage::partition::AppliedRecord;
 
+use super::Verify;
 use super::schedule::{LastComparison, Schedule};
 use super::verdict::Verdict;
-use crate::node::Inner;
 use crate::routing::Attempt;
 use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
-use crate::verify::compare::{compare_replicas, record_result, send_comparison};
 use stator_replicas::Replica;
 
 /// How long a node runs before it starts comparing.
@@ -41,111 +40,161 @@ const LOG_EVERY: Duration = Duration::from_secs(60 * 60);
 /// How many bytes of the log are read at once, unless a record is larger.
 const LOG_STEP: u64 = 256 << 10;
 
-/// Verifies until the node stops.
-pub(crate) async fn run(node: Arc<Inner>) {
-    // Data in memory has no disk that can fail, and a view of it is a copy.
-    let has_disk = node.dir.is_some();
-    let pace = node.verify.pace.as_ref().filter(|_| has_disk);
-    tokio::join!(
-        check_views_and_suspects(&node),
-        compare_all(&node, pace),
-        verify_log_repeatedly(&node, pace, LOG_EVERY),
-    );
-}
+impl Verify {
+    /// Verifies until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        // Data in memory has no disk that can fail, and a view of it is a copy.
+        let has_disk = self.dir.is_some();
+        let pace = self.pace.as_ref().filter(|_| has_disk);
+        tokio::join!(
+            self.check_views_and_suspects(),
+            self.compare_all(pace),
+            self.verify_log_repeatedly(pace, LOG_EVERY),
+        );
+    }
 
-/// Removes views that nobody has used, and makes suspects hand over their leaderships.
-async fn check_views_and_suspects(node: &Inner) {
-    for round in 1u32.. {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        node.verify.views.sweep(node.clock.monotonic_ns());
-        for replica in node.replicas.all() {
-            if !replica.compared.last().differs {
+    /// Removes views that nobody has used, and makes suspects hand over their leaderships.
+    async fn check_views_and_suspects(&self) {
+        for round in 1u32.. {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.views.sweep(self.resources.runtime.clock.monotonic_ns());
+            for replica in self.resources.replicas.all() {
+                if !replica.compared.last().differs {
+                    continue;
+                }
+                if replica.compared.is_suspect() && replica.is_led_by(self.resources.own) {
+                    let group = replica.spec.group;
+                    replica.host.push(Event::HandOver { group, to: None });
+                }
+                // Any replica may send this: a restarted one has forgotten the result, and can be the suspect or the
+                // leader.
+                if round.is_multiple_of(RESEND_EVERY) {
+                    self.send_comparison(&replica).await;
+                }
+            }
+        }
+    }
+
+    async fn compare_all(&self, pace: Option<&Pace>) {
+        let Some(pace) = pace else { return };
+        let mut schedule = Schedule::default();
+        tokio::time::sleep(START_DELAY).await;
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            if self.must_pause() {
                 continue;
             }
-            if replica.compared.is_suspect() && replica.is_led_by(node.id()) {
-                let group = replica.spec.group;
-                replica.host.push(Event::HandOver { group, to: None });
-            }
-            // Any replica may send this: a restarted one has forgotten the result, and can be the suspect or the
-            // leader.
-            if round.is_multiple_of(RESEND_EVERY) {
-                send_comparison(node, &replica).await;
-            }
+            let all = self.resources.replicas.all();
+            let led = all.iter().filter(|replica| replica.view.serves());
+            let led: Vec<_> =
+                led.map(|replica| (replica.spec.group, replica.view.applied())).collect();
+            let next = schedule.next(&led, self.resources.runtime.clock.monotonic_ns());
+            let Some(replica) = next.and_then(|group| self.resources.replicas.get(group)) else {
+                continue;
+            };
+            let is_equal = self.compare_in_pieces(&replica, pace.bytes_per_second()).await;
+            let (at_ns, applied) =
+                (self.resources.runtime.clock.monotonic_ns(), replica.view.applied());
+            schedule.record(replica.spec.group, LastComparison { at_ns, applied, is_equal });
         }
     }
-}
 
-async fn compare_all(node: &Inner, pace: Option<&Pace>) {
-    let Some(pace) = pace else { return };
-    let mut schedule = Schedule::default();
-    tokio::time::sleep(START_DELAY).await;
-    loop {
-        tokio::time::sleep(PAUSE).await;
-        if must_pause(node) {
-            continue;
-        }
-        let all = node.replicas.all();
-        let led = all.iter().filter(|replica| replica.view.serves());
-        let led: Vec<_> = led.map(|replica| (replica.spec.group, replica.view.applied())).collect();
-        let next = schedule.next(&led, node.clock.monotonic_ns());
-        let Some(replica) = next.and_then(|group| node.replicas.get(group)) else { continue };
-        let is_equal = compare_in_pieces(node, &replica, pace.bytes_per_second()).await;
-        let (at_ns, applied) = (node.clock.monotonic_ns(), replica.view.applied());
-        schedule.record(replica.spec.group, LastComparison { at_ns, applied, is_equal });
+    /// Whether comparisons must not run at the moment. On a full disk, a view of the engine would keep files that merges have replaced.
+    fn must_pause(&self) -> bool {
+        self.state.has_failed() || self.resources.disk_space.refusal().is_some()
     }
-}
 
-/// Whether comparisons must not run at the moment. On a full disk, a view of the engine would keep files that merges have replaced.
-fn must_pause(node: &Inner) -> bool {
-    node.state.has_failed() || node.disk_space.refusal().is_some()
-}
-
-/// Compares the replicas of a partition piece by piece. Returns whether they were equal in all pieces. It starts at a
-/// varying piece, so that interrupted comparisons do not always cover the same ones.
-async fn compare_in_pieces(node: &Inner, replica: &Replica, rate: u64) -> bool {
-    let group = replica.spec.group;
-    let record = run_on_storage(&node.resources, move |resources| {
-        AppliedRecord::read(resources.engine.as_ref(), group)
-    });
-    let Ok(Ok(Some(record))) = record.await else { return false };
-    let piece_bytes = rate.saturating_mul(SECONDS_PER_PIECE).min(PIECE_BYTES_MAX);
-    let count = record.counters.size_bytes / piece_bytes + 1;
-    let all = pieces(replica.spec.hash_start..=replica.spec.hash_end, count);
-    let count = all.clone().count();
-    let first = usize::try_from(node.clock.monotonic_ns()).unwrap_or_default() % count.max(1);
-    let (mut last, mut is_equal) = (None, true);
-    for piece in all.cycle().skip(first).take(count) {
-        if must_pause(node) {
-            return false;
-        }
-        let cx = node.background_context(PIECE_TIMEOUT);
-        let found = match compare_replicas(node, replica, &piece, true, &cx).await {
-            Attempt::Done(Ok(found)) => found,
-            // Continue with the other pieces.
-            Attempt::Done(Err(error)) => {
-                tracing::info!(group = group.0, %error, "cannot compare part of a partition with its replicas");
-                is_equal = false;
-                tokio::time::sleep(REFUSED_PAUSE).await;
+    /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all pieces. It starts at a
+    /// varying piece, so that interrupted comparisons do not always cover the same ones.
+    async fn compare_in_pieces(&self, replica: &Replica, rate: u64) -> bool {
+        let group = replica.spec.group;
+        let record = run_on_storage(&self.resources, move |resources| {
+            AppliedRecord::read(resources.engine.as_ref(), group)
+        });
+        let Ok(Ok(Some(record))) = record.await else { return false };
+        let piece_bytes = rate.saturating_mul(SECONDS_PER_PIECE).min(PIECE_BYTES_MAX);
+        let count = record.counters.size_bytes / piece_bytes + 1;
+        let all = pieces(replica.spec.hash_start..=replica.spec.hash_end, count);
+        let count = all.clone().count();
+        let first = usize::try_from(self.resources.runtime.clock.monotonic_ns())
+            .unwrap_or_default()
+            % count.max(1);
+        let (mut last, mut is_equal) = (None, true);
+        for piece in all.cycle().skip(first).take(count) {
+            if self.must_pause() {
+                return false;
+            }
+            let cx = self.service.background_context(PIECE_TIMEOUT);
+            let found = match self.compare_replicas(replica, &piece, true, &cx).await {
+                Attempt::Done(Ok(found)) => found,
+                // Continue with the other pieces.
+                Attempt::Done(Err(error)) => {
+                    tracing::info!(group = group.0, %error, "cannot compare part of a partition with its replicas");
+                    is_equal = false;
+                    tokio::time::sleep(REFUSED_PAUSE).await;
+                    continue;
+                }
+                // Another node leads the partition now, and compares it.
+                _ => return false,
+            };
+            if found.verdict.is_equal(replica.spec.members.len()) {
+                last = Some(found);
                 continue;
             }
-            // Another node leads the partition now, and compares it.
-            _ => return false,
-        };
-        if found.verdict.is_equal(replica.spec.members.len()) {
-            last = Some(found);
-            continue;
+            is_equal = false;
+            found.log_missing(replica);
+            // Report a difference at once. A comparison of one piece cannot clear a suspect.
+            let intact = if count == 1 { found.verdict.intact } else { 0 };
+            self.record_result(replica, found.index, Verdict { intact, ..found.verdict }).await;
         }
-        is_equal = false;
-        found.log_missing(replica);
-        // Report a difference at once. A comparison of one piece cannot clear a suspect.
-        let intact = if count == 1 { found.verdict.intact } else { 0 };
-        record_result(node, replica, found.index, Verdict { intact, ..found.verdict }).await;
+        // All pieces were equal, so the result of the last one holds for the whole partition.
+        if let Some(found) = last.filter(|_| is_equal) {
+            self.record_result(replica, found.index, found.verdict).await;
+        }
+        is_equal
     }
-    // All pieces were equal, so the result of the last one holds for the whole partition.
-    if let Some(found) = last.filter(|_| is_equal) {
-        record_result(node, replica, found.index, found.verdict).await;
+
+    async fn verify_log_repeatedly(&self, pace: Option<&Pace>, every: Duration) {
+        let Some(pace) = pace else { return };
+        loop {
+            tokio::time::sleep(every).await;
+            if let Err(why) = self.verify_log(pace).await {
+                return self.state.fail(&why);
+            }
+        }
     }
-    is_equal
+
+    /// Reads the full segments of the log once.
+    ///
+    /// # Errors
+    /// The log is damaged: where, and how. The node cannot continue.
+    async fn verify_log(&self, pace: &Pace) -> Result<(), String> {
+        let mut at = Position::default();
+        loop {
+            let read = run_on_storage(&self.resources, move |resources| {
+                let read = resources.log.scrub(&mut at, LOG_STEP);
+                (at, read)
+            });
+            let Ok((reached, read)) = read.await else { return Ok(()) };
+            at = reached;
+            match read {
+                Ok(Some(bytes)) => {
+                    self.service.metrics.scrubbed_log(bytes);
+                    pace.take(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
+                }
+                Ok(None) => return Ok(()),
+                Err(error @ stator_storage::Error::Corruption { .. }) => {
+                    let dir = self.dir.as_ref().map(|dir| dir.log().display().to_string());
+                    return Err(format!("in {}: {error}", dir.unwrap_or_default()));
+                }
+                // The error may be temporary. The next pass tries again.
+                Err(error) => {
+                    tracing::error!(%error, "cannot verify the log");
+                    return Ok(());
+                }
+            }
+        }
+    }
 }
 
 /// Divides a range of hashes into at most `count` pieces of about the same size.
@@ -160,48 +209,6 @@ fn pieces(
         start.checked_add(more)?.checked_add(1).filter(|start| *start <= last)
     });
     starts.map(move |start| start..=start.saturating_add(more).min(last))
-}
-
-async fn verify_log_repeatedly(node: &Inner, pace: Option<&Pace>, every: Duration) {
-    let Some(pace) = pace else { return };
-    loop {
-        tokio::time::sleep(every).await;
-        if let Err(why) = verify_log(node, pace).await {
-            return node.state.fail(&why);
-        }
-    }
-}
-
-/// Reads the full segments of the log once.
-///
-/// # Errors
-/// The log is damaged: where, and how. The node cannot continue.
-async fn verify_log(node: &Inner, pace: &Pace) -> Result<(), String> {
-    let mut at = Position::default();
-    loop {
-        let read = run_on_storage(&node.resources, move |resources| {
-            let read = resources.log.scrub(&mut at, LOG_STEP);
-            (at, read)
-        });
-        let Ok((reached, read)) = read.await else { return Ok(()) };
-        at = reached;
-        match read {
-            Ok(Some(bytes)) => {
-                node.metrics.scrubbed_log(bytes);
-                pace.take(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
-            }
-            Ok(None) => return Ok(()),
-            Err(error @ stator_storage::Error::Corruption { .. }) => {
-                let dir = node.dir.as_ref().map(|dir| dir.log().display().to_string());
-                return Err(format!("in {}: {error}", dir.unwrap_or_default()));
-            }
-            // The error may be temporary. The next pass tries again.
-            Err(error) => {
-                tracing::error!(%error, "cannot verify the log");
-                return Ok(());
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -10,15 +10,12 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_storage::partition::{PartitionApplier, PartitionOutcome, PartitionRequest};
 
-use super::Comparison;
 use super::sum::from_wire;
 use super::verdict::{ChecksumResult, Verdict, judge};
+use super::{Comparison, Verify};
 use crate::admission::Limit;
 use crate::context::CallContext;
-use crate::node::Inner;
 use crate::routing::{Attempt, unavailable};
-use crate::status::statuses_on;
-use crate::verify::sum::{checksum_here, compute_checksum};
 use stator_replicas::Replica;
 
 /// The cluster format from which all nodes support entries that request checksums.
@@ -38,258 +35,263 @@ pub(super) struct ComparedReplicas {
     pub(super) verdict: Verdict,
 }
 
-/// Compares the replicas of a partition that this node leads, by their items with these partition key hashes.
-pub(super) async fn compare_replicas(
-    node: &Inner,
-    replica: &Replica,
-    hashes: &RangeInclusive<u64>,
-    slowly: bool,
-    cx: &CallContext,
-) -> Attempt<ComparedReplicas> {
-    let members = &replica.spec.members;
-    let mut request = wire::SumReplicaRequest {
-        group: replica.spec.group.0,
-        index: 0,
-        first_hash: *hashes.start(),
-        last_hash: *hashes.end(),
-        slowly,
-    };
-    let sums = if members.len() == 1 {
-        // A single replica needs no entry at which others can compare.
-        vec![checksum_now(node, replica, &request).await.unwrap_or_else(ChecksumResult::Unknown)]
-    } else {
-        request.index = match write_checksum_request(node, replica, cx).await {
-            Attempt::Done(Ok(index)) => index,
-            Attempt::Done(Err(error)) => return Attempt::Done(Err(error)),
-            Attempt::NotHere(leader) => return Attempt::NotHere(leader),
-            Attempt::NoAnswer(node) => return Attempt::NoAnswer(node),
-            Attempt::StaleRoute => return Attempt::StaleRoute,
+impl Verify {
+    /// Compares the replicas of a partition that this node leads, by their items with these partition key hashes.
+    pub(super) async fn compare_replicas(
+        &self,
+        replica: &Replica,
+        hashes: &RangeInclusive<u64>,
+        slowly: bool,
+        cx: &CallContext,
+    ) -> Attempt<ComparedReplicas> {
+        let members = &replica.spec.members;
+        let mut request = wire::SumReplicaRequest {
+            group: replica.spec.group.0,
+            index: 0,
+            first_hash: *hashes.start(),
+            last_hash: *hashes.end(),
+            slowly,
         };
-        let left = cx.left(node.clock.monotonic_ns());
-        let nodes = members.iter().map(|member| NodeId(member.node));
-        join_all(nodes.map(|at| checksum_on(node, at, &request, left))).await
-    };
-    let (first, last) = (replica.spec.hash_start, replica.spec.hash_end);
-    let is_whole = hashes.contains(&first) && hashes.contains(&last);
-    let verdict = judge(&sums, is_whole);
-    let index = sums.iter().filter_map(ChecksumResult::sum).map(|sum| sum.index).max();
-    let index = index.unwrap_or_else(|| request.index.max(replica.view.applied()));
-    Attempt::Done(Ok(ComparedReplicas { index, sums, verdict }))
-}
-
-/// Writes an entry that requests checksums, and returns its index once it is applied here.
-async fn write_checksum_request(node: &Inner, replica: &Replica, cx: &CallContext) -> Attempt<u64> {
-    if node.catalog.written_format() < FORMAT_WITH_SUMS {
-        let why = "the cluster is still starting: try again in a few seconds";
-        return Attempt::Done(Err(unavailable(why)));
+        let sums = if members.len() == 1 {
+            // A single replica needs no entry at which others can compare.
+            vec![self.checksum_now(replica, &request).await.unwrap_or_else(ChecksumResult::Unknown)]
+        } else {
+            request.index = match self.write_checksum_request(replica, cx).await {
+                Attempt::Done(Ok(index)) => index,
+                Attempt::Done(Err(error)) => return Attempt::Done(Err(error)),
+                Attempt::NotHere(leader) => return Attempt::NotHere(leader),
+                Attempt::NoAnswer(node) => return Attempt::NoAnswer(node),
+                Attempt::StaleRoute => return Attempt::StaleRoute,
+            };
+            let left = cx.left(self.resources.runtime.clock.monotonic_ns());
+            let nodes = members.iter().map(|member| NodeId(member.node));
+            join_all(nodes.map(|at| self.checksum_on(at, &request, left))).await
+        };
+        let (first, last) = (replica.spec.hash_start, replica.spec.hash_end);
+        let is_whole = hashes.contains(&first) && hashes.contains(&last);
+        let verdict = judge(&sums, is_whole);
+        let index = sums.iter().filter_map(ChecksumResult::sum).map(|sum| sum.index).max();
+        let index = index.unwrap_or_else(|| request.index.max(replica.view.applied()));
+        Attempt::Done(Ok(ComparedReplicas { index, sums, verdict }))
     }
-    node.service.write_here(replica, PartitionRequest::Sums, cx).await.then(|outcome| match outcome
-    {
-        PartitionOutcome::Sums { index } => Ok(index),
-        _ => Err(Error::internal("the answer belongs to another request")),
-    })
-}
 
-/// Gets the checksum of a node's replica at an entry.
-async fn checksum_on(
-    node: &Inner,
-    at: NodeId,
-    request: &wire::SumReplicaRequest,
-    timeout: Duration,
-) -> ChecksumResult {
-    if at == node.id() {
-        let summed = tokio::time::timeout(timeout, checksum_here(node, request)).await;
-        return summed
-            .unwrap_or_else(|_| ChecksumResult::Unknown("its data was not read in time".into()));
-    }
-    let Some(peers) = &node.peers else {
-        return ChecksumResult::Unknown("this node has no connection to it".into());
-    };
-    match peers.sum_replica(at, *request, timeout).await {
-        Ok(reported) => from_wire(reported, request.index),
-        Err(failure) => ChecksumResult::Unknown(failure.to_string()),
-    }
-}
-
-/// Computes the checksum of the replica here, as it is now.
-///
-/// # Errors
-/// Why it cannot be computed.
-async fn checksum_now(
-    node: &Inner,
-    replica: &Replica,
-    request: &wire::SumReplicaRequest,
-) -> Result<ChecksumResult, String> {
-    let group = replica.spec.group;
-    let view = node.loops.applier.with(group, PartitionApplier::view).await?;
-    let view = view.ok_or("it does not have all its data yet")?;
-    compute_checksum(node, replica, view, request).await
-}
-
-/// Compares all items of a partition's replicas. `None` if this node does not lead the partition.
-pub(crate) async fn verify_here(
-    node: &Inner,
-    group: GroupId,
-    cx: &CallContext,
-) -> Option<v1::VerifyPartitionResponse> {
-    let replica = node.replicas.get(group).filter(|replica| replica.view.serves())?;
-    let mut answer = v1::VerifyPartitionResponse {
-        group: group.0,
-        table_name: replica.spec.table_name.clone(),
-        verdict: v1::Verdict::Incomplete.into(),
-        ..Default::default()
-    };
-    let found = match compare_replicas(node, &replica, &ALL_HASHES, false, cx).await {
-        Attempt::Done(Ok(found)) => found,
-        Attempt::Done(Err(error)) => {
-            answer.why_not = error.message().to_owned();
-            return Some(answer);
+    /// Writes an entry that requests checksums, and returns its index once it is applied here.
+    async fn write_checksum_request(&self, replica: &Replica, cx: &CallContext) -> Attempt<u64> {
+        if self.service.catalog.written_format() < FORMAT_WITH_SUMS {
+            let why = "the cluster is still starting: try again in a few seconds";
+            return Attempt::Done(Err(unavailable(why)));
         }
-        _ => return None,
-    };
-    record_result(node, &replica, found.index, found.verdict).await;
-    answer.index = found.index;
-    let members = &replica.spec.members;
-    if found.verdict.differs {
-        answer.verdict = v1::Verdict::Different.into();
-    } else if found.verdict.is_equal(members.len()) {
-        answer.verdict = v1::Verdict::Equal.into();
+        self.service.write_here(replica, PartitionRequest::Sums, cx).await.then(|outcome| {
+            match outcome {
+                PartitionOutcome::Sums { index } => Ok(index),
+                _ => Err(Error::internal("the answer belongs to another request")),
+            }
+        })
     }
-    let last = replica.compared.last();
-    let reported = (0..).zip(members).zip(found.sums).map(|((rank, member), summed)| {
-        let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
-        v1::ReplicaSum {
-            node_id: member.node,
-            sum: summed.sum().map(|sum| sum.sum),
-            item_count: counted.item_count,
-            size_bytes: counted.size_bytes,
-            suspect: last.suspects(rank),
-            why_not: summed.reason().unwrap_or_default(),
-        }
-    });
-    answer.replicas = reported.collect();
-    Some(answer)
-}
 
-/// Makes the leader of a partition compare all items of its replicas.
-///
-/// # Errors
-/// The partition does not exist, no leader was found, or too many partitions are being compared.
-pub(crate) async fn verify_partition(
-    node: &Inner,
-    group: GroupId,
-    cx: &CallContext,
-) -> Result<v1::VerifyPartitionResponse> {
-    let now = || node.clock.monotonic_ns();
-    let Ok(_permit) = node.verify.requests.try_acquire() else {
-        return Err(Limit::Comparisons.refuse(&node.metrics));
-    };
-    let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
-    loop {
-        if let Some(compared) = verify_here(node, group, cx).await {
-            return Ok(compared);
+    /// Gets the checksum of a node's replica at an entry.
+    async fn checksum_on(
+        &self,
+        at: NodeId,
+        request: &wire::SumReplicaRequest,
+        timeout: Duration,
+    ) -> ChecksumResult {
+        if at == self.resources.own {
+            let summed = tokio::time::timeout(timeout, self.checksum_here(request)).await;
+            return summed.unwrap_or_else(|_| {
+                ChecksumResult::Unknown("its data was not read in time".into())
+            });
         }
-        let leader = leader_of(node, group).await?;
-        if let (Some(leader), Some(peers)) = (leader, &node.peers) {
-            let left = cx.left(now());
-            let deadline_ms = u32::try_from(left.as_millis() * 9 / 10).unwrap_or(u32::MAX);
-            let request = wire::ComparePartitionRequest { group: group.0, deadline_ms };
-            let answer = peers.compare_partition(leader, request, left).await;
-            if let Ok(wire::ComparePartitionResponse { compared: Some(compared) }) = answer {
+        let Some(peers) = &self.peers else {
+            return ChecksumResult::Unknown("this node has no connection to it".into());
+        };
+        match peers.sum_replica(at, *request, timeout).await {
+            Ok(reported) => from_wire(reported, request.index),
+            Err(failure) => ChecksumResult::Unknown(failure.to_string()),
+        }
+    }
+
+    /// Computes the checksum of the replica here, as it is now.
+    ///
+    /// # Errors
+    /// Why it cannot be computed.
+    async fn checksum_now(
+        &self,
+        replica: &Replica,
+        request: &wire::SumReplicaRequest,
+    ) -> Result<ChecksumResult, String> {
+        let group = replica.spec.group;
+        let view = self.applier.with(group, PartitionApplier::view).await?;
+        let view = view.ok_or("it does not have all its data yet")?;
+        self.compute_checksum(replica, view, request).await
+    }
+
+    /// Compares all items of a partition's replicas. `None` if this node does not lead the partition.
+    pub(crate) async fn verify_here(
+        &self,
+        group: GroupId,
+        cx: &CallContext,
+    ) -> Option<v1::VerifyPartitionResponse> {
+        let replica = self.resources.replicas.get(group).filter(|replica| replica.view.serves())?;
+        let mut answer = v1::VerifyPartitionResponse {
+            group: group.0,
+            table_name: replica.spec.table_name.clone(),
+            verdict: v1::Verdict::Incomplete.into(),
+            ..Default::default()
+        };
+        let found = match self.compare_replicas(&replica, &ALL_HASHES, false, cx).await {
+            Attempt::Done(Ok(found)) => found,
+            Attempt::Done(Err(error)) => {
+                answer.why_not = error.message().to_owned();
+                return Some(answer);
+            }
+            _ => return None,
+        };
+        self.record_result(&replica, found.index, found.verdict).await;
+        answer.index = found.index;
+        let members = &replica.spec.members;
+        if found.verdict.differs {
+            answer.verdict = v1::Verdict::Different.into();
+        } else if found.verdict.is_equal(members.len()) {
+            answer.verdict = v1::Verdict::Equal.into();
+        }
+        let last = replica.compared.last();
+        let reported = (0..).zip(members).zip(found.sums).map(|((rank, member), summed)| {
+            let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
+            v1::ReplicaSum {
+                node_id: member.node,
+                sum: summed.sum().map(|sum| sum.sum),
+                item_count: counted.item_count,
+                size_bytes: counted.size_bytes,
+                suspect: last.suspects(rank),
+                why_not: summed.reason().unwrap_or_default(),
+            }
+        });
+        answer.replicas = reported.collect();
+        Some(answer)
+    }
+
+    /// Makes the leader of a partition compare all items of its replicas.
+    ///
+    /// # Errors
+    /// The partition does not exist, no leader was found, or too many partitions are being compared.
+    pub(crate) async fn verify_partition(
+        &self,
+        group: GroupId,
+        cx: &CallContext,
+    ) -> Result<v1::VerifyPartitionResponse> {
+        let now = || self.resources.runtime.clock.monotonic_ns();
+        let Ok(_permit) = self.requests.try_acquire() else {
+            return Err(Limit::Comparisons.refuse(&self.service.metrics));
+        };
+        let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
+        loop {
+            if let Some(compared) = self.verify_here(group, cx).await {
                 return Ok(compared);
             }
+            let leader = self.leader_of(group).await?;
+            if let (Some(leader), Some(peers)) = (leader, &self.peers) {
+                let left = cx.left(now());
+                let deadline_ms = u32::try_from(left.as_millis() * 9 / 10).unwrap_or(u32::MAX);
+                let request = wire::ComparePartitionRequest { group: group.0, deadline_ms };
+                let answer = peers.compare_partition(leader, request, left).await;
+                if let Ok(wire::ComparePartitionResponse { compared: Some(compared) }) = answer {
+                    return Ok(compared);
+                }
+            }
+            if leader_search.left(now()) <= LEADER_PAUSE {
+                return Err(unavailable("The partition had no leader in time"));
+            }
+            tokio::time::sleep(LEADER_PAUSE).await;
         }
-        if leader_search.left(now()) <= LEADER_PAUSE {
-            return Err(unavailable("The partition had no leader in time"));
+    }
+
+    /// Returns the other node that reports the highest term as leader of a group.
+    ///
+    /// # Errors
+    /// All nodes have answered, and none has a replica of the group.
+    async fn leader_of(&self, group: GroupId) -> Result<Option<NodeId>> {
+        let others = self.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
+        let count = others.len();
+        let reported = self.status.statuses_on(others.into_iter(), &[group.0]).await;
+        let is_known = self.resources.replicas.get(group).is_some()
+            || self.resources.replicas.has_failed(group);
+        if !is_known && reported.len() == count && reported.values().all(Vec::is_empty) {
+            let what = format!("Partition {} does not exist", group.0);
+            return Err(Error::new(ErrorKind::ResourceNotFound, what));
         }
-        tokio::time::sleep(LEADER_PAUSE).await;
+        let leads = |status: &wire::GroupStatus| status.role() == wire::ReplicaRole::Leader;
+        let leaders = reported.iter().flat_map(|(node, statuses)| {
+            statuses.iter().filter(|status| leads(status)).map(|status| (status.term, *node))
+        });
+        Ok(leaders.max().map(|(_, node)| node))
     }
-}
 
-/// Returns the other node that reports the highest term as leader of a group.
-///
-/// # Errors
-/// All nodes have answered, and none has a replica of the group.
-async fn leader_of(node: &Inner, group: GroupId) -> Result<Option<NodeId>> {
-    let others = node.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
-    let count = others.len();
-    let reported = statuses_on(node, others.into_iter(), &[group.0]).await;
-    let is_known = node.replicas.get(group).is_some() || node.replicas.has_failed(group);
-    if !is_known && reported.len() == count && reported.values().all(Vec::is_empty) {
-        let what = format!("Partition {} does not exist", group.0);
-        return Err(Error::new(ErrorKind::ResourceNotFound, what));
-    }
-    let leads = |status: &wire::GroupStatus| status.role() == wire::ReplicaRole::Leader;
-    let leaders = reported.iter().flat_map(|(node, statuses)| {
-        statuses.iter().filter(|status| leads(status)).map(|status| (status.term, *node))
-    });
-    Ok(leaders.max().map(|(_, node)| node))
-}
-
-/// Records the result of a comparison on all nodes with a replica. There is no result if some replicas could not be
-/// compared and the others are equal.
-pub(super) async fn record_result(node: &Inner, replica: &Replica, index: u64, verdict: Verdict) {
-    let replicas = replica.spec.members.len();
-    if !verdict.differs && !verdict.is_equal(replicas) {
-        return;
-    }
-    let suspects = verdict.suspects_after(replicas, replica.compared.last().suspects);
-    let comparison = Comparison { index, differs: verdict.differs, suspects };
-    node.metrics.compared(comparison.differs, node.clock.wall_ms());
-    record_comparison(node, replica, comparison);
-    // Send it even if all are equal: another node may know of a difference that this one has forgotten.
-    send_comparison(node, replica).await;
-}
-
-/// Sends the last result that is known here to the nodes of the other replicas.
-pub(super) async fn send_comparison(node: &Inner, replica: &Replica) {
-    let Some(peers) = &node.peers else { return };
-    let Comparison { index, differs, suspects } = replica.compared.last();
-    let reported = wire::TellComparisonRequest {
-        group: replica.spec.group.0,
-        compared_at: index,
-        differs,
-        suspects,
-    };
-    let others = replica.spec.members.iter().map(|member| NodeId(member.node));
-    let others = others.filter(|other| *other != node.id());
-    // It is sent again later, so an error does not matter.
-    join_all(others.map(|other| peers.tell_comparison(other, reported, SEND_TIMEOUT))).await;
-}
-
-/// Records the result of a comparison by any node, and logs it if it is new.
-pub(crate) fn record_comparison(node: &Inner, replica: &Replica, comparison: Comparison) {
-    let spec = &replica.spec;
-    let rank = spec.members.iter().position(|member| member.node == node.id().0);
-    let Some(before) = replica.compared.note(comparison, rank) else { return };
-    let (group, table, index) = (spec.group.0, &*spec.table_name, comparison.index);
-    if !comparison.differs {
-        if before.differs {
-            tracing::info!(group, table, index, "the replicas of a partition match again");
+    /// Records the result of a comparison on all nodes with a replica. There is no result if some replicas could not be
+    /// compared and the others are equal.
+    pub(super) async fn record_result(&self, replica: &Replica, index: u64, verdict: Verdict) {
+        let replicas = replica.spec.members.len();
+        if !verdict.differs && !verdict.is_equal(replicas) {
+            return;
         }
-        return;
+        let suspects = verdict.suspects_after(replicas, replica.compared.last().suspects);
+        let comparison = Comparison { index, differs: verdict.differs, suspects };
+        self.service.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
+        self.record_comparison(replica, comparison);
+        // Send it even if all are equal: another node may know of a difference that this one has forgotten.
+        self.send_comparison(replica).await;
     }
-    if (before.differs, before.suspects) == (true, comparison.suspects) {
-        return;
+
+    /// Sends the last result that is known here to the nodes of the other replicas.
+    pub(super) async fn send_comparison(&self, replica: &Replica) {
+        let Some(peers) = &self.peers else { return };
+        let Comparison { index, differs, suspects } = replica.compared.last();
+        let reported = wire::TellComparisonRequest {
+            group: replica.spec.group.0,
+            compared_at: index,
+            differs,
+            suspects,
+        };
+        let others = replica.spec.members.iter().map(|member| NodeId(member.node));
+        let others = others.filter(|other| *other != self.resources.own);
+        // It is sent again later, so an error does not matter.
+        join_all(others.map(|other| peers.tell_comparison(other, reported, SEND_TIMEOUT))).await;
     }
-    let ranked = (0..).zip(&spec.members);
-    let suspects = ranked.filter(|(rank, _)| comparison.suspects(*rank));
-    let suspects: Vec<u64> = suspects.map(|(_, member)| member.node).collect();
-    if suspects.is_empty() {
-        tracing::error!(
-            group,
-            table,
-            index,
-            "the replicas of a partition differ, and there is no majority to tell which are wrong"
-        );
-    } else {
-        tracing::error!(
-            group,
-            table,
-            index,
-            nodes = ?suspects,
-            "the replicas of a partition differ: those on these nodes differ from the majority and stop serving"
-        );
+
+    /// Records the result of a comparison by any node, and logs it if it is new.
+    pub(crate) fn record_comparison(&self, replica: &Replica, comparison: Comparison) {
+        let spec = &replica.spec;
+        let rank = spec.members.iter().position(|member| member.node == self.resources.own.0);
+        let Some(before) = replica.compared.note(comparison, rank) else { return };
+        let (group, table, index) = (spec.group.0, &*spec.table_name, comparison.index);
+        if !comparison.differs {
+            if before.differs {
+                tracing::info!(group, table, index, "the replicas of a partition match again");
+            }
+            return;
+        }
+        if (before.differs, before.suspects) == (true, comparison.suspects) {
+            return;
+        }
+        let ranked = (0..).zip(&spec.members);
+        let suspects = ranked.filter(|(rank, _)| comparison.suspects(*rank));
+        let suspects: Vec<u64> = suspects.map(|(_, member)| member.node).collect();
+        if suspects.is_empty() {
+            tracing::error!(
+                group,
+                table,
+                index,
+                "the replicas of a partition differ, and there is no majority to tell which are wrong"
+            );
+        } else {
+            tracing::error!(
+                group,
+                table,
+                index,
+                nodes = ?suspects,
+                "the replicas of a partition differ: those on these nodes differ from the majority and stop serving"
+            );
+        }
     }
 }
 

@@ -41,15 +41,20 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_replicas::Resources;
+use stator_replicas::applier::ApplyMailbox;
 use stator_replicas::views::Views;
+use stator_replicas::wiring::LoopHandles;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::background::run;
 #[cfg(feature = "grpc")]
-pub(crate) use self::compare::{record_comparison, verify_here, verify_partition};
-#[cfg(feature = "grpc")]
-pub(crate) use self::sum::{checksum_here, to_wire as sum_to_wire};
+pub(crate) use self::sum::to_wire as sum_to_wire;
+use crate::dir::DataDir;
+use crate::node::state::NodeState;
+use crate::peers::Peers;
+use crate::serve::Service;
 use crate::snapshots::pace::Pace;
+use crate::status::StatusReader;
 pub(crate) use stator_replicas::comparison::Comparison;
 
 /// How many replicas are read at once for callers that wait. Further callers queue.
@@ -60,23 +65,45 @@ const REQUESTS_MAX: usize = 16;
 /// The longest timeout of a client's comparison, which reads the whole partition.
 pub(crate) const VERIFY_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// The state of verification on a node.
+/// Compares the replicas of a node with those of others, and verifies its log.
 pub(crate) struct Verify {
-    pub(crate) views: Arc<Views>,
+    views: Arc<Views>,
     /// Limits the read rate of background verification. `None` if it is off.
     pace: Option<Pace>,
     sums: Semaphore,
     requests: Semaphore,
+    applier: ApplyMailbox,
+    state: Arc<NodeState>,
+    peers: Option<Arc<Peers>>,
+    status: Arc<StatusReader>,
+    service: Arc<Service>,
+    resources: Arc<Resources>,
+    dir: Option<Arc<DataDir>>,
 }
 
 impl Verify {
-    /// `rate` is in bytes per second; 0 turns background verification off.
-    pub(crate) fn new(rate: u64, views: Arc<Views>) -> Self {
+    pub(crate) fn new(
+        loops: &LoopHandles,
+        state: Arc<NodeState>,
+        peers: Option<Arc<Peers>>,
+        status: Arc<StatusReader>,
+        service: Arc<Service>,
+        resources: Arc<Resources>,
+        dir: Option<Arc<DataDir>>,
+    ) -> Self {
+        let rate = service.config.scrub_rate.bytes();
         Self {
-            views,
+            views: loops.views.clone(),
             pace: (rate > 0).then(|| Pace::new(rate)),
             sums: Semaphore::new(SUMS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
+            applier: loops.applier.clone(),
+            state,
+            peers,
+            status,
+            service,
+            resources,
+            dir,
         }
     }
 }

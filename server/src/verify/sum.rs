@@ -9,8 +9,8 @@ use stator_storage::partition::{
     Counters, PartitionApplier, PartitionChecksum, PartitionView, Summing,
 };
 
+use super::Verify;
 use super::verdict::ChecksumResult;
-use crate::node::Inner;
 use crate::runtime::run_on_storage;
 use stator_replicas::views::VIEW_LIFETIME;
 use stator_replicas::{Replica, Resources};
@@ -23,97 +23,96 @@ const STEP: usize = 4 << 20;
 /// How often to check whether a replica has applied an entry.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Computes the checksum of the replica here at an entry.
-pub(crate) async fn checksum_here(
-    node: &Inner,
-    request: &wire::SumReplicaRequest,
-) -> ChecksumResult {
-    let Some(replica) = node.replicas.get(GroupId(request.group)) else {
-        return ChecksumResult::Unknown(
-            "the node has no replica of the partition, or the replica stopped".into(),
-        );
-    };
-    let summed = async {
-        let view = view_at(node, &replica, request.index).await?;
-        compute_checksum(node, &replica, view, request).await
-    };
-    summed.await.unwrap_or_else(ChecksumResult::Unknown)
-}
+impl Verify {
+    /// Computes the checksum of the replica here at an entry.
+    pub(crate) async fn checksum_here(&self, request: &wire::SumReplicaRequest) -> ChecksumResult {
+        let Some(replica) = self.resources.replicas.get(GroupId(request.group)) else {
+            return ChecksumResult::Unknown(
+                "the node has no replica of the partition, or the replica stopped".into(),
+            );
+        };
+        let summed = async {
+            let view = self.view_at(&replica, request.index).await?;
+            self.compute_checksum(&replica, view, request).await
+        };
+        summed.await.unwrap_or_else(ChecksumResult::Unknown)
+    }
 
-/// Returns a view of the replica here at an entry, once it has applied it.
-async fn view_at(node: &Inner, replica: &Replica, index: u64) -> Result<PartitionView, String> {
-    let begun = Instant::now();
-    loop {
-        // Read this first: the view is stored before the entry counts as applied.
-        let is_past = replica.view.applied() >= index;
-        match node.verify.views.take(replica.spec.group, index) {
-            Some(Some(view)) => return Ok(view),
-            Some(None) => return Err("it does not have all its data yet".to_owned()),
-            None if is_past => {
-                return Err(
-                    "it had already applied later entries: run the command again".to_owned()
-                );
+    /// Returns a view of the replica here at an entry, once it has applied it.
+    async fn view_at(&self, replica: &Replica, index: u64) -> Result<PartitionView, String> {
+        let begun = Instant::now();
+        loop {
+            // Read this first: the view is stored before the entry counts as applied.
+            let is_past = replica.view.applied() >= index;
+            match self.views.take(replica.spec.group, index) {
+                Some(Some(view)) => return Ok(view),
+                Some(None) => return Err("it does not have all its data yet".to_owned()),
+                None if is_past => {
+                    return Err(
+                        "it had already applied later entries: run the command again".to_owned()
+                    );
+                }
+                None if begun.elapsed() >= VIEW_LIFETIME => {
+                    return Err("it did not apply the entry in time".to_owned());
+                }
+                None => tokio::time::sleep(POLL_INTERVAL).await,
             }
-            None if begun.elapsed() >= VIEW_LIFETIME => {
-                return Err("it did not apply the entry in time".to_owned());
-            }
-            None => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
-}
 
-/// Computes the checksum of a view. If `slowly` is set, the rate limit of background verification applies.
-///
-/// # Errors
-/// Why it cannot be computed.
-pub(super) async fn compute_checksum(
-    node: &Inner,
-    replica: &Replica,
-    view: PartitionView,
-    request: &wire::SumReplicaRequest,
-) -> Result<ChecksumResult, String> {
-    let data_version = replica.data.note().ok_or("it does not have all its data yet")?;
-    let pace = node.verify.pace.as_ref().filter(|_| request.slowly);
-    if request.slowly && pace.is_none() {
-        return Err("background comparisons are off on its node (scrub_rate = 0)".to_owned());
-    }
-    let _permit = match pace {
-        Some(_) => None,
-        None => node.verify.sums.acquire().await.ok(),
-    };
-    let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
-    let mut summing = view.sum(&(request.first_hash..=request.last_hash));
-    loop {
-        let (back, read) =
-            blocking(&node.resources, summing, move |summing| summing.step(step_bytes)).await?;
-        match read {
-            Ok(Some(bytes)) => {
-                node.metrics.scrubbed_items(bytes as u64);
-                if let Some(pace) = pace {
-                    pace.take(bytes).await;
+    /// Computes the checksum of a view. If `slowly` is set, the rate limit of background verification applies.
+    ///
+    /// # Errors
+    /// Why it cannot be computed.
+    pub(super) async fn compute_checksum(
+        &self,
+        replica: &Replica,
+        view: PartitionView,
+        request: &wire::SumReplicaRequest,
+    ) -> Result<ChecksumResult, String> {
+        let data_version = replica.data.note().ok_or("it does not have all its data yet")?;
+        let pace = self.pace.as_ref().filter(|_| request.slowly);
+        if request.slowly && pace.is_none() {
+            return Err("background comparisons are off on its node (scrub_rate = 0)".to_owned());
+        }
+        let _permit = match pace {
+            Some(_) => None,
+            None => self.sums.acquire().await.ok(),
+        };
+        let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
+        let mut summing = view.sum(&(request.first_hash..=request.last_hash));
+        loop {
+            let (back, read) =
+                blocking(&self.resources, summing, move |summing| summing.step(step_bytes)).await?;
+            match read {
+                Ok(Some(bytes)) => {
+                    self.service.metrics.scrubbed_items(bytes as u64);
+                    if let Some(pace) = pace {
+                        pace.take(bytes).await;
+                    }
+                    summing = back;
                 }
-                summing = back;
-            }
-            Ok(None) => {
-                let group = replica.spec.group;
-                let finish = move |applier: &PartitionApplier| back.finish(applier);
-                let finished = node.loops.applier.with(group, finish).await?;
-                // A reopened engine may have lost some of the data that was read.
-                if !replica.data.holds(data_version) {
-                    return Err("its data was replaced during the comparison".to_owned());
+                Ok(None) => {
+                    let group = replica.spec.group;
+                    let finish = move |applier: &PartitionApplier| back.finish(applier);
+                    let finished = self.applier.with(group, finish).await?;
+                    // A reopened engine may have lost some of the data that was read.
+                    if !replica.data.holds(data_version) {
+                        return Err("its data was replaced during the comparison".to_owned());
+                    }
+                    return finished.map(ChecksumResult::Sum).ok_or_else(|| {
+                        "on sled, a partition can be compared only while nothing is written to it"
+                            .to_owned()
+                    });
                 }
-                return finished.map(ChecksumResult::Sum).ok_or_else(|| {
-                    "on sled, a partition can be compared only while nothing is written to it"
-                        .to_owned()
-                });
+                // This includes read errors of the disk, and data that the engine does not recognize.
+                Err(error) if replica.data.holds(data_version) => {
+                    let group = replica.spec.group.0;
+                    tracing::error!(group, %error, "a replica contains unreadable or unexpected data");
+                    return Ok(ChecksumResult::Damaged(error.to_string()));
+                }
+                Err(error) => return Err(error.to_string()),
             }
-            // This includes read errors of the disk, and data that the engine does not recognize.
-            Err(error) if replica.data.holds(data_version) => {
-                let group = replica.spec.group.0;
-                tracing::error!(group, %error, "a replica contains unreadable or unexpected data");
-                return Ok(ChecksumResult::Damaged(error.to_string()));
-            }
-            Err(error) => return Err(error.to_string()),
         }
     }
 }

@@ -7,7 +7,6 @@ use stator_model::{EncodedItem, Error};
 
 use super::*;
 use crate::catalog::records::{CATALOG_NAME, record_key};
-use crate::catalog::time_to_live::update_time_to_live;
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::testing::new_table;
@@ -33,7 +32,7 @@ fn assert_limit(refused: &Error, message: &str) {
 #[tokio::test]
 async fn there_are_2500_tables_and_no_more() {
     let node = one_node().await;
-    let cx = node.inner.background_context(PATIENCE);
+    let cx = node.inner.service.background_context(PATIENCE);
     let of_catalog = cx.to_catalog();
     // Write only the records. They name a node that does not exist, so no replicas are created.
     let elsewhere = Candidate {
@@ -66,30 +65,34 @@ async fn there_are_2500_tables_and_no_more() {
         let written = node.inner.service.batch_write_item(&write, &of_catalog);
         assert!(written.await.expect("written").unprocessed_items.is_empty());
     }
-    create_table(&node.inner, &named("the-last-one"), &cx).await.expect("the 2,500th");
-    let refused = create_table(&node.inner, &named("one-more"), &cx).await.expect_err("too many");
+    node.inner.tables.create_table(&named("the-last-one"), &cx).await.expect("the 2,500th");
+    let refused =
+        node.inner.tables.create_table(&named("one-more"), &cx).await.expect_err("too many");
     assert_limit(
         &refused,
         "Subscriber limit exceeded: There is a limit of 2500 tables per subscriber",
     );
     // At the limit, a duplicate name is still reported as such. Deleting a table frees a slot.
-    let refused = create_table(&node.inner, &named("table-0"), &cx).await.expect_err("it exists");
+    let refused =
+        node.inner.tables.create_table(&named("table-0"), &cx).await.expect_err("it exists");
     assert_eq!(refused.kind(), ErrorKind::ResourceInUse);
     node.inner.service.records(&cx).delete(record_key("table", "table-0")).await.expect("deleted");
-    create_table(&node.inner, &named("one-more"), &cx).await.expect("there is room");
+    node.inner.tables.create_table(&named("one-more"), &cx).await.expect("there is room");
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
     let node = one_node().await;
-    let cx = node.inner.background_context(PATIENCE);
+    let cx = node.inner.service.background_context(PATIENCE);
     // The node periodically rewrites its own record, so an attempt may come too late.
     let refused = loop {
         let own = record_key("node", &node.id().to_string());
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
-        match candidates(&node.inner, &[], &cx).await {
-            Ok(_) => assert!(!cx.left(node.inner.clock.monotonic_ns()).is_zero(), "in vain"),
+        match node.inner.tables.candidates(&[], &cx).await {
+            Ok(_) => {
+                assert!(!cx.left(node.inner.service.clock.monotonic_ns()).is_zero(), "in vain")
+            }
             Err(refused) => break refused,
         }
     };
@@ -100,10 +103,10 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
 #[tokio::test]
 async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
     let node = one_node().await;
-    let cx = node.inner.background_context(PATIENCE);
-    create_table(&node.inner, &named("one"), &cx).await.expect("made");
+    let cx = node.inner.service.background_context(PATIENCE);
+    node.inner.tables.create_table(&named("one"), &cx).await.expect("made");
     let record = loop {
-        let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
+        let record = node.inner.tables.existing_table("one", &cx).await.expect("it should exist");
         if record.status == TableStatus::Active {
             break record;
         }
@@ -119,13 +122,14 @@ async fn a_table_is_not_protected_when_its_status_has_changed_meanwhile() {
 #[tokio::test]
 async fn options_stay_when_a_node_without_them_changes_a_table() {
     let node = one_node().await;
-    let cx = node.inner.background_context(PATIENCE);
+    let cx = node.inner.service.background_context(PATIENCE);
     let options = Some(r#"{"tags":{"a":"b"}}"#.to_owned());
     let create = named("one");
-    let made = create_table_with(&node.inner, &create, |first| first, options.clone(), &cx).await;
+    let made =
+        node.inner.tables.create_table_with(&create, |first| first, options.clone(), &cx).await;
     assert_eq!(made.expect("made").options, options);
     let record = loop {
-        let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
+        let record = node.inner.tables.existing_table("one", &cx).await.expect("it should exist");
         if record.status == TableStatus::Active {
             break record;
         }
@@ -135,7 +139,7 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     let known = TableRecord { options: None, ..record.clone() };
     let protected = TableRecord { deletion_protection: true, ..known.clone() };
     assert!(node.inner.service.records(&cx).change(&known, &protected).await.expect("an answer"));
-    let record = existing_table(&node.inner, "one", &cx).await.expect("it should exist");
+    let record = node.inner.tables.existing_table("one", &cx).await.expect("it should exist");
     assert_eq!((record.deletion_protection, &record.options), (true, &options));
     // One of two concurrent changes of the options is refused.
     let tagged = |tags: &str| TableRecord { options: Some(tags.to_owned()), ..record.clone() };
@@ -152,9 +156,16 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_is_changed_though_its_record_has_changed_meanwhile() {
     let node = one_node().await;
-    let cx = node.inner.background_context(PATIENCE);
-    create_table(&node.inner, &named("one"), &cx).await.expect("made");
-    while existing_table(&node.inner, "one", &cx).await.expect("it should exist").describe().status
+    let cx = node.inner.service.background_context(PATIENCE);
+    node.inner.tables.create_table(&named("one"), &cx).await.expect("made");
+    while node
+        .inner
+        .tables
+        .existing_table("one", &cx)
+        .await
+        .expect("it should exist")
+        .describe()
+        .status
         != TableStatus::Active
     {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -174,13 +185,13 @@ async fn a_table_is_changed_though_its_record_has_changed_meanwhile() {
                 enabled: true,
                 hide_expired: false,
             };
-            let expiry = update_time_to_live(&node.inner, &expiry, &cx);
+            let expiry = node.inner.tables.update_time_to_live(&expiry, &cx);
             let runtime = tokio::runtime::Handle::current();
             tokio::task::block_in_place(|| runtime.block_on(expiry)).expect("it expires");
         }
         Ok(new.options.clone())
     };
-    let changed = change_table(&node.inner, &update, options, &cx).await.expect("changed");
+    let changed = node.inner.tables.change_table(&update, options, &cx).await.expect("changed");
     assert!(changed.deletion_protection && changed.settings.expires_by.is_some());
     assert!(tries > 1);
     node.shutdown().await;

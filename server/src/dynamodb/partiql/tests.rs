@@ -100,7 +100,7 @@ async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
     const LONG: Duration = Duration::from_secs(60);
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     node.wait_ready(LONG).await.expect("ready");
-    let cx = || node.inner.background_context(LONG);
+    let cx = || node.inner.service.background_context(LONG);
     let table = json!({
         "TableName": "music",
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],

@@ -20,7 +20,7 @@ pub(super) async fn send(node: &Node, operation: &str, body: &Value) -> Result<V
     let answer = match Call::read(Some(&target), body.as_bytes()) {
         Ok(call) => {
             let client = ClientInfo { host: "localhost", region: "local" };
-            let cx = node.inner.background_context(LONG).with_capacity(call.capacity);
+            let cx = node.inner.service.background_context(LONG).with_capacity(call.capacity);
             call.answer(&node.inner, client, 0, &cx).await
         }
         Err(refusal) => Err(refusal),

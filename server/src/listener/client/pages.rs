@@ -150,7 +150,7 @@ async fn page<O: WireOperation + Clone>(
     bytes: usize,
     cx: &CallContext,
 ) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
-    let now = || node.clock.monotonic_ns();
+    let now = || node.service.clock.monotonic_ns();
     let left = || cx.left(now());
     let (mut space, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
     loop {

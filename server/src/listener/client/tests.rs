@@ -13,7 +13,6 @@ use crate::config::NodeConfig;
 use crate::listener::connections::ConnectionLimits;
 use crate::listener::{answers, budget};
 use crate::node::Node;
-use crate::status::{replica_statuses, statuses_here};
 use crate::testing::replace_host;
 
 /// Longer than any test.
@@ -50,10 +49,10 @@ async fn a_call_ends_shortly_before_its_timeout() {
         if let Some(text) = text {
             metadata.insert("grpc-timeout", text.parse().expect("text"));
         }
-        let now = node.inner.clock.monotonic_ns();
+        let now = node.inner.service.clock.monotonic_ns();
         let cx = service.context(&metadata);
         // Also return the elapsed time, as a tolerance.
-        (cx.deadline_ns - now, node.inner.clock.monotonic_ns() - now)
+        (cx.deadline_ns - now, node.inner.service.clock.monotonic_ns() - now)
     };
     let default = node.inner.config.request_timeout;
     let kept = ERROR_TIME;
@@ -77,7 +76,7 @@ async fn the_request_timeout_setting_can_exceed_a_minute() {
     let config = NodeConfig { request_timeout: LONG, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
     for timeout in [None, Some(LONG), Some(2 * LONG)] {
-        let now = node.inner.clock.monotonic_ns();
+        let now = node.inner.service.clock.monotonic_ns();
         let left = node.inner.context("mine".into(), timeout).left(now);
         assert!(left >= LONG && left < 2 * LONG, "{timeout:?}: {left:?}");
     }
@@ -109,15 +108,16 @@ fn reading_replica_states_blocks_no_other_task() {
         let (end, ended) = std::sync::mpsc::channel::<()>();
         #[expect(clippy::disallowed_methods, reason = "it has to start before the next line")]
         let busy = tokio::task::spawn_blocking(move || ended.recv());
-        let mut statuses = Box::pin(statuses_here(&node.inner, &[]));
+        let mut statuses = Box::pin(node.inner.status.statuses_here(&[]));
         assert!((&mut statuses).now_or_never().is_none(), "the engine is read by this thread");
         drop(end);
         assert_eq!(statuses.await.len(), 1);
         busy.await.expect("it ran").expect_err("the sender was dropped");
         // Concurrent status reads are limited. Further callers wait until their timeout.
         let permits = node.inner.admission.block_status_reads().await;
-        let read_statuses =
-            async |time| replica_statuses(&node.inner, node.inner.own, &[], time).await;
+        let read_statuses = async |time| {
+            node.inner.status.replica_statuses(node.inner.resources.own, &[], time).await
+        };
         assert!(read_statuses(Duration::from_millis(20)).await.is_err(), "the permits are in use");
         drop(permits);
         assert_eq!(read_statuses(LONG).await.expect("an answer").len(), 1);
@@ -287,7 +287,7 @@ async fn pages_that_wait_for_a_leader_do_not_block_others() {
     let node = songs().await;
     let service = ClientService::new(node.inner.clone());
     fill(&node, "silent").await;
-    let replicas = node.inner.replicas.all();
+    let replicas = node.inner.resources.replicas.all();
     let replica = replicas.iter().find(|replica| replica.spec.table_name == "silent");
     let _inbox = replace_host(&node, replica.expect("the table's").spec.group, Arc::default());
     let mut streams = Vec::new();

@@ -6,7 +6,6 @@ use super::*;
 use crate::catalog::requests::raise_format;
 use crate::config::{ByteSize, NodeConfig};
 use crate::dir::{DataDir, Mode};
-use crate::membership::rounds::known_by_another_directory;
 use crate::node::{Node, Sockets};
 use crate::status::cluster::describe_cluster;
 
@@ -89,11 +88,17 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
             node.wait_ready(PATIENCE).await.expect("ready");
         }
         for node in nodes.iter().chain(nodes) {
-            let step =
-                async || format::step(&node.inner, &node.inner.background_context(PATIENCE)).await;
+            let step = async || {
+                format::step(
+                    &node.inner.service,
+                    &node.inner.state,
+                    &node.inner.service.background_context(PATIENCE),
+                )
+                .await
+            };
             again(step).await;
         }
-        let formats = nodes.iter().map(|node| node.inner.catalog.written_format());
+        let formats = nodes.iter().map(|node| node.inner.service.catalog.written_format());
         formats.collect::<Vec<_>>()
     };
     assert_eq!(written(&nodes).await, [old, old]);
@@ -105,12 +110,15 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
     assert_eq!(written(&nodes).await, [old, old]);
     // The older program may have started after the poll that raised the required format. No node writes the new format then.
     let newer = &nodes[1].inner;
-    let cx = newer.background_context(PATIENCE);
+    let cx = newer.service.background_context(PATIENCE);
     newer.service.write(&raise_format(old), &cx.to_catalog()).await.expect("raised");
     for _ in 0..3 {
-        let step = async || format::step(newer, &newer.background_context(PATIENCE)).await;
+        let step = async || {
+            format::step(&newer.service, &newer.state, &newer.service.background_context(PATIENCE))
+                .await
+        };
         again(step).await;
-        assert_eq!(newer.catalog.written_format(), old);
+        assert_eq!(newer.service.catalog.written_format(), old);
     }
     nodes.remove(0).shutdown().await;
     nodes.insert(0, restart(directory.path(), &addresses, 0, new).await);
@@ -145,7 +153,7 @@ async fn a_clock_that_is_not_sent_is_read_again() {
     for node in &nodes {
         node.wait_ready(PATIENCE).await.expect("ready");
     }
-    let (time, other) = (&nodes[0].inner.time, nodes[1].inner.own);
+    let (time, other) = (&nodes[0].inner.service.time, nodes[1].inner.resources.own);
     time.forget();
     let begun = Instant::now();
     while time.is_outdated(other) {
@@ -168,7 +176,7 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
         nodes.push(Node::serve(config, sockets).await.expect("starts"));
         // The node waits for the other founder.
         if let [alone] = &nodes[..] {
-            let why = known_by_another_directory(&alone.inner);
+            let why = alone.inner.membership.known_by_another_directory();
             assert!(
                 why.contains("another data directory") && why.contains("never contained data"),
                 "{why}"
@@ -177,11 +185,14 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
     }
     for node in &nodes {
         node.wait_ready(PATIENCE).await.expect("ready");
-        assert!(!known_by_another_directory(&node.inner).contains("anew"), "there is a cluster");
+        assert!(
+            !node.inner.membership.known_by_another_directory().contains("anew"),
+            "there is a cluster"
+        );
     }
     let own = Lengths::of(&nodes[0].inner.config.consensus());
     let directories: Vec<_> =
-        nodes.iter().map(|node| Some(node.inner.record.incarnation)).collect();
+        nodes.iter().map(|node| Some(node.inner.membership.record.incarnation)).collect();
     let learns = async |node: &Node| {
         let learnt = async {
             while known(node).1 != directories {
@@ -240,10 +251,12 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     let config = NodeConfig { data_dir: dir.path().join("data"), ..NodeConfig::default() };
     let node = Node::embedded(config.clone(), false).await.expect("opened");
     node.wait_ready(PATIENCE).await.expect("ready");
-    let cx = node.inner.background_context(PATIENCE);
+    let cx = node.inner.service.background_context(PATIENCE);
     let key = record_key("cluster", "cluster");
     let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
-    let description = describe_cluster(&node.inner, &cx).await;
+    let description =
+        describe_cluster(&node.inner.service, &node.inner.membership, &node.inner.status, &cx)
+            .await;
     assert_eq!(description.format_version, format::NEWEST);
     record.insert("format_version".into(), AttributeValue::from(5));
     node.inner.service.records(&cx).put(&record).await.expect("written");

@@ -15,7 +15,6 @@ use stator_storage::partition::{WriteAnswer, WriteError};
 use super::get::{Left, ShareItems};
 use super::write::{KEY_BYTES_MAX, all_done};
 use crate::admission::Capacity;
-use crate::catalog::operations::create_table;
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::routing::Attempt;
@@ -149,7 +148,7 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     let inner = &node.inner;
     let id = KeyAttribute { name: "id".into(), key_type: KeyType::S };
     let schema = KeySchema::new(id, None);
-    let cx = inner.background_context(PATIENCE);
+    let cx = inner.service.background_context(PATIENCE);
     let create = CreateTable {
         table_name: "music".into(),
         key_schema: schema.clone(),
@@ -158,11 +157,13 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
         stream: None,
         global_indexes: Vec::new(),
     };
-    create_table(inner, &create, &cx).await.expect("created");
+    inner.tables.create_table(&create, &cx).await.expect("created");
     let table = loop {
         match inner.service.table("music", &cx).await {
             Ok(table) => break table,
-            Err(error) => assert!(!cx.left(inner.clock.monotonic_ns()).is_zero(), "{error}"),
+            Err(error) => {
+                assert!(!cx.left(inner.service.clock.monotonic_ns()).is_zero(), "{error}")
+            }
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
@@ -172,7 +173,12 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
         ids[table.index_of(key.hash())].push(id);
     }
     assert!(ids.iter().all(|ids| !ids.is_empty()));
-    inner.lifecycle.remove_replicas(vec![table.partitions()[1].group]).await.expect("removed");
+    inner
+        .service
+        .lifecycle
+        .remove_replicas(vec![table.partitions()[1].group])
+        .await
+        .expect("removed");
     (node, ids)
 }
 
@@ -199,7 +205,7 @@ async fn only_the_share_of_an_unavailable_partition_stays_unprocessed() {
         let wanted = KeysAndAttributes { keys, consistent_read: true, ..Default::default() };
         BatchGetItem { request_items: [("music".to_owned(), wanted)].into() }
     };
-    let context = || node.inner.background_context(TIME);
+    let context = || node.inner.service.background_context(TIME);
 
     // A key without an item counts as processed.
     let answer = node.inner.service.batch_get_item(&read(&[&lost, &served]), &context()).await;

@@ -22,7 +22,7 @@ async fn node() -> Node {
 
 /// A copy of the catalog's replica whose host never answers: it has no lease, and its reads are never confirmed.
 fn silenced(node: &Inner) -> (Replica, Inbox<HostEvent>) {
-    let real = node.replicas.get(CATALOG_GROUP).expect("it should exist");
+    let real = node.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     let (host, inbox) = mailbox(16);
     let (spec, data) = (real.spec.clone(), real.data.clone());
     let (view, compared) = (Arc::default(), Compared::default());
@@ -30,7 +30,7 @@ fn silenced(node: &Inner) -> (Replica, Inbox<HostEvent>) {
 }
 
 async fn read(node: &Inner, replica: &Replica, time: Duration) -> Result<u32> {
-    let cx = node.background_context(time);
+    let cx = node.service.background_context(time);
     let read = || async { Ok::<_, ReadError>(7) };
     match node.service.read_here(replica, Freshness::Strong, &cx, read).await {
         Attempt::Done(result) => result,
@@ -45,7 +45,7 @@ const LONG: Duration = Duration::from_secs(600);
 async fn a_read_blocked_by_a_full_disk_is_refused_before_its_deadline() {
     let node = node().await;
     let (replica, _inbox) = silenced(&node.inner);
-    node.inner.disk_space.note_waited_for(true);
+    node.inner.resources.disk_space.note_waited_for(true);
     let refused = tokio::time::timeout(LONG / 10, read(&node.inner, &replica, LONG)).await;
     let error =
         refused.expect("the read should fail before its deadline").expect_err("not confirmed");
@@ -59,7 +59,7 @@ async fn a_read_blocked_by_a_full_disk_is_refused_before_its_deadline() {
 async fn a_read_that_waits_is_refused_when_the_disk_fills_up_meanwhile() {
     let node = node().await;
     let (replica, mut inbox) = silenced(&node.inner);
-    let room = node.inner.disk_space.clone();
+    let room = node.inner.resources.disk_space.clone();
     let filled = async {
         // The read is waiting once the host has received its event.
         let mut asked = Vec::new();
@@ -91,8 +91,8 @@ async fn a_read_is_refused_for_a_full_disk_only() {
 #[tokio::test]
 async fn other_reads_go_on() {
     let node = node().await;
-    node.inner.disk_space.note_waited_for(true);
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
+    node.inner.resources.disk_space.note_waited_for(true);
+    let replica = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     assert_eq!(read(&node.inner, &replica, LONG).await.expect("nothing is missing"), 7);
 }
 
@@ -107,7 +107,7 @@ async fn a_write_with_an_unknown_outcome_is_counted() {
     };
     assert_eq!(count(), Some(0));
     for (begins, uncertain) in [(false, 0), (true, 1)] {
-        let cx = node.inner.background_context(LONG);
+        let cx = node.inner.service.background_context(LONG);
         let written =
             node.inner.service.write_here(&replica, PartitionRequest::Writes(Vec::new()), &cx);
         let dropped = async {
@@ -136,7 +136,7 @@ fn applied_by(node: &Inner) -> (Replica, PartitionApplier) {
     let mark = AppliedMark { index: 10, term: TERM, voters: vec![1] };
     initialise(engine.as_ref(), &spec(1), Some(&mark)).expect("begun");
     let applier = PartitionApplier::open(engine, spec(1)).expect("opens");
-    let real = node.replicas.get(CATALOG_GROUP).expect("it should exist");
+    let real = node.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     let data = applier.data_generation();
     let (spec, view, host) = (real.spec.clone(), real.view.clone(), real.host.clone());
     (Replica { spec, view, data, host, compared: Compared::default() }, applier)
@@ -149,7 +149,7 @@ async fn read_while<F: Future<Output = ()> + Send>(
     freshness: Freshness,
     meanwhile: impl Fn(usize) -> F + Send + Sync,
 ) -> (Attempt<usize>, usize) {
-    let (cx, count) = (node.background_context(LONG), AtomicUsize::new(0));
+    let (cx, count) = (node.service.background_context(LONG), AtomicUsize::new(0));
     let read = || {
         let this = count.fetch_add(1, Ordering::SeqCst) + 1;
         let done = meanwhile(this);
@@ -167,7 +167,7 @@ const FRESHNESSES: [Freshness; 2] = [Freshness::Strong, Freshness::Eventual];
 #[tokio::test]
 async fn a_read_is_discarded_if_the_data_was_replaced_meanwhile() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
+    let replica = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     for freshness in FRESHNESSES {
         let read = read_while(&node.inner, &replica, freshness, async |this| {
             if this == 1 {
@@ -203,7 +203,7 @@ async fn a_read_is_discarded_if_the_range_was_closed_meanwhile() {
 #[tokio::test]
 async fn a_read_moves_to_another_node_if_the_data_keeps_being_replaced() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
+    let replica = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     for freshness in FRESHNESSES {
         let read = read_while(&node.inner, &replica, freshness, async |_| {
             replica.view.replace_data(0);
@@ -218,8 +218,8 @@ async fn a_read_moves_to_another_node_if_the_data_keeps_being_replaced() {
 #[tokio::test]
 async fn a_strong_read_is_discarded_if_the_lease_ended_meanwhile() {
     let node = node().await;
-    let replica = node.inner.replicas.get(CATALOG_GROUP).expect("it should exist");
-    let has_lease = || replica.view.begin(node.inner.clock.monotonic_ns()).is_some();
+    let replica = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
+    let has_lease = || replica.view.begin(node.inner.service.clock.monotonic_ns()).is_some();
     while !has_lease() {
         tokio::task::yield_now().await;
     }
@@ -272,7 +272,7 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    followers.iter().for_each(|node| node.inner.disk_space.note_log_full(true));
+    followers.iter().for_each(|node| node.inner.resources.disk_space.note_log_full(true));
     let mut n = 0;
     let refused = tokio::time::timeout(LONG / 10, async {
         loop {
@@ -286,7 +286,7 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
     assert_eq!((error.kind(), error.applied()), (ErrorKind::Throttling, Applied::No), "{error}");
     assert_eq!(error.message(), LOGS_FULL);
     assert_eq!(error.retry(), Retry::After(RETRY_AFTER));
-    followers.iter().for_each(|node| node.inner.disk_space.note_log_full(false));
+    followers.iter().for_each(|node| node.inner.resources.disk_space.note_log_full(false));
     let taken = tokio::time::timeout(LONG / 10, async {
         while create(&nodes[0], n).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -301,7 +301,7 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
 #[tokio::test]
 async fn the_future_of_a_single_item_request_is_small() {
     let node = node().await;
-    let cx = node.inner.background_context(LONG);
+    let cx = node.inner.service.background_context(LONG);
     let request = stator_model::api::GetItem::default().into();
     let bytes = size_of_val(&node.inner.answer(&request, 0, &cx));
     assert!(bytes <= 1024, "{bytes} bytes");

@@ -96,7 +96,7 @@ async fn a_scan_without_time_advances_one_partition_per_page() {
         Scan { table_name: TABLE.to_owned(), consistent_read: Some(true), ..Scan::default() };
     let (mut pages, mut empty_ends, mut found) = (0, 0, Vec::new());
     loop {
-        let cx = node.inner.background_context(LONG);
+        let cx = node.inner.service.background_context(LONG);
         let page = node.inner.service.scan_partitions(&request, &cx, || true).await.expect("read");
         let page = page.expect("the table is unchanged");
         pages += 1;
@@ -115,7 +115,7 @@ async fn a_scan_without_time_advances_one_partition_per_page() {
 async fn all_pages(node: &Node, mut request: Scan) -> (usize, u32, u32, Vec<String>) {
     let (mut pages, mut count, mut scanned_count, mut found) = (0, 0, 0, Vec::new());
     loop {
-        let cx = node.inner.background_context(LONG);
+        let cx = node.inner.service.background_context(LONG);
         let page = node.inner.service.scan_partitions(&request, &cx, || false).await.expect("read");
         let page = page.expect("the table is unchanged");
         pages += 1;
@@ -187,8 +187,12 @@ async fn a_page_without_memory_ends_at_a_partition_boundary() {
 #[tokio::test]
 async fn a_page_that_is_read_again_is_as_large_as_it_was() {
     let (node, _) = node_with(2, 0).await;
-    let table =
-        node.inner.service.table(TABLE, &node.inner.background_context(LONG)).await.expect("known");
+    let table = node
+        .inner
+        .service
+        .table(TABLE, &node.inner.service.background_context(LONG))
+        .await
+        .expect("known");
     let mut ids = BTreeSet::new();
     for id in (0..).map(|n| format!("id-{n}")) {
         let mut item = Item::from([("id".to_owned(), AttributeValue::from(id.as_str()))]);
@@ -207,7 +211,7 @@ async fn a_page_that_is_read_again_is_as_large_as_it_was() {
     let no_room = taken(&node);
     let scan =
         Scan { table_name: TABLE.to_owned(), consistent_read: Some(true), ..Scan::default() };
-    let cx = node.inner.background_context(LONG);
+    let cx = node.inner.service.background_context(LONG);
     let page = node.inner.service.scan_partitions(&scan, &cx, || false).await.expect("read");
     let page = page.expect("the table is unchanged");
     assert!(page.last_evaluated_key.is_some(), "there is no memory to read the other partition");

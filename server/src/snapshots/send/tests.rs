@@ -19,12 +19,13 @@ async fn node(mib: usize) -> (Node, GroupId) {
     let config = NodeConfig { table_partitions: 1, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
     node.wait_ready(Duration::from_secs(30)).await.expect("ready");
-    let before: BTreeSet<_> = node.inner.replicas.applied().into_iter().collect();
+    let before: BTreeSet<_> = node.inner.resources.replicas.applied().into_iter().collect();
     let before: BTreeSet<_> = before.into_iter().map(|(group, _)| group).collect();
     node.call(&new_table("music").into(), "test".into(), None).await.expect("made");
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     let group = loop {
-        let mut groups = node.inner.replicas.applied().into_iter().map(|(group, _)| group);
+        let mut groups =
+            node.inner.resources.replicas.applied().into_iter().map(|(group, _)| group);
         if let Some(group) = groups.find(|group| !before.contains(group)) {
             break group;
         }
@@ -48,7 +49,7 @@ async fn node(mib: usize) -> (Node, GroupId) {
 
 /// Returns an inbox for the events that the host of a group gets from here on.
 fn observe_host(node: &Node, group: GroupId) -> Inbox<HostEvent> {
-    let real = node.inner.replicas.get(group).expect("a replica of the group");
+    let real = node.inner.resources.replicas.get(group).expect("a replica of the group");
     replace_host(node, group, real.view.clone())
 }
 

@@ -29,7 +29,7 @@ async fn append(node: &Node, index: u64) {
         records.insert(0, Record::Reset { group, mark: Mark { index: 10, term: 1 } });
     }
     let done = move |result| drop(synced.send(result));
-    node.inner.log.append(&records, done).expect("taken");
+    node.inner.resources.log.append(&records, done).expect("taken");
     wait.await.expect("an answer").expect("synced");
 }
 
@@ -48,14 +48,14 @@ async fn log_damage_stops_the_node_with_file_and_offset() {
         append(&node, index).await;
     }
     let pace = Pace::new(1 << 40);
-    assert_eq!(verify_log(&node.inner, &pace).await, Ok(()), "the log is not damaged");
+    assert_eq!(node.inner.verify.verify_log(&pace).await, Ok(()), "the log is not damaged");
     let log = directory.path().join("log");
     let files = std::fs::read_dir(log).expect("listed").map(|file| file.expect("a file").path());
     // In the middle of an entry in the first full segment.
     let damaged = files.min().expect("a segment");
     let file = std::fs::File::options().write(true).open(&damaged).expect("opened");
     file.write_all_at(b"?", 3 << 20).expect("written");
-    verify_log_repeatedly(&node.inner, Some(&pace), Duration::ZERO).await;
+    node.inner.verify.verify_log_repeatedly(Some(&pace), Duration::ZERO).await;
     let why = node.failed().await;
     let name = damaged.file_name().expect("a name").to_string_lossy().into_owned();
     assert!(why.contains(&name) && why.contains("offset"), "{why}");
@@ -64,7 +64,7 @@ async fn log_damage_stops_the_node_with_file_and_offset() {
 #[tokio::test]
 async fn a_node_with_a_damaged_engine_compares_nothing() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
-    assert!(!must_pause(&node.inner));
-    node.inner.disk_space.note_engine_damaged("a damaged file".to_owned());
-    assert!(must_pause(&node.inner));
+    assert!(!node.inner.verify.must_pause());
+    node.inner.resources.disk_space.note_engine_damaged("a damaged file".to_owned());
+    assert!(node.inner.verify.must_pause());
 }
