@@ -49,6 +49,7 @@ mod membership;
 pub mod metrics;
 pub mod node;
 mod peers;
+#[cfg_attr(not(feature = "faults"), allow(unreachable_pub, reason = "only test builds export it"))]
 mod planted;
 mod routing;
 mod runtime;
