@@ -2,8 +2,8 @@
 //! node.
 //!
 //! This crate does no IO. A [`Host`] drives many groups of a node. The *shell* passes it a batch of [`Event`]s and the
-//! time, and carries out the [`Effects`] of this *turn*: one log write, messages, entries to apply, answers. The server
-//! crate has the real shell, and the simulator has its own. The host knows a state machine only through the traits of
+//! time, and carries out the [`Effects`] of this *turn*: one log write, messages, entries to apply, answers. The shell
+//! is in the crate `replicas`. The host knows a state machine only through the traits of
 //! [`stator_storage::machine`], and knows nothing of items.
 //!
 //! ```text

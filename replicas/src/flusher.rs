@@ -22,8 +22,6 @@ use crate::applier::{ApplyEvent, ApplyMailbox};
 use crate::clock::Now;
 use crate::component::Component;
 use crate::disk_space::DiskSpace;
-#[cfg(test)]
-use crate::mailbox::Inbox;
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;

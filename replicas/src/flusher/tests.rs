@@ -13,7 +13,7 @@ use super::*;
 use crate::clock::RealClock;
 use crate::comparison::Compared;
 use crate::host::HostEvent;
-use crate::mailbox::mailbox;
+use crate::mailbox::{Inbox, mailbox};
 use crate::recorder::NoRecorder;
 use crate::registry::Replica;
 use crate::scripted_engine::{Script, Scripted};
