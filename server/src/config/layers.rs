@@ -68,7 +68,7 @@ pub struct PartialConfig {
 
     /// Join the existing cluster of this node; several can be given, of which one must answer
     ///
-    /// This matters only at the first start.
+    /// The node joins at its first start. Later starts refuse a data directory that belongs to another cluster.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST:PORT,...", value_delimiter = ','))]
     pub join: Option<Vec<String>>,
 

@@ -17,6 +17,7 @@ use super::{Node, rebuild};
 use crate::config::{EngineKind, NodeConfig};
 use crate::dir::{CatalogMember, DataDir, Mode};
 use crate::membership::identity::{self, NodeIdentity};
+use crate::membership::join_check;
 
 /// Why a node cannot start, in one line for an operator.
 #[derive(Debug)]
@@ -56,6 +57,7 @@ impl Node {
         let listening = sockets.address()?;
         let address = config.advertised(listening);
         let dir = DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
+        join_check::refuse_other_cluster(&config, &dir, &address).await?;
         let is_rebuilt = rebuild::is_needed(&config, &dir).await?;
         let identity = identity::determine(&config, &dir, &address).await?;
         let data = (storage, Some(dir));
@@ -105,6 +107,12 @@ impl Node {
         let is_engine_damaged = replication.is_engine_damaged;
         let mut node = assemble_node(storage, replication, &identity, address);
         resume(&node.inner, &identity.catalog, inventory, is_rebuilt).await.map_err(refused)?;
+        if let Err(error) =
+            join_check::refuse_single_node(&node.inner.config, &node.inner.membership).await
+        {
+            node.shutdown_with_cluster().await;
+            return Err(error);
+        }
         #[cfg(feature = "grpc")]
         if let Some(sockets) = sockets {
             node.open_listeners(sockets)?;

@@ -17,6 +17,9 @@ use stator_proto::peer::v1 as wire;
 /// How many founders a node stores in its data directory: those that hold the catalog.
 const STORED_FOUNDERS: usize = 3;
 
+/// The sender belongs to another cluster.
+pub(super) const OTHER_CLUSTER: &str = "other-cluster";
+
 /// The node has lost its data, or another node has its id.
 pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 
@@ -99,7 +102,7 @@ impl Rejection {
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Nameless => "nameless",
-            Self::OtherCluster { .. } => "other-cluster",
+            Self::OtherCluster { .. } => OTHER_CLUSTER,
             Self::OtherFounders { .. } => "other-founders",
             Self::OtherDirectory(_) => OTHER_DIRECTORY,
             Self::Twin(_) => "twin",

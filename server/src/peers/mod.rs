@@ -15,6 +15,7 @@ pub(crate) mod introduction;
 mod lane;
 mod link;
 mod peer;
+pub(crate) mod probe;
 mod queue;
 pub(crate) mod tickets;
 

@@ -1,0 +1,92 @@
+//! Checks `--join` for a data directory that already belongs to a cluster.
+//!
+//! Unit files keep the flag, and all nodes may restart at once. So silent addresses alone never refuse a start.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use stator_consensus::NodeId;
+
+use super::Membership;
+use crate::config::NodeConfig;
+use crate::dir::DataDir;
+use crate::node::start::{StartError, refused};
+use crate::peers::introduction::OwnIdentity;
+use crate::peers::probe::is_same_cluster;
+
+/// How long silent addresses can delay a start.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a single founder may take to read its own catalog.
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Refuses a directory if nodes at the addresses belong to another cluster, and none belongs to its own. This writes nothing.
+pub(crate) async fn refuse_other_cluster(
+    config: &NodeConfig,
+    dir: &DataDir,
+    own_address: &str,
+) -> Result<(), StartError> {
+    let identity = dir.identity();
+    let (Some(node), Some(cluster_id)) = (identity.node_id, &identity.cluster_id) else {
+        return Ok(());
+    };
+    let own = &OwnIdentity::new(NodeId(node), identity.incarnation, &[]);
+    let mut probes = FuturesUnordered::new();
+    for address in &config.join {
+        // This node does not answer yet.
+        if address != own_address {
+            let probe =
+                tokio::time::timeout(PROBE_TIMEOUT, is_same_cluster(address, own, cluster_id));
+            probes.push(async move { (address, probe.await.ok().flatten()) });
+        }
+    }
+    let mut foreign = None;
+    while let Some((address, is_same)) = probes.next().await {
+        match is_same {
+            Some(true) => return Ok(()),
+            Some(false) => foreign = Some(address),
+            None => {}
+        }
+    }
+    let Some(address) = foreign else { return Ok(()) };
+    Err(refusal(
+        config,
+        &format!(
+            "is node {node} of cluster {cluster_id}, but {address} belongs to another cluster"
+        ),
+    ))
+}
+
+/// Refuses a directory whose cluster has no other node, whether or not the addresses answer.
+///
+/// Only the catalog records whether nodes have joined a single founder. So this runs after the replicas have resumed, and before the node serves.
+pub(crate) async fn refuse_single_node(
+    config: &NodeConfig,
+    membership: &Membership,
+) -> Result<(), StartError> {
+    let Membership { record, peers, service, .. } = membership;
+    let knows_others = peers.as_ref().is_none_or(|peers| !peers.nodes().is_empty());
+    if config.join.is_empty() || config.join.contains(&record.address) || knows_others {
+        return Ok(());
+    }
+    // After a crash, the record of another node may be in the log only.
+    let cx = service.background_context(CATALOG_TIMEOUT);
+    match service.records(&cx).nodes().await {
+        Ok(nodes) if nodes.iter().all(|node| node.id == record.id) => {
+            Err(refusal(config, "is a cluster of its own"))
+        }
+        Ok(_) => Ok(()),
+        Err(error) => {
+            tracing::warn!(%error, "cannot check --join: starting in the cluster of the data directory");
+            Ok(())
+        }
+    }
+}
+
+fn refusal(config: &NodeConfig, problem: &str) -> StartError {
+    refused(format!(
+        "cannot join {}: the data directory {} {problem}. To join, use an empty --data-dir; to serve this directory's data, start without --join",
+        config.join.join(","),
+        config.data_dir.display()
+    ))
+}

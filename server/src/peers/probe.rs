@@ -1,0 +1,23 @@
+//! Asks whether an address belongs to this node's cluster, before this node has started.
+
+use stator_proto::peer::v1 as wire;
+
+use super::grpc::{Client, Credentials, connect};
+use super::introduction::{OTHER_CLUSTER, OwnIdentity};
+use crate::catalog::records::CATALOG_GROUP;
+
+/// Whether the node at `address` belongs to this cluster. `None` if that is unknown.
+///
+/// Each node checks the cluster of a caller, so the answer needs no quorum and waits for no third node.
+pub(crate) async fn is_same_cluster(
+    address: &str,
+    own: &OwnIdentity,
+    cluster_id: &str,
+) -> Option<bool> {
+    let client = Client::new(connect(address).await.ok()?, Credentials::new(own, Some(cluster_id)));
+    let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+    match client.replica_status(request).await {
+        Ok(_) => Some(true),
+        Err(failed) => (failed.refusal.as_deref() == Some(OTHER_CLUSTER)).then_some(false),
+    }
+}
