@@ -5,17 +5,19 @@
 //!   CLI.
 //! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`admin`]: the commands that use a database.
 //! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line. [`key_advice`]: errors about keys.
-//!   [`number`]: numbers on the command line.
+//!   [`number`]: numbers on the command line. [`copies`]: the copies of tables.
 //! - [`output`]: everything that is printed, and how failures become exit codes.
 //!
 //! # Exit codes
 //! 0 success · 1 the database or the machine refused · 2 the command or a setting is invalid · 3 no node can be reached, or none can
-//! serve · 4 a write may have been applied or not · 130 or 143 a dump or a load was stopped by Ctrl-C or SIGTERM.
+//! serve · 4 a write may have been applied or not · 5 `status --check` found too few copies ·
+//! 130 or 143 a dump or a load was stopped by Ctrl-C or SIGTERM.
 
 mod admin;
 mod aws;
 mod changes;
 pub(crate) mod cluster;
+mod copies;
 mod dump;
 pub(crate) mod endpoints;
 mod item;
@@ -52,7 +54,8 @@ Start with a cluster on this machine, and a table:
 
 Exit codes: 0 success, 1 refused by the database or this machine, 2 the command or a
 setting is invalid, 3 no node can be reached, or none can serve,
-4 a write may have been applied or not, 130 stopped by Ctrl-C.";
+4 a write may have been applied or not, 5 `status --check` found too few copies,
+130 stopped by Ctrl-C.";
 
 /// The version. A build for tests can simulate faults, so the version says that it is one.
 const VERSION: &str = if stator_server::MADE_FOR_TESTS {

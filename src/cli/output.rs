@@ -34,6 +34,11 @@ impl Failure {
         Self { code: 4, text: text.to_string() }
     }
 
+    /// The catalog or a table has fewer copies than it should.
+    pub(crate) fn under_replicated(text: impl fmt::Display) -> Self {
+        Self { code: 5, text: text.to_string() }
+    }
+
     /// The exit code.
     #[cfg(test)]
     pub(crate) const fn code(&self) -> u8 {

@@ -9,6 +9,7 @@ use serde_json::json;
 use stator_client::GrpcTransport;
 use stator_proto::v1::{DescribeClusterResponse, Liveness, PartitionDescription};
 
+use super::copies;
 use super::endpoints::Endpoints;
 use super::output::{Failure, Format, Output, note, print, print_columns};
 
@@ -16,9 +17,13 @@ use super::output::{Failure, Format, Output, note, print, print_columns};
 /// message that an entry is committed.
 const LAG_MIN: u64 = 100;
 
-/// Show the nodes of the cluster, and partitions with problems
+/// Show the nodes of the cluster, the copies of each table, and partitions with problems
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
+    /// Exit with 5 if the catalog or a table has fewer copies than it should
+    #[arg(long)]
+    check: bool,
+
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
@@ -61,15 +66,22 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     let polled = connection.endpoints.iter().map(|endpoint| poll_endpoint(endpoint.clone()));
     let polled = join_all(polled).await;
     let polled_json: Vec<_> = polled.iter().map(EndpointAnswer::json).collect();
-    if let Some(cluster) = polled.iter().find_map(|polled| polled.answer.as_ref().ok()) {
+    let answers = || polled.iter().filter_map(|polled| polled.answer.as_ref().ok());
+    // During an upgrade, only some nodes count copies.
+    let counted =
+        answers().find(|it| status.check && copies::require_complete(it.copies.as_ref()).is_ok());
+    if let Some(cluster) = counted.or_else(|| answers().next()) {
         for silent in polled.iter().filter(|polled| polled.answer.is_err()) {
             note(format_args!("{} {}", silent.endpoint, silent.state()));
         }
-        if is_json { json(cluster, &polled_json) } else { text(cluster) }?;
-        return match cluster.catalog_leader_node_id {
+        let printed = if is_json { json(cluster, &polled_json) } else { text(cluster) };
+        let health = match cluster.catalog_leader_node_id {
+            Some(_) if status.check => copies::check(cluster.copies.as_ref()),
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
+        // A closed output ends a command with 0, which must not hide a failed check.
+        return if status.check { health.and(printed) } else { printed.and(health) };
     }
     let reached =
         |polled: &&EndpointAnswer| polled.answer.as_ref().is_err_and(|why| !why.is_unreachable());
@@ -125,6 +137,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "clock_ahead_ms": node.clock_ahead_ms,
         })
     });
+    let counted = cluster.copies.as_ref();
+    let tables = copies::require_complete(counted).ok().map(|counted| &counted.tables);
     print(json!({
         "cluster_id": cluster.cluster_id,
         "asked": polled,
@@ -133,6 +147,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "format_version": cluster.format_version,
         "nodes": nodes.collect::<Vec<_>>(),
         "clocks_disagree": cluster.clocks_disagree,
+        "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
+        "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
         "partition_count": cluster.partition_count,
         "partitions": cluster.partitions.iter().map(partition).collect::<Vec<_>>(),
     }))
@@ -269,6 +285,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
         ]
     }));
     print_columns(&rows)?;
+    copies::print_all(cluster.copies.as_ref())?;
     clocks(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
     // Without a leader of the catalog, the answer has no tables.

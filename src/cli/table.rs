@@ -11,11 +11,11 @@ use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 pub(crate) use self::arguments::key;
 use self::arguments::{LocalIndex, global_index, index, switch, view};
 use self::delete::{Delete, is_deleting};
-use self::show::show;
+use self::show::{show, show_with_copies};
 use self::ttl::Ttl;
 use super::endpoints::{Connection, Endpoints};
-use super::number;
 use super::output::{Failure, Format, Output, note, print};
+use super::{copies, number};
 
 mod arguments;
 mod delete;
@@ -238,7 +238,9 @@ impl List {
 impl Describe {
     async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?.about(&self.table);
-        show(&describe(&connection, &self.table).await?, self.output)
+        let table = describe(&connection, &self.table).await?;
+        let copies = copies::read(&connection, table.table_id).await;
+        show_with_copies(&table, copies.as_ref(), self.output)
     }
 }
 

@@ -381,6 +381,8 @@ fn no_restart_leaves_killed_nodes_down() {
     // The node is suspect or dead, depending on how long it has been silent.
     let output = output.ok();
     assert!(output.contains("suspect") || output.contains("dead"), "{output}");
+    assert!(output.contains("2 of 3") && output.contains("start node 3"), "{output}");
+    assert!(eventually(|| cluster.database.run(&["status", "--check"]).code == Some(5)));
 
     // With one node of three, nothing is served. The error must differ from that for a database that does not run.
     signal(pids[1], Signal::KILL);
@@ -406,7 +408,7 @@ fn no_restart_leaves_killed_nodes_down() {
     });
     assert!(reported_dead && lines_with(&output, " alive ") == 1, "{output}");
     assert!(output.contains("catalog led by no node"), "{output}");
-    let ended = cluster.database.run(&["status", "--output", "json"]);
+    let ended = cluster.database.run(&["status", "--check", "--output", "json"]);
     assert_eq!(ended.code, Some(3), "{ended:?}");
     let output: Value = serde_json::from_str(&ended.out).expect("JSON");
     assert_eq!(output["asked"][0]["reached"], json!(true));

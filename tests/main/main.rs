@@ -24,6 +24,8 @@ mod first_command;
 #[cfg(feature = "cli")]
 mod fuzz;
 #[cfg(feature = "cli")]
+mod joining;
+#[cfg(feature = "cli")]
 mod kills;
 #[cfg(feature = "cli")]
 mod manual;

@@ -34,7 +34,7 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often to try to change a table's record, because another node may change it at the same time.
 const ATTEMPTS: usize = 5;
 /// The replicas of a partition, unless the cluster has fewer nodes.
-const REPLICATION_FACTOR: usize = 3;
+pub(crate) const REPLICATION_FACTOR: usize = 3;
 /// The cluster format from which all nodes support change logs.
 pub(super) const FORMAT_WITH_CHANGES: u32 = 3;
 /// The cluster format from which all nodes support global indexes and several regions.

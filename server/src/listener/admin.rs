@@ -1,23 +1,49 @@
 //! Serves the admin port.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 
 use crate::admin::{AdminSource, run};
 use crate::node::Inner;
 use crate::node::gauges::gather;
+use crate::status::cluster::describe_cluster;
 
-struct Source(Arc<Inner>);
+/// How long a count of the copies may take, and the shortest pause between two counts.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+const COUNT_PAUSE: Duration = Duration::from_secs(1);
+
+struct Source {
+    node: Arc<Inner>,
+    scraped: Notify,
+}
+
+impl Source {
+    /// Counts the copies after each scrape, for the next one. So a scrape never waits for other nodes, and a node without scrapes sends nothing.
+    async fn count_copies_after_scrapes(&self) {
+        let Inner { service, membership, status, metrics, .. } = &*self.node;
+        loop {
+            self.scraped.notified().await;
+            let cx = service.background_context(COUNT_TIMEOUT);
+            if let Some(copies) = describe_cluster(service, membership, status, &cx).await.copies {
+                metrics.copies(copies, service.clock.wall_ms());
+            }
+            tokio::time::sleep(COUNT_PAUSE).await;
+        }
+    }
+}
 
 impl AdminSource for Source {
     fn ready(&self) -> Result<(), Vec<String>> {
-        let reasons = self.0.unready();
+        let reasons = self.node.unready();
         if reasons.is_empty() { Ok(()) } else { Err(reasons) }
     }
 
     fn gather(&self) {
-        gather(&self.0);
+        self.scraped.notify_one();
+        gather(&self.node);
     }
 }
 
@@ -25,7 +51,13 @@ impl AdminSource for Source {
 pub(crate) async fn serve_admin(node: Arc<Inner>, listener: TcpListener) {
     let (stopping, metrics) = (node.clone(), node.metrics.clone());
     let shutdown = async move { stopping.state.stopping().await };
-    if let Err(error) = run(listener, Arc::new(Source(node.clone())), metrics, shutdown).await {
+    let source = Arc::new(Source { node, scraped: Notify::new() });
+    let served = tokio::select! {
+        biased;
+        served = run(listener, source.clone(), metrics, shutdown) => served,
+        () = source.count_copies_after_scrapes() => Ok(()),
+    };
+    if let Err(error) = served {
         tracing::error!(%error, "the admin port failed");
     }
 }

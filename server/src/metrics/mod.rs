@@ -5,7 +5,7 @@
 //!
 //! # Bounds
 //! Label values come from fixed sets (operation, result, host number, step), and are never keys or addresses. So the number of series is
-//! fixed when the node starts. Only multi-region tables and global indexes add series, see `regions`.
+//! fixed when the node starts. Only tables and global indexes add series, see `copies` and `regions`.
 //!
 //! # Cost
 //! Requests and turns use handles that are looked up at the start, so they cost an atomic addition per counter and a short lock per
@@ -25,6 +25,7 @@ use self::registration::Registration;
 pub use self::requests::{Outcome, RequestGuard, RequestKind};
 pub use stator_replicas::SnapshotStep;
 
+mod copies;
 mod process;
 mod record;
 mod recorder;
@@ -122,6 +123,7 @@ pub struct Metrics {
     clock_ahead_seconds: Gauge<f64, AtomicU64>,
     clocks_agree: Level,
     regions: regions::Regions,
+    copies: copies::CopyGauges,
 
     resident_bytes: Level,
 }
@@ -236,6 +238,7 @@ impl Metrics {
                 "Whether a majority of the nodes' clocks agrees: otherwise nothing expires",
             ),
             regions: regions::Regions::new(t.0),
+            copies: copies::CopyGauges::new(t.0),
 
             resident_bytes: process::register(&mut registry, started_ms),
             registry,

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
 use stator_model::{Error, ErrorKind};
+use stator_proto::v1::{ClusterCopies, TableCopies};
 use stator_storage::engine::EngineSize;
 use stator_storage::log::LogStats;
 
@@ -174,6 +175,31 @@ fn the_logs_counts_only_grow() {
     assert_eq!(value(&text, "stator_log_segments"), "3");
     assert_eq!(value(&text, "stator_log_file_bytes"), "64");
     assert_eq!(value(&text, "stator_log_budget_bytes"), (1 << 30).to_string());
+}
+
+#[test]
+fn copies_have_series_only_for_tables_in_use() {
+    let metrics = new();
+    assert!(!metrics.encode().contains("_copies"), "nothing is counted yet");
+    let table = |name: &str, in_transition| TableCopies {
+        table_name: name.to_owned(),
+        copies: 2,
+        copies_wanted: 3,
+        in_transition,
+        ..TableCopies::default()
+    };
+    let count = |tables| {
+        let catalog = Some(table("catalog", false));
+        metrics.copies(ClusterCopies { catalog, tables, tables_known: true }, 7);
+        metrics.encode()
+    };
+    let text = count(vec![table("music", false), table("films", true)]);
+    for (name, expected) in [("copies", "2"), ("copies_wanted", "3"), ("losses_survived", "0")] {
+        assert_eq!(value(&text, &format!("stator_catalog_{name}")), expected);
+        assert_eq!(value(&text, &format!("stator_table_{name}{{table=\"music\"}}")), expected);
+    }
+    assert_eq!(value(&text, "stator_copies_counted_at_ms"), "7");
+    assert!(!text.contains("films") && !count(Vec::new()).contains("music"));
 }
 
 #[test]

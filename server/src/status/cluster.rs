@@ -8,6 +8,7 @@ use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 
+use super::copies::count_copies;
 use super::partitions::partitions;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::context::CallContext;
@@ -74,8 +75,10 @@ pub(crate) async fn describe_cluster(
     let known = async {
         Ok::<_, Error>((service.records(cx).nodes().await?, service.records(cx).tables().await?))
     };
+    let known = known.await;
+    let tables_known = known.is_ok();
     let (records, tables) =
-        known.await.unwrap_or_else(|_| (known_nodes(service, membership), Vec::new()));
+        known.unwrap_or_else(|_| (known_nodes(service, membership), Vec::new()));
     // The time before the calls, so that one slow node does not make the others seem silent.
     let now_ns = service.clock.monotonic_ns();
     let statuses = status.statuses_on(records.iter().map(|record| record.id), &[]).await;
@@ -107,6 +110,8 @@ pub(crate) async fn describe_cluster(
     let catalog_leader = service.router.leader_of(CATALOG_GROUP);
     let cluster_id = service.router.peers.as_ref().and_then(|peers| peers.cluster_id());
     let catalog = service.catalog.table.clone();
+    let copies =
+        count_copies(&catalog.record, tables_known.then_some(&tables), records.len(), &statuses);
     let all = std::iter::once(&catalog.record).chain(&tables);
     let (partitions, partition_count) = partitions(all, &statuses);
     v1::DescribeClusterResponse {
@@ -118,6 +123,7 @@ pub(crate) async fn describe_cluster(
         partitions,
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
+        copies: Some(copies),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Reports the state of replicas, tables and the cluster.
 //!
 //! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`cluster`] asks all nodes, and [`partitions`] combines their answers.
+//! [`copies`] counts the copies of each table.
 
 pub(crate) mod cluster;
+mod copies;
 mod partitions;
 
 use std::collections::{BTreeMap, BTreeSet};

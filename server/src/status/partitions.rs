@@ -21,10 +21,7 @@ pub(super) fn partitions<'a>(
     tables: impl Iterator<Item = &'a TableRecord>,
     statuses: &Statuses,
 ) -> (Vec<v1::PartitionDescription>, usize) {
-    let by_place: BTreeMap<(u64, NodeId), &wire::GroupStatus> = statuses
-        .iter()
-        .flat_map(|(node, groups)| groups.iter().map(|status| ((status.group, *node), status)))
-        .collect();
+    let by_place = index_by_replica(statuses);
     let (mut wrong, mut right) = (Vec::new(), Vec::new());
     // While a table is being deleted, missing partitions are not a problem.
     for table in tables.filter(|table| table.status != TableStatus::Deleting) {
@@ -47,7 +44,15 @@ pub(super) fn partitions<'a>(
     (wrong, count)
 }
 
-fn describe<'a>(
+/// Indexes the reports by group and node.
+pub(super) fn index_by_replica(statuses: &Statuses) -> BTreeMap<(u64, NodeId), &wire::GroupStatus> {
+    statuses
+        .iter()
+        .flat_map(|(node, groups)| groups.iter().map(|status| ((status.group, *node), status)))
+        .collect()
+}
+
+pub(super) fn describe<'a>(
     table_name: &str,
     partition: &PartitionRecord,
     status_on: impl Fn(NodeId) -> Option<&'a wire::GroupStatus>,

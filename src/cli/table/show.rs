@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 use stator_client::{IndexProjection, IndexStatus, KeyType, TableDescription};
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
+use stator_proto::v1::TableCopies;
 
-use crate::cli::output::{Failure, Format, Output, print, print_columns};
+use crate::cli::copies;
+use crate::cli::output::{Failure, Format, Output, note, print, print_columns};
 
 /// The attributes in an index, in the notation of the command line.
 fn has(projection: &IndexProjection) -> String {
@@ -17,6 +19,21 @@ fn has(projection: &IndexProjection) -> String {
 
 /// Prints a table's description.
 pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failure> {
+    print_description(&to_json(table), output)
+}
+
+/// Prints a table's description with its copies, which may be unknown.
+pub(super) fn show_with_copies(
+    table: &TableDescription,
+    counted: Option<&TableCopies>,
+    output: Output,
+) -> Result<(), Failure> {
+    print_description(&copies::with_numbers(to_json(table), counted), output)?;
+    copies::advice(counted).into_iter().for_each(note);
+    Ok(())
+}
+
+fn to_json(table: &TableDescription) -> Value {
     let key_type = |kind| match kind {
         KeyType::S => "S",
         KeyType::N => "N",
@@ -47,7 +64,7 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
         ReplicaStatus::Active => replica.region_name.clone(),
         other => format!("{} ({})", replica.region_name, other.name()),
     };
-    let fields = json!({
+    json!({
         "name": table.table_name,
         "id": table.table_id,
         "status": table.status.name(),
@@ -62,7 +79,10 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
         "deletion_protection": table.deletion_protection,
         "regions": table.replicas.iter().map(region).collect::<Vec<_>>(),
         "stream": table.latest_stream.as_ref().filter(|it| it.is_on).map(|it| it.view.name()),
-    });
+    })
+}
+
+fn print_description(fields: &Value, output: Output) -> Result<(), Failure> {
     if output.json(Format::Text) {
         return print(fields);
     }
@@ -94,5 +114,6 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
         let names = std::iter::once(name).chain(std::iter::repeat(""));
         names.zip(lines).map(|(name, line)| [name.to_owned(), line])
     };
-    print_columns(&first.into_iter().chain(rest).flat_map(rows).collect::<Vec<_>>())
+    let copies = copies::FIELDS.into_iter().filter(|name| fields.get(name).is_some());
+    print_columns(&first.into_iter().chain(copies).chain(rest).flat_map(rows).collect::<Vec<_>>())
 }

@@ -1,0 +1,90 @@
+//! `--join` on directories that already belong to a cluster, and the copies of a cluster that one node founded.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use stator_test_support::process::{
+    Node, Running, directory, eventually, finish, http_get, program, serve,
+};
+
+fn address(node: &Running, kind: &str) -> String {
+    node.ready[kind].as_str().expect("an address").trim_start_matches("http://").to_owned()
+}
+
+fn join(dir: &Path, data: &str, address: &str) -> Command {
+    let mut command = serve(dir, data);
+    command.args(["--join", address]);
+    command
+}
+
+fn numbers(table: &Value) -> Value {
+    json!([table["copies"], table["copies_wanted"], table["losses_survived"]])
+}
+
+#[test]
+fn join_is_refused_only_for_a_directory_of_another_cluster() {
+    let temporary = directory();
+    let dir = temporary.path();
+    let other = Node::start();
+    let foreign = address(&other.process, "endpoint");
+    let socket = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let silent = socket.local_addr().expect("an address").to_string();
+    let stop = |node: Running| assert_eq!(node.terminate().0, Some(0));
+    let assert_refused = |data: &str, address: &str, why: &str| {
+        let identity = || fs::read(dir.join(data).join("node.toml")).expect("read");
+        let before = identity();
+        // Without --parent-pipe, because the end of the input would stop the node first.
+        let mut command = program(dir);
+        command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir", data, "--join", address]);
+        let error = finish(command, "").refused(1);
+        assert!(error.contains(why) && error.contains("without --join"), "{error}");
+        assert_eq!(identity(), before);
+    };
+    stop(Running::start(serve(dir, "first")));
+    assert_refused("first", &foreign, "another cluster");
+    assert_refused("first", &silent, "a cluster of its own");
+
+    let first = Running::start(serve(dir, "first"));
+    let founder = address(&first, "endpoint");
+    stop(Running::start(join(dir, "second", &founder)));
+    assert_refused("second", &foreign, "another cluster");
+    let status = other.database.run(&["status", "--output", "json"]).json();
+    assert_eq!(status["nodes"].as_array().map(Vec::len), Some(1));
+
+    // Members start if one address belongs to their cluster, or if none answers.
+    stop(Running::start(join(dir, "second", &format!("{foreign},{founder}"))));
+    let second = Running::start(join(dir, "second", &silent));
+    assert_eq!(second.ready["node"], 2);
+    let member = address(&second, "endpoint");
+    stop(second);
+    stop(first);
+    assert_eq!(Running::start(join(dir, "first", &member)).ready["node"], 1);
+}
+
+#[test]
+fn a_cluster_of_one_founder_is_under_replicated_after_a_join() {
+    let first = Node::start();
+    let database = &first.database;
+    database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
+    let status = database.run(&["status", "--check", "--output", "json"]).json();
+    assert_eq!(status["tables"][0]["name"], "music");
+    assert_eq!(numbers(&status["tables"][0]), json!([1, 1, 0]));
+    assert_eq!(numbers(&status["catalog"]), json!([1, 1, 0]));
+
+    let dir = directory();
+    let _second = Running::start(join(dir.path(), "data", &address(&first.process, "endpoint")));
+    let error = database.run(&["status", "--check"]).refused(5);
+    assert!(error.contains("the catalog and 1 of 1 tables"), "{error}");
+    let text = database.run(&["status"]).ok();
+    assert!(text.contains("1 of 2") && text.contains("stator dump"), "{text}");
+    let table = database.run(&["table", "describe", "music", "--output", "json"]).json();
+    assert_eq!(numbers(&table), json!([1, 2, 0]));
+
+    let metrics = || http_get(&address(&first.process, "admin"), "/metrics");
+    assert!(eventually(|| metrics().contains("stator_table_copies_wanted{table=\"music\"} 2\n")));
+    database.run(&["table", "delete", "music", "--yes"]).ok();
+    assert!(eventually(|| !metrics().contains("music")));
+}
