@@ -29,7 +29,7 @@ def cluster(program, data):
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as nodes:
         try:
             deadline = time.monotonic() + START_SECONDS
-            while "ready" not in log.read_text():
+            while "ready" not in log.read_text().splitlines():
                 if nodes.poll() is not None or time.monotonic() > deadline:
                     raise SystemExit(f"the cluster of {program} did not start:\n{log.read_text()}")
                 time.sleep(0.1)

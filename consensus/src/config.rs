@@ -51,8 +51,7 @@ pub struct Config {
     pub apply_bytes_max: u64,
     /// Bytes of unapplied entries in a group's apply queue after which it queues no more.
     pub apply_backlog_bytes_max: usize,
-    /// Bytes of committed, unapplied entries from leaders on other nodes, over all groups of a host, after which the
-    /// host accepts no more.
+    /// Maximum bytes of committed, unapplied entries over all followers of a host. Above it, they refuse new entries.
     pub host_apply_backlog_bytes_max: usize,
     /// Bytes of entries that a group caches in memory, for followers that lag a little.
     pub cache_bytes_max: usize,

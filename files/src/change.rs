@@ -1,7 +1,7 @@
 //! Converts the JSON objects in a file to changes of a table.
 //!
-//! An object can be an item, or contain one in several forms. These cannot be confused: an item has a key, which is a string, a number or a binary,
-//! so an object that contains only objects is not an item in plain JSON.
+//! An object is either an item or a wrapper, such as `{"Item": {...}}` or `{"PutRequest": {...}}`. A wrapper cannot be
+//! mistaken for a plain JSON item: its members are objects, and the key attributes of such an item never are.
 
 use serde_json::Value;
 use stator_model::Item;

@@ -16,7 +16,7 @@ pub trait SimulatedSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
     /// Waits for bytes to read, or for the end of the connection.
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Reads the bytes that have arrived, without waiting. They stay unread if this `is_peek`.
+    /// Reads the bytes that have arrived, without waiting. If `is_peek` is true, the next read returns them again.
     ///
     /// # Errors
     /// `WouldBlock` if no bytes have arrived.
@@ -53,7 +53,7 @@ impl TcpStream {
     /// Connects to a host and port.
     ///
     /// # Errors
-    /// There is no connection.
+    /// The host name cannot be resolved, or the connection attempt fails.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
         let stream = match simulated() {
             None => Stream::Real(RealStream::connect((host, port)).await?),

@@ -24,8 +24,8 @@ pub const PEER_CLUSTER: &str = "stator-peer-cluster";
 /// In a call between nodes: the id of the sending node. In the answer to a stream of messages: the id of the
 /// receiving node.
 pub const PEER_NODE: &str = "stator-peer-node";
-/// In a call between nodes: the incarnation of the sender's data directory, in hexadecimal digits. In the answer to a
-/// stream of messages: that of the receiver's.
+/// The incarnation (random id) of a node's data directory, in hexadecimal. A node sends its own when it calls another
+/// node, and when it answers a stream of messages.
 pub const PEER_INCARNATION: &str = "stator-peer-incarnation";
 /// In a call between nodes: the addresses of the cluster's initial nodes as the sender knows them, separated by
 /// commas.
@@ -61,7 +61,8 @@ pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
     requested.map_or(DETAIL_BYTES_DEFAULT, |bytes: usize| bytes.min(DETAIL_BYTES_LIMIT))
 }
 
-/// Returns the maximum length of an answer that this client accepts, within limits.
+/// Returns the maximum answer size that the client accepts, clamped between `ANSWER_BYTES_DEFAULT` and
+/// `MESSAGE_BYTES_MAX`.
 #[must_use]
 pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
     let requested =

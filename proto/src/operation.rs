@@ -67,7 +67,7 @@ macro_rules! operations {
                 }
             }
 
-            /// Returns the effect of requests of this operation.
+            /// Returns whether the operation reads or writes. An unspecified operation counts as a write.
             #[must_use]
             pub const fn of_operation(operation: Operation) -> Self {
                 match operation {

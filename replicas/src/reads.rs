@@ -14,7 +14,8 @@ use stator_storage::partition::generation::GenerationTicket;
 
 use crate::Replica;
 
-/// How often a read starts again because the lease ended or the data was replaced. Then another node is tried.
+/// Maximum attempts of a read on this replica before another node is tried. A read is retried if the lease ends or the
+/// data is replaced while it runs.
 pub const READ_ATTEMPTS: u8 = 8;
 
 /// How fresh a read must be.

@@ -141,7 +141,7 @@ async fn send_by_lane(
 fn with_metadata<T>(message: T, options: &CallOptions) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     let deadline = Instant::from_std(options.deadline);
-    // With whole milliseconds, most calls have the same text, which HTTP/2 compresses.
+    // Round down to milliseconds, so that most calls send the same `grpc-timeout` header and HTTP/2 can compress it.
     let left = deadline.saturating_duration_since(Instant::now());
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     request.set_timeout(Duration::from_millis(left_ms).max(SHORTEST));

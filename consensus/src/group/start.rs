@@ -30,7 +30,7 @@ pub struct Recovered {
     /// Index and term of the truncation mark. If the log was reset to a snapshot that the engine does not contain yet,
     /// the snapshot is installed from its files before the replica starts (R18).
     pub mark: (u64, u64),
-    /// The terms of the entries after the mark.
+    /// The term of each log entry after the truncation point, `mark`.
     pub terms: Vec<u64>,
     /// Index and term of the last entry applied to the engine (R12). They are below the mark if the snapshot that the
     /// log was reset to is lost. Such a replica keeps its log and its vote, but it neither applies entries nor leads,

@@ -49,7 +49,8 @@ pub enum Event<E: Evaluator, T> {
     Read {
         /// The group to read.
         group: GroupId,
-        /// The latest time to start, by the clock of [`Host::turn`](super::Host::turn).
+        /// The host refuses the read if it is still waiting at this time, by the clock of
+        /// [`Host::turn`](super::Host::turn).
         deadline_ns: u64,
         /// Identifies the client in the answer.
         token: T,
@@ -57,7 +58,7 @@ pub enum Event<E: Evaluator, T> {
     /// The log has synced the records that one call of [`Host::turn`](super::Host::turn) returned, and those of all earlier
     /// calls.
     Persisted {
-        /// The turn.
+        /// The number of the turn whose records are synced, from `Effects::turn`.
         turn: u64,
     },
     /// Entries up to an index are applied, or a snapshot that ends there is installed.

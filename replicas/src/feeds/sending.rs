@@ -211,8 +211,8 @@ impl Feeder {
         }
     }
 
-    /// Delivers versions, in several steps if the receiver takes only some. Returns the receiver's state, which is unexpected if another
-    /// leader has fed it meanwhile.
+    /// Sends item versions until the receiver has accepted all of them or accepts no more. Returns the receiver's feed
+    /// position, which another leader may have changed meanwhile.
     async fn deliver_all(
         &self,
         target: &mut Target,

@@ -156,7 +156,8 @@ impl Transfer {
         Ok((source, to_node, message))
     }
 
-    /// Call this after each frame. It extends the host's timeout from time to time, but not for repeated frames.
+    /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the transfer's timeout. Resent
+    /// frames do not extend it.
     pub fn frame_sent(&self, number: u64) {
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
         if is_due && self.reported.fetch_max(number, Relaxed) < number {

@@ -10,10 +10,11 @@ use stator_storage::partition::{
 use crate::Replica;
 use crate::upkeep::Upkeep;
 
-/// How often to delete old changes, and the minimum number of passes per retention period.
+/// The longest pause between two passes that delete old changes.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The pause is shortened to fit this many passes into a retention period, but not below 50 ms.
 const CHECKS_PER_RETENTION: u32 = 10;
-/// The same while writes are refused because an index lags.
+/// The longest pause while writes are refused because an index lags.
 const PAUSED_INTERVAL: Duration = Duration::from_millis(200);
 /// While the disk fills, a large change log is reduced by this fraction at a time.
 const SHRINK_DIVISOR: u64 = 16;

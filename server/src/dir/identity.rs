@@ -100,7 +100,7 @@ pub struct Identity {
     /// The node's number in it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
-    /// The lengths of elections and leases in the cluster, if several nodes have replicas of the catalog.
+    /// The cluster's election timeout and lease duration. Stored if the catalog has several replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lengths: Option<Lengths>,
     /// The last known replicas of the catalog.

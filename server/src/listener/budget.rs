@@ -153,7 +153,8 @@ impl ConnectionBudget {
         Self { held: AtomicUsize::new(0), global: global.clone() }
     }
 
-    /// Counts more bytes of a request that already has `before`, unless this would exceed a limit.
+    /// Reserves `bytes` more for a request that already holds `before` bytes. Returns false if this would exceed a
+    /// limit. At the node's limit, it first tries to free space by ending slow requests.
     fn take(&self, bytes: usize, before: usize) -> bool {
         let (global, order) = (&self.global, Ordering::Relaxed);
         let (own_max, global_max) = if before.saturating_add(bytes) > SMALL {

@@ -53,7 +53,8 @@ impl Verify {
             slowly,
         };
         let sums = if members.len() == 1 {
-            // A single replica needs no entry at which others can compare.
+            // Several replicas need a log entry to compute their checksums at the same index. A single replica does
+            // not.
             vec![self.checksum_now(replica, &request).await.unwrap_or_else(ChecksumResult::Unknown)]
         } else {
             request.index = match self.write_checksum_request(replica, cx).await {

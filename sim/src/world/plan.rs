@@ -18,7 +18,7 @@ pub(crate) const SAFETY_NS: Ns = 60 * SECOND;
 pub(crate) const OPERATIONS_MIN: u64 = 1000;
 /// The time limit, after the faults end, for writing to every partition and reading every item.
 pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
-/// The minimum time that replicas then get to converge.
+/// The minimum time that replicas get to converge after the final writes and reads.
 pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
 
 /// The parameters of a run.
@@ -133,7 +133,8 @@ fn config(rng: &mut Rng) -> Config {
 
 /// Adapts the limits to the log, in the same proportions as `NodeConfig::consensus` for the smallest log.
 fn within_log(config: Config, log: &LogOptions) -> Config {
-    // The last request of an entry can exceed its estimate by the old items, of which there are a few.
+    // An entry can exceed `entry_bytes_max`, because the size estimate of its last request omits old item images. Leave
+    // space for a few large items.
     let excess_bytes_max = 7 * fill_bytes(log);
     let record_bytes_max = (log.segment_bytes / 4) as usize;
     let entry_bytes_max = config.entry_bytes_max.min(record_bytes_max - excess_bytes_max);

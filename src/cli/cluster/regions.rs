@@ -149,7 +149,8 @@ pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result
 
 async fn start(dir: &Path, options: &Cluster, regions: &mut Vec<Running>) -> Result<(), Failure> {
     let mut connected = ConnectedPairs::read(dir)?;
-    // A new region is not connected yet.
+    // Forget the saved connections of regions without a readable cluster record: they count as new and must be
+    // connected again.
     let is_old = |name: &String| matches!(Record::read(&dir.join(name)), Ok(Some(_)));
     connected.0.retain(|(one, other)| is_old(one) && is_old(other));
     for (at, name) in (0..).zip(&options.regions) {

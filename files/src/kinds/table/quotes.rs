@@ -1,4 +1,5 @@
-//! Checks the quotes in a table. The parser would accept a stray quote, and treat the following rows as a part of the cell.
+//! Checks the quotes in CSV and similar files. The parser would accept a stray quote, and treat the following rows as a
+//! part of the cell.
 //!
 //! This also removes spaces after separators, as in `a, "b"`, where the parser would not recognize the quote. And it counts lines, because the
 //! parser's line numbers are too low after empty lines and with Windows line ends.

@@ -235,8 +235,8 @@ impl Entry {
             counters: Counters { item_count: cursor.u64()?, size_bytes: cursor.u64()? },
             asks_for_sums,
         };
-        // A write has at least a kind and a length, so an invalid count cannot reserve much more memory than the entry
-        // has.
+        // Each write takes at least 5 bytes (kind and length). Reject a count that cannot fit in the remaining bytes
+        // before allocating memory for it.
         if cursor.len() / 5 < count {
             return None;
         }

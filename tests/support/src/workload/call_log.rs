@@ -67,7 +67,7 @@ struct State {
     places: Vec<usize>,
     moment_ns: u64,
     next_id: u64,
-    /// Answers that are wrong under any faults.
+    /// Descriptions of invalid answers that no injected fault can explain.
     wrong: Vec<String>,
 }
 

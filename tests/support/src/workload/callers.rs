@@ -249,7 +249,7 @@ impl Caller {
     /// item that was ever used.
     ///
     /// # Errors
-    /// What does not work.
+    /// A write or a read still fails after retrying for `PATIENCE`.
     pub async fn finish(&self, of_each_partition: &[String]) -> Result<(), String> {
         of_each_partition.iter().for_each(|name| self.call_log.add(name));
         for (collection, name) in self.call_log.collections().into_iter().enumerate() {

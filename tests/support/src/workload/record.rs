@@ -19,7 +19,7 @@ use stator_sim::history::{Input, ItemHistory, Output};
 const HISTORY: &str = "history.jsonl";
 const REFUSED: &str = "refused.jsonl";
 
-/// The part of a call for one item.
+/// One read or write of one item. A batch or a Query produces one record per item.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Record {
     pub client: usize,
