@@ -13,7 +13,7 @@
 //! sends anything again to a follower whose snapshot was lost without a report.
 
 use raft::SnapshotStatus;
-use raft::eraftpb::{Message, MessageType, Snapshot};
+use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use stator_storage::log::{Mark, Record};
 use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
@@ -96,13 +96,25 @@ impl<E: Evaluator, T> Group<E, T> {
         // Fails if the log has no entry of the leader's term yet.
         let mut is_asked = self.node.request_snapshot().is_ok();
         if !is_asked && cx.log_full_since.is_some() {
-            // A full log will not accept such an entry. The next message of the leader is answered with the request. It is for a snapshot that contains all
+            // A full log may not accept the entries before such an entry. The next message of the leader is answered with the request. It is for a snapshot that contains all
             // entries of this log, because this replica may have acknowledged them.
             let raft = &mut self.node.raft;
             raft.pending_request_snapshot = raft.raft_log.last_index();
             is_asked = true;
         }
         self.request_tick = cx.tick + if is_asked { REQUEST_TICKS } else { 1 };
+    }
+
+    /// Cuts an append before its first entry that would take space in a full log. Raft must still get the rest: the log may be full of entries that this
+    /// replica can truncate only after it has learned that they are committed, or that a new leader's empty entry replaces them.
+    pub(super) fn drop_new_entries(&self, cx: &mut Context<'_, E, T>, append: &mut Message) {
+        let log = &self.node.raft.raft_log;
+        let is_new =
+            |entry: &Entry| !entry.data.is_empty() && !log.match_term(entry.index, entry.term);
+        if let Some(first_new) = append.entries.iter().position(is_new) {
+            append.entries.truncate(first_new);
+            cx.effects.throttled_messages += 1;
+        }
     }
 
     /// Keeps a request for a snapshot of uncommitted entries from raft-rs. It would send no more entries to that follower, although the commit may need its

@@ -241,6 +241,9 @@ impl<E: Evaluator, T> Group<E, T> {
             return Ok(());
         }
         match message.get_msg_type() {
+            MessageType::MsgAppend if cx.log_full_since.is_some() => {
+                self.drop_new_entries(cx, &mut message);
+            }
             // A follower that applies too slowly, or whose node has no room on disk or in memory, accepts no more
             // entries: unapplied entries stay in memory, and a campaign loads all of them (R11, R12). The leader sends
             // them again later; it still gets answers to its heartbeats, so it does not take the follower for dead.

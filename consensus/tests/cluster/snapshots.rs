@@ -218,6 +218,31 @@ fn set_log_full(world: &mut World, node: u64, is_full: bool) {
     host.set_log_full(is_full);
 }
 
+/// Otherwise it could never apply and truncate them.
+#[test]
+fn a_follower_with_a_full_log_learns_that_its_entries_are_committed() {
+    let mut world = World::with_group(3, 87, small());
+    put_and_wait(&mut world, 1);
+    world.run(100 * MS);
+    world.cut.extend([(2, 1), (3, 1)]);
+    put(&mut world, 1, 2);
+    world.run(100 * MS);
+    let status = |world: &World| world.status(3, GROUP).expect("the replica exists");
+    let last_index = status(&world).last_index;
+    assert!(status(&world).committed < last_index);
+    set_log_full(&mut world, 3, true);
+    put(&mut world, 1, 3);
+    world.run(100 * MS);
+    world.crash(1);
+    world.run_until("a new leader", |world| world.status(2, GROUP).is_some_and(|it| it.leads));
+    world.heal();
+    world.boot(1);
+    world.run_until("the commit", |world| status(world).applied == last_index);
+    assert_eq!(status(&world).last_index, last_index, "it has accepted no entry");
+    set_log_full(&mut world, 3, false);
+    heal_and_check(&mut world);
+}
+
 /// The leader needs this follower's acknowledgement before it can make the snapshot that the follower requests.
 #[test]
 fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit() {
@@ -232,6 +257,8 @@ fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit()
     world.run(100 * MS);
     assert!(last_index(&world) > before, "the follower has the uncommitted entry");
     set_log_full(&mut world, follower, true);
+    put(&mut world, leader, 3);
+    world.run(100 * MS);
     world.crash(leader);
     world.run(2 * SECOND);
     world.send_event(follower, Event::SnapshotLost { group: GROUP });
@@ -243,7 +270,7 @@ fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit()
     heal_and_check(&mut world);
 }
 
-/// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log accepts none.
+/// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log does not get that far.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let mut world = World::with_group(3, 84, small());
@@ -252,6 +279,7 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let leader = world.await_leader(GROUP);
     let full = (1..=3).find(|id| *id != leader).expect("a follower");
     set_log_full(&mut world, full, true);
+    put_and_wait(&mut world, 2);
     let to = (1..=3).find(|id| *id != leader && *id != full).expect("another follower");
     world.crash(leader);
     world.boot(leader);
@@ -259,7 +287,7 @@ fn a_full_log_does_not_block_the_request_for_a_snapshot() {
         let term = |id| world.status(id, GROUP).map(|status| status.term);
         world.leader(GROUP).is_some() && term(to) > Some(1) && term(to) == term(full)
     });
-    put_and_wait(&mut world, 2);
+    put_and_wait(&mut world, 3);
     world.send_event(full, Event::SnapshotLost { group: GROUP });
     world.run_until("its snapshot", |world| world.counts.snapshots == 1);
     set_log_full(&mut world, full, false);
