@@ -12,7 +12,7 @@ pub enum PlantedBug {
 }
 
 impl PlantedBug {
-    /// All of them.
+    /// All bugs that can be planted.
     pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];
 }
 
@@ -21,7 +21,7 @@ thread_local! {
     static PLANTED: std::cell::Cell<Option<PlantedBug>> = const { std::cell::Cell::new(None) };
 }
 
-/// Plants a bug in all nodes that run on this thread, or none.
+/// Plants a bug in all nodes that run on this thread. `None` removes it.
 #[cfg(feature = "faults")]
 pub fn plant(bug: Option<PlantedBug>) {
     PLANTED.set(bug);

@@ -43,15 +43,16 @@ impl Executor for TokioExecutor {
     }
 }
 
-/// Runs work on a thread that may block, and returns its result. Work that has started also ends if nobody waits for it
-/// any more.
+/// Runs work on a thread that may block, and returns its result. Work that has started runs to completion even if the
+/// future is dropped.
 #[expect(clippy::disallowed_methods, reason = "all other code uses this function")]
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, WorkFailed> {
     let running = match stator_machine::simulated() {
         None => tokio::task::spawn_blocking(work),
-        // Other tasks run before and after it, as they would beside a thread.
+        // In a simulation, pause before and after the work, so that other tasks interleave with it as with a real
+        // thread.
         Some(machine) => tokio::spawn(async move {
             machine.pause().await;
             let result = work();

@@ -3,7 +3,7 @@
 //! Settings and items on the command line are read through this module. Files in other encodings are refused with a message that names the
 //! encoding and the fix: guessing a code page would silently change letters.
 
-/// The byte order marks of the encodings, and of one that is refused.
+/// Byte order marks. Those of UTF-32 are recognized only to refuse the file with a clear message.
 const MARK_UTF8: &[u8] = b"\xef\xbb\xbf";
 const MARK_UTF16_LE: &[u8] = b"\xff\xfe";
 const MARK_UTF16_BE: &[u8] = b"\xfe\xff";
@@ -21,13 +21,13 @@ enum Encoding {
 }
 
 impl Encoding {
-    /// Detects the encoding from the first bytes of a file, at least four if it has as many. Also returns the length of the byte order
-    /// mark.
+    /// Detects the encoding, and returns it with the length of the byte order mark. `start` must hold at least the
+    /// first four bytes, or the whole file.
     ///
     /// UTF-16 without a mark is recognized by its first character, which is an ASCII one in all files that are read here.
     ///
     /// # Errors
-    /// The name of an encoding that is not supported, and what to do.
+    /// The file is in UTF-32, which is not supported.
     fn detect(start: &[u8]) -> Result<(Self, usize), String> {
         if MARKS_UTF32.iter().any(|mark| start.starts_with(mark)) {
             return Err("it is in UTF-32; save the file as UTF-8".to_owned());
@@ -51,7 +51,7 @@ impl Encoding {
     /// Decodes text without its byte order mark.
     ///
     /// # Errors
-    /// The line with the first invalid byte, and what to do.
+    /// The bytes are invalid in this encoding. For UTF-8, the message names the line.
     fn decode(self, bytes: Vec<u8>) -> Result<String, String> {
         let pair: fn([u8; 2]) -> u16 = match self {
             Self::Utf8 => {
@@ -79,7 +79,7 @@ impl Encoding {
 /// Decodes the whole content of a text file.
 ///
 /// # Errors
-/// Why it cannot be read as text, and what to do.
+/// The content is not valid UTF-8 or UTF-16. The message says how to fix the file.
 pub fn decode(mut bytes: Vec<u8>) -> Result<String, String> {
     let (encoding, mark) = Encoding::detect(&bytes)?;
     bytes.drain(..mark);

@@ -165,7 +165,8 @@ pub(crate) fn replicas_to_wire(
     replicas.iter().map(entry).collect()
 }
 
-/// Decodes the list from another region. `None` if it is invalid or contains an unknown value.
+/// Decodes the list of a table's regions that another region sent. `None` if it is invalid or contains an unknown
+/// value.
 pub(crate) fn replicas_from_wire(
     replicas: &[v1::TableReplica],
 ) -> Option<BTreeMap<String, ReplicaRecord>> {

@@ -7,7 +7,7 @@ use stator_model::Request;
 use stator_model::api::{Values, WriteRequest};
 use stator_model::size::value_size;
 
-/// The memory of any request besides its items.
+/// The estimated memory overhead of each request, in addition to its items.
 const BASE_BYTES: usize = 2 << 10;
 /// The memory that is reserved for a request whose answer can contain many items. It is small, so that hundreds of clients can read small
 /// pages from a small node. `serve::pages` limits what a page holds beyond that.
@@ -15,7 +15,7 @@ const PAGE_BYTES: usize = 128 << 10;
 /// Memory is counted in units of this size.
 const UNIT_BYTES: usize = 1 << 10;
 
-/// The capacity of a node.
+/// Limits the number and the memory of a node's requests in flight.
 #[derive(Debug)]
 pub(crate) struct Capacity {
     free: Arc<Free>,
@@ -30,7 +30,8 @@ struct Free {
 }
 
 impl Free {
-    /// Reserves both, or nothing.
+    /// Reserves `requests` request slots and `units` of memory. If either is unavailable, reserves nothing and returns
+    /// `None`.
     fn reserve(self: &Arc<Self>, requests: usize, units: usize) -> Option<Permit> {
         let take = |of: &AtomicUsize, count| {
             let less = |free: usize| free.checked_sub(count);
@@ -39,7 +40,7 @@ impl Free {
         if !take(&self.requests, requests) {
             return None;
         }
-        // If there is no memory, dropping the permit returns the requests.
+        // If too little memory is free, dropping this permit releases the request slots taken above.
         let mut permit = Permit { free: self.clone(), requests, units: 0 };
         if !take(&self.units, units) {
             return None;
@@ -68,7 +69,7 @@ impl Drop for Permit {
 #[derive(Debug)]
 pub(crate) struct AnswerSpace {
     reserved: Permit,
-    /// The unused bytes of the last unit.
+    /// Bytes that are reserved but not used yet, because reservations are rounded up to `UNIT_BYTES`.
     left: usize,
 }
 
@@ -91,13 +92,13 @@ impl Capacity {
         Self { free: Arc::new(Free { requests, units }), units_max }
     }
 
-    /// Reserves capacity for a request with a message of `bytes`. A request never needs more than half of the memory, so that it does not
-    /// have to wait until the node is idle.
+    /// Reserves capacity for a request whose message is `bytes` long. The reservation is capped at half of the memory
+    /// limit, so that a busy node can still admit a huge request.
     pub(crate) fn reserve(&self, request: &Request, bytes: usize) -> Option<Permit> {
         self.reserve_bytes(weight(request, bytes))
     }
 
-    /// Reserves capacity for a call that is not an operation.
+    /// Reserves capacity for a call that has no typed `Request`, from its message size alone.
     pub(super) fn reserve_call(&self, bytes: usize) -> Option<Permit> {
         self.reserve_bytes(bytes.saturating_add(BASE_BYTES))
     }
@@ -115,9 +116,10 @@ impl Capacity {
 /// About how much memory a request and its answer need.
 const fn weight(request: &Request, bytes: usize) -> usize {
     let more = match request {
-        // The values of its expressions exist twice: in the request, and where the leader evaluates it.
+        // Count the message twice: the expression values are held by the request and by the leader that evaluates it.
         Request::UpdateItem(_) | Request::DeleteItem(_) => bytes,
-        // The answer to a batch reserves its memory while it grows, and the answer to a write is counted with its entry.
+        // Only paged reads reserve memory for their answer here. A batch reserves it as the answer grows, and a write's
+        // answer is counted with its log entry.
         Request::Query(_) | Request::Scan(_) | Request::GetRecords(_) | Request::Watch(_) => {
             PAGE_BYTES
         }
@@ -126,7 +128,7 @@ const fn weight(request: &Request, bytes: usize) -> usize {
     bytes.saturating_add(more).saturating_add(BASE_BYTES)
 }
 
-/// About how many bytes the message of a request has. For requests that were not received as a message.
+/// Estimates the message size of a request that did not arrive as an encoded message, such as an in-process call.
 pub(crate) fn request_bytes(request: &Request) -> usize {
     let values = |values: &Values| values.values().map(value_size).sum::<usize>();
     let write = |write: &WriteRequest| match write {

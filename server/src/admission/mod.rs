@@ -33,27 +33,28 @@ use crate::node::state::NodeState;
 use crate::peers::Peers;
 use crate::routing::unavailable;
 
-/// How many callers may read the state of many replicas at once, because that reads the engine for each replica. Others queue.
+/// Maximum concurrent status requests that cover many replicas. They are costly, because they read the engine for each
+/// replica. Further requests wait.
 const STATUS_READS_MAX: usize = 2;
 
 /// The limit that refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limit {
-    /// The requests in flight, or their memory.
+    /// Too many requests are in flight, or they use too much memory.
     InFlight,
-    /// The calls of one connection.
+    /// The node has too many connections, or a connection has too many calls in flight.
     Connection,
-    /// The bytes of requests that are being received.
+    /// Partly received requests use too much memory.
     Receiving,
-    /// The answers that clients have not read.
+    /// Answers that clients have not read yet use too much memory.
     UnreadAnswers,
-    /// The streams of pages.
+    /// Too many calls that stream pages are open.
     PageStreams,
-    /// The descriptions of the cluster that are being created.
+    /// Too many requests to describe the cluster are in flight.
     ClusterDescriptions,
-    /// The comparisons of replicas.
+    /// Too many comparisons of replicas are running.
     Comparisons,
-    /// The requests that wait for the thread that drives the partition.
+    /// Too many requests are queued for the host thread that drives the partition.
     HostQueue,
     /// The log cannot keep up, or its disk has stopped answering.
     LogStalled,
@@ -87,7 +88,7 @@ pub(crate) fn overloaded() -> Error {
 pub(crate) struct Admission {
     own: NodeId,
     capacity: Capacity,
-    /// One permit for each thread for long reads.
+    /// Limits the concurrent long reads, such as Query and Scan pages, to `query_threads`.
     long_reads: Arc<Semaphore>,
     status_reads: Arc<Semaphore>,
     state: Arc<NodeState>,
@@ -135,7 +136,7 @@ impl Admission {
         self.check(self.capacity.reserve(request, bytes))
     }
 
-    /// Reserves capacity for another call with a message of `bytes`.
+    /// Reserves capacity for a call that has no typed `Request`. `bytes` is the size of its message.
     ///
     /// # Errors
     /// The errors of [`Admission::admit`].
@@ -155,10 +156,10 @@ impl Admission {
         self.capacity.answer_space()
     }
 
-    /// Waits for a thread for long reads.
+    /// Waits for a permit to run a long read, such as a Query or Scan page, on a blocking thread.
     ///
     /// # Errors
-    /// `DeadlineExceeded` if none is free in time.
+    /// `DeadlineExceeded` if no permit becomes free within `timeout`.
     pub(crate) async fn long_read(&self, timeout: Duration) -> Result<OwnedSemaphorePermit> {
         let permit = tokio::time::timeout(timeout, self.long_reads.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| {
@@ -181,7 +182,7 @@ impl Admission {
         self.long_reads.clone().acquire_many_owned(threads).await.expect("it is never closed")
     }
 
-    /// Makes all callers wait who read the state of many replicas.
+    /// Takes all permits for status reads, so that `status_read` blocks until the result is dropped.
     pub(crate) async fn block_status_reads(&self) -> OwnedSemaphorePermit {
         let count = u32::try_from(STATUS_READS_MAX).expect("a few");
         self.status_reads.clone().acquire_many_owned(count).await.expect("it is never closed")

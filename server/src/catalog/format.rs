@@ -30,8 +30,8 @@ use crate::serve::Service;
 
 /// The newest format that this program knows.
 pub(crate) const NEWEST: u32 = 4;
-/// The first released format. New clusters start with it, because their founders can be different programs; and programs that do not
-/// send the newest format that they know, know this one.
+/// The first released format. New clusters start with it, because their founders may run different versions. It is also
+/// assumed for nodes that do not report their newest format.
 pub(crate) const FIRST: u32 = 4;
 
 /// How often a node reads the cluster's format.
@@ -39,7 +39,7 @@ const READ_EVERY: Duration = Duration::from_secs(3);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Follows the cluster's format until the node stops.
+/// Periodically reads the cluster's format version, and raises it when possible, until the node stops.
 pub(crate) async fn run(service: Arc<Service>, state: Arc<NodeState>) {
     loop {
         tokio::time::sleep(READ_EVERY).await;
@@ -82,7 +82,7 @@ fn number(cluster: &Item, name: &str) -> Option<u32> {
 /// Records the formats of the cluster, and returns the one that it writes.
 ///
 /// # Errors
-/// This program does not support the required format, and the node fails; or the record has none.
+/// The record has no format version, or this program does not support the required one. The latter also stops the node.
 pub(crate) fn check(service: &Service, state: &NodeState, cluster: &Item) -> Result<u32> {
     let format = number(cluster, "format_version");
     let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
@@ -99,7 +99,8 @@ pub(crate) fn check(service: &Service, state: &NodeState, cluster: &Item) -> Res
     Ok(written)
 }
 
-/// Whether every node of the cluster answers that it knows a format. A founder that has no record yet may be starting.
+/// Whether every other node reports that it supports `format`. This includes founders without a catalog record, which
+/// may still be starting.
 async fn all_know(
     service: &Service,
     format: u32,

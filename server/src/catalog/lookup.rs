@@ -49,7 +49,7 @@ impl Service {
         self.prepare_for_table(name, cx, |table| prepare(table.schema())).await
     }
 
-    /// Returns the table for a client's request, and what `prepare` makes of it.
+    /// Looks up the table for a client's request, and returns it with the result of calling `prepare` on it.
     ///
     /// # Errors
     /// The errors of [`Service::table_for`] and of `prepare`.
@@ -62,7 +62,7 @@ impl Service {
         self.prepare_with(name, || self.table_for(name, cx), prepare).await
     }
 
-    /// The same for a request of this system, which tables also accept while clients cannot use them.
+    /// Like `prepare_for_table`, but also accepts a table that is closed to clients' reads and writes.
     pub(crate) async fn prepare_for_any_table<T>(
         &self,
         name: &str,
@@ -72,7 +72,8 @@ impl Service {
         self.prepare_with(name, || self.table(name, cx), prepare).await
     }
 
-    /// Prepares a request. If it does not match the cached record, it may match a newer one: another table can have the name by now.
+    /// Looks up the table and calls `prepare` on it. If `prepare` fails and the cached record is old, retries once with
+    /// a fresh record, because the table may have been recreated.
     async fn prepare_with<T, F: Future<Output = Result<Arc<Table>>>>(
         &self,
         name: &str,

@@ -31,9 +31,9 @@ use crate::status::StatusReader;
 
 /// How long to wait for the size of an index.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often to try to change a table's record, because another node may change it at the same time.
+/// Maximum attempts to update a table's record. An attempt fails if the record was changed concurrently.
 const ATTEMPTS: usize = 5;
-/// The replicas of a partition, unless the cluster has fewer nodes.
+/// The number of replicas per partition, unless the cluster was founded with fewer nodes.
 pub(crate) const REPLICATION_FACTOR: usize = 3;
 /// The cluster format from which all nodes support change logs.
 pub(super) const FORMAT_WITH_CHANGES: u32 = 3;
@@ -57,7 +57,7 @@ impl TableOperations {
         Ok(CreateTableAnswer { table: record.describe() })
     }
 
-    /// Creates a table. `settings` changes the first settings that follow from the request.
+    /// Creates a table. The `settings` callback can adjust the initial settings that are derived from the request.
     pub(crate) async fn create_table_with(
         &self,
         request: &CreateTable,
@@ -75,7 +75,7 @@ impl TableOperations {
         let tables = self.service.records(cx).tables().await?;
         let created_ms = self.service.clock.wall_ms();
         let settings = settings(self.first_settings(request, created_ms)?);
-        // The entries of an index do not count as a table.
+        // The internal tables that store global indexes do not count toward the table limit.
         let is_table = |settings: &SettingsRecord| settings.index_of.is_none();
         let count = tables.iter().filter(|table| is_table(&table.settings)).count();
         if is_table(&settings) && count >= TABLES_MAX {
@@ -166,11 +166,13 @@ impl TableOperations {
         mut options: impl FnMut(&TableRecord) -> Result<Option<String>>,
         cx: &CallContext,
     ) -> Result<TableRecord> {
-        // Deletion protection can always be changed, so that a table can be deleted although a partition cannot apply its settings.
+        // Only these changes are refused while earlier settings are being applied. Deletion protection is exempt, so
+        // that a table with a stuck partition can still be deleted.
         let changes_settings = request.stream.is_some()
             || request.replica_update.is_some()
             || request.global_index_update.is_some();
-        // Not `change_record`, because other regions are asked about the change.
+        // This retry loop cannot use `change_record`, whose callback is synchronous: a replica update calls other
+        // regions.
         for _ in 0..ATTEMPTS {
             let record = self.existing_table(&request.table_name, cx).await?;
             let is_busy = changes_settings && record.settings.is_updating();
@@ -202,7 +204,8 @@ impl TableOperations {
     /// Changes a table's record, and returns the new one. `change` is called again if another node changes the record at the same time.
     ///
     /// # Errors
-    /// The errors of `change`. `ResourceInUse` if others keep changing the record; `done` is what the client wanted, such as "deleted".
+    /// The errors of `change`, or `ResourceInUse` if every attempt conflicts with a concurrent change. `done` names the
+    /// action in that error's message, such as "deleted".
     pub(super) async fn change_record(
         &self,
         name: &str,
@@ -220,7 +223,7 @@ impl TableOperations {
         Err(busy(&self.existing_table(name, cx).await?, done))
     }
 
-    /// The first settings of a table.
+    /// Builds the initial settings of a new table: its stream and its global indexes.
     fn first_settings(&self, request: &CreateTable, created_ms: u64) -> Result<SettingsRecord> {
         let mut settings = SettingsRecord::default();
         if let Some(view) = request.stream {
@@ -274,7 +277,7 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let deleted = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
-        // The catalog's leader does the rest.
+        // Only drop the cached record here. The catalog's leader removes the replicas in the background.
         self.catalog.tables.remove(&deleted.name);
         Ok(deleted)
     }
@@ -289,7 +292,7 @@ impl TableOperations {
                 .service
                 .table_record(&name, &self.service.background_context(COUNT_TIMEOUT))
                 .await;
-            // Without an answer, the index is reported as empty.
+            // If the index's record cannot be read in time, report the index as empty.
             if let Ok(Some(entries)) = entries {
                 (index.item_count, index.size_bytes) = self.status.count_items(&entries).await;
             }
@@ -316,10 +319,10 @@ async fn update_replicas(
     Err(Error::validation("This build does not support regions: enable the feature `grpc`"))
 }
 
-/// The record of a table that is being deleted.
+/// Returns the table's record marked for deletion, or an error if the table is busy or protected.
 fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
     match record.status {
-        // As in DynamoDB, this is not an error.
+        // As in DynamoDB, deleting a table that is already being deleted succeeds.
         TableStatus::Deleting => return Ok(record.clone()),
         TableStatus::Active => {}
         _ => return Err(busy(record, "deleted")),
@@ -335,7 +338,7 @@ fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
         Some(regions) if regions.status() == Some(ReplicaStatus::Creating) => {
             Err(busy(record, "created"))
         }
-        // The other regions first receive what was written here.
+        // Only mark this region as leaving. The table is deleted after the other regions have received its writes.
         Some(regions) => {
             let settings = record.settings.with_regions(regions.deleted());
             Ok(TableRecord { settings, ..record.clone() })

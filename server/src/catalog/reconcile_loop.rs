@@ -19,11 +19,11 @@ pub(crate) trait ReconcileTask {
     const NAME: &'static str;
     /// The pause between two checks.
     const INTERVAL: Duration;
-    /// The first pause while work is left. It doubles until it reaches the interval.
+    /// The initial pause after a step that left work to do. It doubles with each such step, up to `INTERVAL`.
     const BUSY_INTERVAL: Duration = Self::INTERVAL;
     /// How often to check although the catalog has not changed.
     const RECHECK_INTERVAL: Duration = Duration::MAX;
-    /// Whether a change of the catalog ends the pause.
+    /// Whether a write to the catalog wakes the task before its pause has ended.
     const IS_URGENT: bool = false;
 
     /// Does the next step for each record. Returns whether nothing is left to do.
@@ -33,7 +33,8 @@ pub(crate) trait ReconcileTask {
     fn reset(&mut self) {}
 }
 
-/// Runs a task until it is cancelled. That can happen between any two steps, like a crash.
+/// Runs the steps of `task` whenever this node leads the catalog. The task must tolerate being cancelled between any
+/// two steps.
 pub(crate) async fn run<T: ReconcileTask>(service: Arc<Service>, mut task: T) {
     // The catalog's applied index when nothing was left to do.
     let mut done_at = None;

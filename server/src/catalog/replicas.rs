@@ -30,12 +30,13 @@ use crate::status::StatusReader;
 
 /// The timeout of a read or write of the catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node may take to report the state of its replicas, and to create or remove some.
+/// How long a node may take to report the state of its replicas or to apply settings.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a node may take to create or remove replicas.
 const REPLICAS_TIMEOUT: Duration = Duration::from_secs(10);
-/// A node whose call fails after this time is skipped.
+/// If a call takes at least this long and then fails, its node is skipped until it answers again.
 const SKIP_AFTER: Duration = Duration::from_secs(1);
-/// How long a skipped node may take to answer before the next pass.
+/// The timeout of the probe that is sent to each skipped node before a pass.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many partitions apply settings at the same time.
 const PARTITIONS_AT_ONCE: usize = 32;
@@ -84,7 +85,7 @@ impl ReplicaTask {
         answer
     }
 
-    /// Calls the skipped nodes again. Those that answer are part of this pass.
+    /// Probes the skipped nodes, and stops skipping those that answer.
     async fn retry_skipped(&self) {
         let skipped = self.skipped().clone();
         let answers = join_all(skipped.iter().map(|node| async {
@@ -196,7 +197,7 @@ pub(crate) async fn apply_settings(
     configured.filter_map(std::future::ready).collect().await
 }
 
-/// Limits the work of this node to the time that another node has.
+/// Runs local work with `REPLICAS_TIMEOUT`, the timeout that also applies to calls to other nodes.
 async fn with_timeout(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
     let done = timeout(REPLICAS_TIMEOUT, work).await;
     done.unwrap_or_else(|_| Err("this node did not finish in time".to_owned()))

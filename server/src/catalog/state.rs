@@ -15,7 +15,7 @@ use crate::routing::unavailable;
 pub(crate) struct Catalog {
     /// The catalog's own table.
     pub(crate) table: Arc<Table>,
-    /// The other tables.
+    /// The cached records of all tables except the catalog's own.
     pub(crate) tables: Arc<TableCache>,
     /// Notified after a write to the catalog on this node.
     pub(crate) changed: Notify,
@@ -63,7 +63,7 @@ impl Catalog {
     /// Checks that all nodes support a format.
     ///
     /// # Errors
-    /// `Unavailable` if not, or if this node has not read the catalog yet.
+    /// `Unavailable` if the cluster still writes an older format, or if this node has not read the catalog yet.
     pub(crate) fn check_format(&self, format: u32) -> Result<()> {
         if self.written_format() < format {
             return Err(unavailable("The cluster is still starting: try again in a few seconds"));

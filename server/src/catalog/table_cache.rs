@@ -11,13 +11,13 @@ use stator_model::schema::TableStatus;
 
 use super::table::Table;
 
-/// How long a record is used before one request fetches it again. The other requests continue to use it, even if the catalog does
-/// not answer: a node that no longer has a partition says so itself.
+/// How long a cached record is used before one request refreshes it. Other requests keep using the old record, which is
+/// safe: a node refuses requests for a partition that it does not have.
 const FRESH_NS: u64 = 2_000_000_000;
-/// If a request does not match a record that is older than this, the record is fetched again before the request is refused: another
-/// table may have the name by now. So invalid requests cost the catalog at most one read in this time.
+/// The minimum age at which a record is refetched when a request does not match it, in case the table was recreated.
+/// This limits the catalog reads that invalid requests cause.
 const RECHECK_AFTER_NS: u64 = 100_000_000;
-/// The most records in the cache: more than a cluster has tables.
+/// Maximum records in the cache, which is cleared when it is full. This exceeds a cluster's limit on tables.
 const TABLES_MAX: usize = 4096;
 
 /// The result of a lookup.
@@ -36,7 +36,7 @@ struct Entry {
     refreshed_ns: AtomicU64,
 }
 
-/// The cache.
+/// Caches table records by name.
 #[derive(Default)]
 pub(crate) struct TableCache {
     tables: RwLock<BTreeMap<String, Entry>>,

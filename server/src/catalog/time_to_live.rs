@@ -64,7 +64,7 @@ impl TableOperations {
         let status = match (settings.expires_by.is_some(), !is_taken_up) {
             (true, true) => TimeToLiveStatus::Enabling,
             (true, false) => TimeToLiveStatus::Enabled,
-            // Other settings may still be applied, but they do not concern the expiry.
+            // Report expiry as disabled at once, even if the partitions are still applying settings.
             (false, _) => TimeToLiveStatus::Disabled,
         };
         Ok(DescribeTimeToLiveAnswer {

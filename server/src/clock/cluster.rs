@@ -31,7 +31,7 @@ pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const OUTDATED_NS: u64 = 10 * 1_000_000_000;
 /// If at least this many nodes hold the catalog, only their clocks count.
 const VOTERS_ENOUGH: usize = 3;
-/// No time was agreed on yet.
+/// The value of `offset_ms` until the nodes first agree on a time.
 const UNKNOWN: i64 = i64::MIN;
 
 /// This node's clocks, with a wall clock that follows the cluster's time.
@@ -54,7 +54,7 @@ struct State {
 /// A node's wall clock.
 #[derive(Clone, Copy)]
 struct Reading {
-    /// That clock minus this node's monotonic clock, in milliseconds.
+    /// The other node's wall clock minus this node's monotonic clock, in milliseconds.
     offset_ms: i64,
     read_at_ns: u64,
 }
@@ -78,7 +78,7 @@ impl ClockReport {
 }
 
 impl ClusterClock {
-    /// `steady` is the time as it was agreed on before the process restarted.
+    /// Creates the clock. `steady` is the agreed time and its recent jumps, as stored before the process restarted.
     pub(crate) fn new(
         machine: Arc<dyn Clock>,
         own: NodeId,
@@ -119,7 +119,7 @@ impl ClusterClock {
         self.state().steady.clone()
     }
 
-    /// Whether a node's clock has to be read again, if the node is connected.
+    /// Whether the reading of `node`'s clock is missing or older than `OUTDATED_NS`.
     pub(crate) fn is_outdated(&self, node: NodeId) -> bool {
         let now_ns = self.machine.monotonic_ns();
         let state = self.state();

@@ -33,7 +33,8 @@ fn boot_id() -> Option<String> {
     Some(id.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
-/// A time that does not jump ahead, as an offset from the monotonic clock.
+/// Filters the cluster's time, so that large forward jumps take effect only after a delay. The time is kept as an
+/// offset from the monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Steady {
@@ -50,7 +51,8 @@ impl Steady {
         self.offset_ms
     }
 
-    /// Takes a measured offset, and returns the offset to use.
+    /// Returns the clock offset to use, given the measured one. A large forward jump is ignored until it has lasted as
+    /// long as its size, at most a day.
     pub(super) fn follow(&mut self, measured_ms: i64, now_ns: u64) -> i64 {
         let offset_ms = self.offset_ms.unwrap_or(measured_ms);
         let jump_ms = measured_ms.abs_diff(offset_ms);

@@ -27,11 +27,13 @@ pub(crate) struct CallContext {
     pub(crate) came_ns: u64,
     /// The deadline, by the node's monotonic clock, in nanoseconds.
     pub(crate) deadline_ns: u64,
-    /// The partition for which another node has forwarded the request. Such a request is not forwarded again.
+    /// The target partition, if another node has forwarded the request to be served here. Such a request is not
+    /// forwarded again.
     pub(crate) target: Option<Target>,
     /// Whether this is the node's own request to the catalog.
     pub(crate) of_catalog: bool,
-    /// Whether the caller retries by itself, so that this request ends early if no node serves the partition.
+    /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead of retrying until the
+    /// deadline.
     pub(crate) asks_again: bool,
     /// The node that served the request, if it was forwarded; otherwise 0.
     forwarded: Arc<AtomicU64>,
@@ -73,7 +75,7 @@ impl CallContext {
         Self { answer_bytes_max: bytes_max.saturating_sub(RESERVED_BYTES), ..self }
     }
 
-    /// The same request, whose answer already contains `bytes` of items.
+    /// Returns a copy of the context whose answer size limit is reduced by the `bytes` already in the answer.
     pub(crate) fn with_answered(&self, bytes: usize) -> Self {
         Self { answer_bytes_max: self.answer_bytes_max.saturating_sub(bytes), ..self.clone() }
     }
@@ -83,37 +85,38 @@ impl CallContext {
         self.answer_bytes_max
     }
 
-    /// Returns the limit with which to read a page again that is too large for the answer. `None` if the page fits. A
-    /// single item always fits.
+    /// If a page of `count` items and `bytes` is too large for the answer, returns a smaller item limit for reading it
+    /// again. `None` if the page fits; a single item always does.
     pub(crate) fn shorter_page(&self, bytes: usize, count: u32) -> Option<u32> {
         if bytes <= self.answer_bytes_max || count <= 1 {
             return None;
         }
         let part = self.answer_bytes_max as f64 / bytes as f64;
-        // A little less than the average size suggests, because sizes differ. Always less than before.
+        // Aim 10% below the estimate, because item sizes vary. The new limit is always less than `count`.
         Some(((f64::from(count) * part * 0.9) as u32).clamp(1, count - 1))
     }
 
-    /// The context of a request to the catalog that serves this request.
+    /// Returns the context for a catalog request made on behalf of this request, with the same id and deadline.
     pub(crate) fn to_catalog(&self) -> Self {
         let new = Self::new(self.request_id.clone(), self.came_ns, self.deadline_ns);
         Self { of_catalog: true, ..new }
     }
 
-    /// The same request with a deadline of at most `timeout` from `now_ns`.
+    /// Returns a copy of the context whose deadline is at most `timeout` after `now_ns`.
     pub(crate) fn for_at_most(&self, timeout: Duration, now_ns: u64) -> Self {
         let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         let deadline_ns = self.deadline_ns.min(now_ns.saturating_add(timeout_ns));
         Self { deadline_ns, ..self.clone() }
     }
 
-    /// The same for one attempt of a caller that retries by itself.
+    /// Returns the context for one attempt of a caller that retries by itself. The attempt starts at `now_ns` and lasts
+    /// at most `timeout`.
     pub(crate) fn for_an_attempt(&self, timeout: Duration, now_ns: u64) -> Self {
         Self { asks_again: true, came_ns: now_ns, ..self.for_at_most(timeout, now_ns) }
     }
 
-    /// The same request with an empty page that may read up to `bytes_max`. Zero, which older nodes send, and larger
-    /// values mean 1 MB.
+    /// Returns a copy of the context with a new read budget of `bytes_max` for a page, capped at 1 MB. Zero, which
+    /// older nodes send, also means 1 MB.
     pub(crate) fn with_a_page(&self, bytes_max: u64) -> Self {
         let whole = PAGE_BYTES_MAX as u64;
         let room = if bytes_max == 0 { whole } else { bytes_max.min(whole) };

@@ -49,7 +49,7 @@ impl Meter {
 }
 
 impl CallContext {
-    /// The same request with a new meter, if the answer is to report the consumed capacity.
+    /// Returns the context with a new capacity meter, or without a meter if `level` is `None`.
     pub(crate) fn with_capacity(self, level: ReturnConsumedCapacity) -> Self {
         let is_asked = level != ReturnConsumedCapacity::None;
         Self { meter: is_asked.then(|| Meter::new(level)), ..self }
@@ -66,12 +66,13 @@ impl CallContext {
         self.meter.is_some()
     }
 
-    /// The same request without a meter, for reads that the client did not ask for.
+    /// Returns a copy of the context without a capacity meter, for internal reads that are not charged to the client.
     pub(crate) fn unmetered(&self) -> Self {
         Self { meter: None, ..self.clone() }
     }
 
-    /// The same request for a part of it, which may not become part of the answer. If it does, [`CallContext::include`] adds its usage.
+    /// Returns a copy of the context with a separate meter, for work whose result may be discarded. If the result is
+    /// used, add its usage with [`CallContext::include`].
     pub(crate) fn for_a_part(&self) -> Self {
         let meter = self.meter.as_ref().map(|meter| Meter::new(meter.level));
         Self { meter, ..self.clone() }
@@ -88,7 +89,7 @@ impl CallContext {
         }
     }
 
-    /// Starts to measure again, because the request is done again from the start.
+    /// Discards the usage measured so far. Call this before retrying a request from the start.
     pub(crate) fn restart_usage(&self) {
         if let Some(meter) = &self.meter {
             meter.with(|tables| *tables = Some(BTreeMap::new()));
@@ -107,7 +108,8 @@ impl CallContext {
         self.add_usage(table_name, || Usage::of_page(page));
     }
 
-    /// Rounds up a complete page, which was read from the table or, under another name, from the entries of a global index.
+    /// Rounds the usage of a finished page up to capacity units, unless the request was forwarded here. `read_from` is
+    /// the table that was read: `table_name`, or the internal table of a global index.
     pub(crate) fn complete_page(
         &self,
         table_name: &str,
@@ -129,12 +131,12 @@ impl CallContext {
         });
     }
 
-    /// The write as the partition's leader gets it: metered, if this request is.
+    /// Wraps a write so that the partition's leader reports its consumed capacity, if this context has a meter.
     pub(crate) fn metered(&self, request: PartitionRequest) -> PartitionRequest {
         if self.is_metered() { PartitionRequest::Metered(Box::new(request)) } else { request }
     }
 
-    /// Adds what a write has consumed, and returns the rest of its outcome.
+    /// Unwraps the outcome of a metered write, and adds its consumed capacity to the meter.
     pub(crate) fn read_meter(
         &self,
         table_name: &str,
@@ -149,7 +151,8 @@ impl CallContext {
         }
     }
 
-    /// Adds what a request has consumed on another node. `None` if that node does not measure.
+    /// Adds the capacity that a forwarded request consumed on another node. If that node reported no `usage`, the total
+    /// becomes unknown.
     pub(crate) fn add_usage_of_node(&self, table_name: &str, usage: Option<wire::Usage>) {
         let Some(meter) = &self.meter else { return };
         match usage {

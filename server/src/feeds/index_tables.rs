@@ -33,7 +33,8 @@ use crate::serve::Service;
 use crate::status::StatusReader;
 
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most partitions of an index: each of them receives from each partition of the table.
+/// Maximum partitions of a global index. It is low because every partition of the table sends to every partition of the
+/// index.
 const PARTITIONS_MAX: usize = 16;
 
 /// Creates, backfills and deletes the global indexes of all tables.
@@ -75,7 +76,8 @@ impl IndexTask {
         Ok(is_done)
     }
 
-    /// Deletes entries that no table's record names.
+    /// Starts deleting `entries`, the internal table of a global index, if its index or base table is deleted. Returns
+    /// true if there is nothing to do.
     async fn delete_unused_entries(
         &self,
         entries: &TableRecord,
@@ -110,7 +112,7 @@ impl IndexTask {
         for index in &table.settings.indexes {
             let name = entries_of(&table.name, &index.index.name);
             let of = IndexOf { table_id: table.id, begun_ms: index.begun_ms };
-            // Entries of an earlier table or index with the same names are deleted first.
+            // If the internal table of an earlier index still has this name, wait until it is deleted.
             let entries = tables.iter().find(|table| table.name == name);
             let is_taken = entries.is_some_and(|entries| entries.settings.index_of != Some(of));
             let status = match (index.status, entries) {

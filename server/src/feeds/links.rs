@@ -29,10 +29,11 @@ use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// An endpoint that could not be reached is tried after the others for this long.
 const AVOID_FOR: Duration = Duration::from_secs(30);
-/// When there would be more connections, all are dropped and opened again on use.
+/// Maximum cached connections. At the limit, all are dropped, and reopened when they are next used.
 const CONNECTIONS_MAX: usize = 256;
 
-/// The largest message to another cluster. A delivery has half a megabyte of changes plus one item, and as much of copied items.
+/// Maximum size of a message to another cluster. One delivery holds up to half a megabyte plus one item of changes, and
+/// the same amount of items for the initial sync.
 pub(crate) const REGION_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// Deliveries of this size or more are compressed, because long-distance traffic is slow and is paid for.
 const COMPRESSED_FROM: usize = 4 << 10;
@@ -40,14 +41,14 @@ const COMPRESSED_FROM: usize = 4 << 10;
 #[derive(Default)]
 pub(crate) struct Links {
     channels: Mutex<BTreeMap<String, Channel>>,
-    /// When endpoints last could not be reached.
+    /// The time of the last failure to reach each endpoint.
     unreachable: Mutex<BTreeMap<String, Instant>>,
 }
 
 /// An answer, and the node that gave it.
 pub(crate) struct Reply<T> {
     pub(crate) answer: T,
-    /// The endpoint of the node that served it.
+    /// The endpoint of the node that served the call, after any forwarding.
     pub(crate) endpoint: String,
 }
 

@@ -53,7 +53,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl OtherRegions {
-    /// Warns if a region's clock is ahead. This compares the clocks and not stamps, because a region also adopts later stamps from others.
+    /// Records how far another region's clock is ahead, and warns if it is too far. It uses the sender's wall clock,
+    /// because item stamps can carry times adopted from other regions.
     pub(crate) fn check_remote_clock(
         &self,
         clock: &dyn Clock,

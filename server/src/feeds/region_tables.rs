@@ -33,14 +33,15 @@ use crate::wire::{replicas_from_wire, replicas_to_wire};
 
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 const REGION_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often to send the list again to a region that has answered.
+/// How often a table's unchanged list of regions is resent to a region that has acknowledged it.
 const RESEND_INTERVAL: Duration = Duration::from_secs(30);
 
-/// After this time no client can write to a table that leaves this region: it is longer than a node uses a cached table.
+/// How long to wait for client writes to stop after a table starts to leave this region. It is longer than nodes cache
+/// a table's record.
 const WRITES_END_AFTER: Duration = Duration::from_secs(5);
 const TABLES_AT_ONCE: usize = 16;
 
-/// What was last done for a table.
+/// The state that `RegionTask` keeps for one table between steps.
 #[derive(Default)]
 pub(crate) struct TableProgress {
     /// What each region answered last, and when.
@@ -114,8 +115,8 @@ impl RegionTask {
     ) -> Result<bool> {
         let Some(regions) = &table.settings.regions else { return Ok(true) };
         let Some(status) = regions.status() else {
-            // The other regions removed this one as lost. The data stays here until a person deletes the table, which may have happened
-            // before this was known.
+            // The other regions removed this region as lost. Keep the local data unless a user has asked to delete the
+            // table.
             return if regions.is_deleted {
                 self.delete_here(table, regions, known).await
             } else {
@@ -243,7 +244,8 @@ impl RegionTask {
             let left = regions.without(&regions.own);
             let is_other =
                 |region: &&RegionRecord| regions.others().any(|(it, _)| *it == region.name);
-            // A region that cannot be reached now learns this when it sends its own list.
+            // Notify the other regions, and ignore failures: an unreachable region learns of the deletion when it next
+            // sends its own list.
             let others = known.iter().filter(is_other);
             join_all(others.map(|region| self.send_regions(table, &left, &region.endpoints))).await;
         }
@@ -321,7 +323,8 @@ pub(crate) async fn share_table(
             create_shared_table(tables, request, &received, cx).await?;
             received
         }
-        // The table was deleted here. A table of that name now is another one.
+        // This region has deleted the shared table, so answer that it has left. A local table with the same name is
+        // unrelated.
         _ if received.here().is_some() => received.without(&own),
         _ => received,
     };

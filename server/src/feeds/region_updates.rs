@@ -55,7 +55,8 @@ pub(crate) async fn update_replicas(
             }
         }
         ReplicaUpdate::Delete(_) if is_there => {
-            // A region that cannot be asked now refuses when it receives the list.
+            // Check deletion protection in the other region. Errors are ignored, because that region checks again when
+            // it receives the removal.
             let there = describe_table_in(service, &find_region(service, name).await?, &table.name).await;
             if there.is_ok_and(|there| there.is_some_and(|there| there.deletion_protection)) {
                 return Err(Error::validation(format!(

@@ -53,7 +53,7 @@ fn is_endpoint(endpoint: &str) -> bool {
     rest.is_some_and(|rest| !rest.is_empty() && rest.len() < 300 && !rest.contains(['/', ' ', '@']))
 }
 
-/// Lists the regions that this cluster knows. Its own is among them once it knows another one.
+/// Lists the regions in the catalog. This cluster's own region is included only after another region has been added.
 pub(crate) async fn region_records(
     service: &Service,
     cx: &CallContext,
@@ -117,7 +117,7 @@ pub(crate) async fn add_region(
     }
     let meet = v1::MeetRequest { region_name: name, from: Some(describe(&own)) };
     let reply = service.regions.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
-    // Nothing was written here, and the other cluster can be introduced again.
+    // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to repeat.
     let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
     let answer: v1::MeetResponse = reply.answer;
     let region =
@@ -130,7 +130,8 @@ pub(crate) async fn add_region(
     Ok(v1::AddRegionResponse { region: Some(describe(&region)) })
 }
 
-/// Handles the introduction of another cluster.
+/// Serves the `Meet` call of another cluster: stores that cluster as a region, and answers with this cluster's
+/// description.
 pub(crate) async fn accept_region(
     service: &Service,
     request: v1::MeetRequest,

@@ -35,7 +35,7 @@ pub(crate) struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Runs until it is cancelled.
+    /// Periodically compares the clocks, logs warnings and stores the agreed time, until it is cancelled.
     pub(crate) async fn run(self) {
         let mut watched = Watched::default();
         let mut stored = Steady::default();
@@ -72,7 +72,7 @@ impl ClockWatch {
     }
 }
 
-/// The clock faults found, each with its number of consecutive comparisons.
+/// Counts for how many consecutive comparisons each clock has been wrong, and no majority has agreed.
 #[derive(Debug, Default)]
 struct Watched {
     wrong: BTreeMap<NodeId, u32>,

@@ -21,10 +21,12 @@ use crate::context::CallContext;
 use crate::dir::{DirError, Lengths};
 use crate::peers::Peers;
 
-/// How often to check whether all founders are connected, and how often to log which are missing.
+/// How often to check whether all founders are connected.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How often to log which founders are missing.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the first founder waits for the replicas of the others: no longer than an election without it.
+/// How long the first founder waits for the others to create their catalog replicas. Waiting longer gains nothing,
+/// because they would elect a leader without it.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Membership {
@@ -39,7 +41,7 @@ impl Membership {
     /// Creates this node's replica of the catalog, if it should have one. The replica can vote from then on.
     ///
     /// # Errors
-    /// Why the node cannot continue.
+    /// `node.toml` cannot be written, or the replica cannot be created.
     pub(crate) async fn create_catalog(&self) -> std::result::Result<(), String> {
         if let Some(peers) = &self.peers {
             peers.fix_founders();
@@ -47,14 +49,16 @@ impl Membership {
         if !self.holds_catalog() || self.service.replicas.has_failed(CATALOG_GROUP) {
             return Ok(());
         }
-        // If the replica exists, only the catalog knows the cluster's election and lease durations.
+        // Store this node's election and lease durations only for a new replica. For an existing one, they must come
+        // from the catalog.
         let lengths = self.lengths().filter(|_| self.must_meet());
         self.store_identities(lengths).map_err(|error| error.to_string())?;
         let catalog = self.catalog.table.clone();
         self.service.lifecycle.create_replica(&catalog.record, &catalog.partitions()[0], true).await
     }
 
-    /// Stores what the next start needs: the data directories of the catalog's nodes, and the lengths of elections and leases if they are given.
+    /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's nodes, and the election and lease
+    /// durations if `lengths` is given.
     pub(super) fn store_identities(
         &self,
         lengths: Option<Lengths>,
@@ -76,12 +80,13 @@ impl Membership {
     /// Creates this node's replica of the catalog once the other founders have accepted this node.
     ///
     /// # Errors
-    /// Why the node cannot continue.
+    /// Another founder knows this node's id with a different data directory, or the replica cannot be created.
     pub(super) async fn create_catalog_with_founders(&self) -> std::result::Result<(), String> {
         if let Some(peers) = self.peers.as_ref().filter(|_| self.must_meet()) {
             self.wait_for_founders(peers).await?;
             if self.catalog.nodes().next() == Some(self.record.id) {
-                // It starts an election at once, and only existing replicas can vote.
+                // The first founder starts an election as soon as its replica exists, so wait until the others have
+                // replicas to vote with.
                 let _ = tokio::time::timeout(OTHERS_TIMEOUT, self.wait_for_replicas()).await;
             }
             self.create_catalog().await?;
@@ -141,7 +146,8 @@ impl Membership {
             .collect()
     }
 
-    /// Reads the cluster's record from the catalog, or creates it, and checks that this node fits.
+    /// Reads or creates the cluster's record in the catalog, and stores the cluster id. Stops the node if its format,
+    /// founders or timing conflict with the record.
     pub(super) async fn agree_on_cluster(&self, cx: &CallContext) -> Result<()> {
         if self.state.has_joined() {
             return Ok(());
@@ -156,7 +162,8 @@ impl Membership {
             );
             new.insert("format_version".into(), AttributeValue::N(Number::from(format::FIRST)));
             new.extend(as_attributes(Lengths::of(&self.service.config.consensus()).named()));
-            // Founders that have not started yet have their ids, too.
+            // Store the number of founders, so that a joining node never gets the id of a founder that has not started
+            // yet.
             let founders = self.service.config.initial_nodes.len().max(self.catalog.founders());
             new.insert("founders".into(), AttributeValue::N(Number::from(founders as u64)));
             if !self.service.config.initial_nodes.is_empty() {
@@ -189,7 +196,8 @@ impl Membership {
         Ok(())
     }
 
-    /// The lengths of elections and leases. `None` for a single voter, whose lease does not depend on others.
+    /// The election timeout and lease duration of this node. `None` if the catalog has a single replica, whose lease
+    /// does not depend on other nodes.
     pub(super) fn lengths(&self) -> Option<Lengths> {
         (self.catalog.founders() > 1).then(|| Lengths::of(&self.service.config.consensus()))
     }
@@ -197,7 +205,7 @@ impl Membership {
     /// Compares this node's election and lease durations to the cluster's. Returns how they differ.
     fn other_length(&self, cluster: &Item) -> Option<String> {
         let (own, agreed, dir) = (self.lengths()?, agreed_lengths(cluster)?, self.dir.as_ref()?);
-        // Store the cluster's lengths in any case: the next start is checked against them.
+        // Store the cluster's durations even if they differ from this node's: the next start is checked against them.
         match dir.remember(|identity| identity.lengths = Some(agreed)) {
             Ok(()) => own.refusal("this build", agreed, "the cluster"),
             Err(error) => Some(error.to_string()),
@@ -220,7 +228,8 @@ fn as_attributes<const N: usize>(lengths: [(&str, u64); N]) -> [(String, Attribu
     lengths.map(|(name, length)| (name.to_owned(), AttributeValue::N(Number::from(length))))
 }
 
-/// The lengths in the cluster's record. `None` if an older version has created it.
+/// Reads the election timeout and lease duration from the cluster's record. `None` if an older version created the
+/// record without them.
 fn agreed_lengths(cluster: &Item) -> Option<Lengths> {
     let length = |name| cluster.get(name)?.as_n()?.to_u64();
     Some(Lengths { election_us: length("election_us")?, lease_us: length("lease_us")? })

@@ -45,7 +45,8 @@ pub(crate) async fn determine(
     if let Some(why) = agreed.and_then(|agreed| lengths.refusal("this build", agreed, &place)) {
         return Err(refused(why));
     }
-    // Also before the cluster exists: the first list may have created a replica of the catalog here already.
+    // Refuse a changed list of initial nodes even before the cluster exists: an earlier start may have created a
+    // catalog replica from the old list.
     if !identity.catalog.is_empty() && !config.initial_nodes.is_empty() {
         agrees(config, &identity.catalog, identity.node_id.is_some())?;
     }
@@ -90,7 +91,8 @@ pub(crate) async fn determine(
     let catalog: Vec<CatalogMember> = members.collect();
     let remembered = dir.remember(|identity| {
         identity.catalog = catalog.clone();
-        // The cluster accepts only nodes with the same election and lease durations.
+        // After a successful join, store this node's election and lease durations as the cluster's: it accepts only
+        // nodes whose durations match.
         if cluster_id.is_some() && catalog.len() > 1 {
             identity.lengths = Some(lengths);
         }

@@ -1,6 +1,7 @@
 //! Checks `--join` for a data directory that already belongs to a cluster.
 //!
-//! Unit files keep the flag, and all nodes may restart at once. So silent addresses alone never refuse a start.
+//! Service files usually keep `--join` after the first start, and all nodes may restart at once. So a start is never
+//! refused only because the addresses do not answer.
 
 use std::time::Duration;
 
@@ -15,12 +16,13 @@ use crate::node::start::{StartError, refused};
 use crate::peers::introduction::OwnIdentity;
 use crate::peers::probe::is_same_cluster;
 
-/// How long silent addresses can delay a start.
+/// How long the start waits for a `--join` address to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a single founder may take to read its own catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Refuses a directory if nodes at the addresses belong to another cluster, and none belongs to its own. This writes nothing.
+/// Refuses to start if a `--join` address belongs to another cluster, and none belongs to the data directory's cluster.
+/// Writes nothing.
 pub(crate) async fn refuse_other_cluster(
     config: &NodeConfig,
     dir: &DataDir,
@@ -33,7 +35,7 @@ pub(crate) async fn refuse_other_cluster(
     let own = &OwnIdentity::new(NodeId(node), identity.incarnation, &[]);
     let mut probes = FuturesUnordered::new();
     for address in &config.join {
-        // This node does not answer yet.
+        // Skip this node's own address, because it is not serving yet.
         if address != own_address {
             let probe =
                 tokio::time::timeout(PROBE_TIMEOUT, is_same_cluster(address, own, cluster_id));
@@ -57,7 +59,8 @@ pub(crate) async fn refuse_other_cluster(
     ))
 }
 
-/// Refuses a directory whose cluster has no other node, whether or not the addresses answer.
+/// Refuses `--join` if the data directory belongs to a single-node cluster, whether or not the `--join` addresses
+/// answer.
 ///
 /// Only the catalog records whether nodes have joined a single founder. So this runs after the replicas have resumed, and before the node serves.
 pub(crate) async fn refuse_single_node(
@@ -69,7 +72,8 @@ pub(crate) async fn refuse_single_node(
     if config.join.is_empty() || config.join.contains(&record.address) || knows_others {
         return Ok(());
     }
-    // After a crash, the record of another node may be in the log only.
+    // Read the nodes through the catalog's leader: after a crash, another node's record may be in the log but not yet
+    // in the engine.
     let cx = service.background_context(CATALOG_TIMEOUT);
     match service.records(&cx).nodes().await {
         Ok(nodes) if nodes.iter().all(|node| node.id == record.id) => {

@@ -16,14 +16,14 @@ use crate::context::CallContext;
 use crate::dir::Lengths;
 use crate::peers::grpc;
 
-/// How long one member may take to add a node. If the node asks again, it gets the same id.
+/// The timeout of a join request to one member. Retrying is safe, because the joining node gets the same id again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// The most nodes of a cluster. All nodes know each other, and ids are never reused.
+/// Maximum nodes in a cluster. A limit is needed because every node tracks all others, and ids are never reused.
 const NODES_MAX: usize = 256;
 const VERSION_BYTES_MAX: usize = 64;
 
-/// Checks a request to join. It is stored in the catalog, and all nodes read it. Returns why it is invalid.
+/// Validates a join request before its fields are stored in the catalog. Returns the reason if it is invalid.
 fn check_request(request: &wire::JoinRequest, agreed: Option<Lengths>) -> Option<String> {
     let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_address(&request.address) {
@@ -92,7 +92,7 @@ impl Membership {
         let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
         let cluster_id = cluster_id
             .ok_or_else(|| crate::routing::unavailable("this node has not joined a cluster yet"))?;
-        // Check it first, because ids are never reused.
+        // Validate the request before allocating a node id, because ids are never reused.
         if let Some(why) = check_request(&request, self.lengths()) {
             return Err(Error::new(ErrorKind::Validation, why));
         }
@@ -130,7 +130,8 @@ impl Membership {
         Ok(wire::JoinResponse { cluster_id, node_id: id.0, catalog_nodes: catalog_nodes.collect() })
     }
 
-    /// Returns the id for a node with this data directory, which is the same for each request and on each member.
+    /// Returns the node id for the data directory with this `incarnation`, and allocates one if needed. Repeated
+    /// requests get the same id from any member.
     async fn id_for(&self, incarnation: u64, cx: &CallContext) -> Result<NodeId> {
         let key = record_key("joined", &format!("{incarnation:016x}"));
         let number_of = |item: &Item, name: &str| item.get(name)?.as_n()?.to_u64();

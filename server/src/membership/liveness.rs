@@ -10,7 +10,8 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 use stator_proto::v1::Liveness;
 
-/// A node that does not answer is reported as dead after this silence. Several elections fit into it.
+/// A node that has missed a call is reported as dead after this much silence, which is long enough for several
+/// elections.
 const DEAD_AFTER: Duration = Duration::from_secs(10);
 /// A node that was silent for this long cannot be reached: connected nodes send a message each second.
 const UNREACHABLE_AFTER: Duration = Duration::from_millis(2500);
@@ -25,7 +26,7 @@ pub(crate) struct NodeLiveness {
 #[derive(Clone, Copy, Debug)]
 struct LastContact {
     heard_ns: u64,
-    /// Whether the node has left a call unanswered after that.
+    /// Whether the node has left a call unanswered since `heard_ns`.
     has_missed_call: bool,
 }
 

@@ -15,8 +15,9 @@ use super::Membership;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use crate::context::CallContext;
 
-/// How long one round may take, and the pause between two rounds.
+/// The timeout of one round of syncing this node with the catalog.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a successful round.
 const ROUND_PAUSE: Duration = Duration::from_secs(3);
 /// The shortest pause before the next round, if an unknown node has called.
 const UNKNOWN_CALLER_PAUSE: Duration = Duration::from_millis(250);
@@ -26,7 +27,8 @@ const FAILED_PAUSE: Duration = Duration::from_millis(50);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Membership {
-    /// Runs until it is cancelled.
+    /// Creates the catalog if this node is a founder, then syncs this node with the catalog in rounds until it is
+    /// cancelled.
     pub(crate) async fn run(self: Arc<Self>) {
         if let Err(why) = self.create_catalog_with_founders().await {
             self.state.fail(&why);
@@ -70,7 +72,7 @@ impl Membership {
         }
     }
 
-    /// Resolves when an unknown node has called: the catalog may know it.
+    /// Resolves when an unknown node calls this one, so that the next round can look it up in the catalog early.
     async fn unknown_caller(&self) {
         match &self.peers {
             Some(peers) => peers.unknown_callers.notified().await,
@@ -97,7 +99,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Stores the record of this node in the catalog. A node with the same id and another data directory is another node, and must not vote for it (R8).
+    /// Stores this node's record in the catalog. Stops the node if its id is registered with another data directory,
+    /// because it must not vote in that node's place (R8).
     async fn store_own_record(&self, cx: &CallContext) -> Result<()> {
         let own = &self.record;
         let known = self.service.records(cx).get(record_key("node", &own.id.to_string())).await?;
@@ -115,7 +118,8 @@ impl Membership {
         Ok(())
     }
 
-    /// The error for a node whose id belongs to another data directory. There may be no cluster yet.
+    /// Returns the error message for a node whose id is registered with another data directory. It has extra advice if
+    /// this node has not joined a cluster yet.
     pub(super) fn known_by_another_directory(&self) -> String {
         let is_member = self.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
         let advice = if is_member {

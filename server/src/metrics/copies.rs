@@ -1,4 +1,4 @@
-//! Metrics of the copies of the catalog and of each table.
+//! Gauges for the number of healthy replicas ("copies") of the catalog and of each table.
 //!
 //! Each count replaces all series at once, so deleted tables disappear. There are no series before the first count, because zeros would raise alarms.
 
@@ -22,7 +22,7 @@ const GAUGES: [GaugeSpec; 3] = [
     }),
 ];
 
-/// The latest count, and its time by the wall clock.
+/// The latest counts of healthy replicas, and when they were taken, in milliseconds since the Unix epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CopyGauges(Arc<Mutex<Option<(ClusterCopies, u64)>>>);
 
@@ -59,7 +59,7 @@ impl Collector for CopyGauges {
 }
 
 impl super::Metrics {
-    /// Replaces the copies of the catalog and of all tables.
+    /// Sets the gauges of healthy replicas for the catalog and all tables. `counted_ms` is the wall time of the count.
     pub fn copies(&self, copies: ClusterCopies, counted_ms: u64) {
         *self.copies.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((copies, counted_ms));
     }

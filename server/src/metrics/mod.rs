@@ -45,7 +45,7 @@ type Label = [(&'static str, &'static str); 1];
 pub struct GroupCounts {
     /// All replicas.
     pub replicas: u64,
-    /// Leaders.
+    /// Replicas that lead their group.
     pub leading: u64,
     /// Replicas that know no leader.
     pub leaderless: u64,

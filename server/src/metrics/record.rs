@@ -87,7 +87,7 @@ impl Metrics {
         truncations: u64,
         refused_messages: u64,
     ) {
-        // Most turns add nothing to most of these, and a read is cheaper than an addition between cores.
+        // Skip zeros, which are the usual case: an atomic addition on a counter that cores share is costly.
         let add = |counter: &Counter, more| {
             if more > 0 {
                 counter.inc_by(more);
@@ -100,7 +100,7 @@ impl Metrics {
         add(&self.refused_messages, refused_messages);
     }
 
-    /// A read found no lease and asked a majority.
+    /// Counts a read that had no lease, and so had to confirm the leadership with a majority.
     pub fn read_index(&self) {
         self.read_index.inc();
     }
@@ -211,7 +211,7 @@ impl Metrics {
         self.expiry_lag_seconds.set(late.as_secs());
     }
 
-    /// How far this node's wall clock is ahead of the cluster's time, and whether there is one.
+    /// Sets how far this node's wall clock is ahead of the cluster's time, and whether a majority of the clocks agree.
     pub(crate) fn clock(&self, ahead_ms: i64, is_agreed: bool) {
         self.clock_ahead_seconds.set(ahead_ms as f64 / 1000.0);
         self.clocks_agree.set(is_agreed.into());

@@ -9,11 +9,11 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use stator_replicas::feeds::Receiver;
 
-/// A table and a region.
+/// The labels of a series: the table, and the region or global index.
 type Labels = [(&'static str, String); 2];
 type Seconds = Gauge<f64, AtomicU64>;
 
-/// Tables of several regions.
+/// The metrics of replication to other regions and to global indexes.
 pub(super) struct Regions {
     lag: Family<Labels, Seconds>,
     index_lag: Family<Labels, Seconds>,
@@ -67,7 +67,7 @@ impl Regions {
 impl super::Metrics {
     /// Sets the lag of each table's other regions and global indexes, in milliseconds.
     pub(crate) fn lags(&self, lags: BTreeMap<(String, Receiver), u64>) {
-        // A table may have left a region.
+        // Clear the old series first, so that removed tables, regions and indexes disappear.
         self.regions.lag.clear();
         self.regions.index_lag.clear();
         for ((table, to), ms) in lags {

@@ -10,7 +10,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::{Label, Level};
 
-/// Registers metrics, one in each line.
+/// Wraps a registry with helpers that create and register a metric in one call.
 pub(super) struct Registration<'a>(pub(super) &'a mut Registry);
 
 impl Registration<'_> {
@@ -38,7 +38,7 @@ impl Registration<'_> {
         level
     }
 
-    /// A time that may be negative.
+    /// Registers a gauge in seconds whose value may be negative.
     pub(super) fn difference(&mut self, name: &str, help: &str) -> Gauge<f64, AtomicU64> {
         let level = Gauge::default();
         self.0.register_with_unit(name, help, Unit::Seconds, Gauge::clone(&level));

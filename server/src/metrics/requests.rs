@@ -115,23 +115,23 @@ impl RequestKind {
 named! {
     /// The outcome of a request, by cause.
     Outcome {
-        /// It was answered.
+        /// The request succeeded.
         Ok = "ok",
-        /// Its condition did not hold.
+        /// The request's condition expression was false.
         ConditionFailed = "condition_failed",
-        /// It was refused because of a client error.
+        /// The request was refused because of a client error.
         Refused = "refused",
-        /// It was throttled.
+        /// The request was throttled.
         Throttled = "throttled",
-        /// No node could serve it.
+        /// No node could serve the request.
         Unavailable = "unavailable",
-        /// Its deadline passed.
+        /// The request's deadline passed.
         DeadlineExceeded = "deadline_exceeded",
-        /// It may or may not have been applied.
+        /// The request may or may not have been applied.
         Uncertain = "uncertain",
         /// The database failed.
         Fault = "fault",
-        /// The caller cancelled it.
+        /// The caller cancelled the request.
         Cancelled = "cancelled",
     }
 }
@@ -167,7 +167,7 @@ impl Outcome {
     }
 }
 
-/// The handles of one operation.
+/// The outcome counters and the latency histogram of one operation.
 struct Handles {
     ended: [Counter; Outcome::COUNT],
     seconds: Histogram,
@@ -218,7 +218,7 @@ impl Requests {
 pub struct RequestGuard<'a> {
     handles: &'a Handles,
     in_flight: &'a Gauge<u64, AtomicU64>,
-    /// How it ended, and how long it took.
+    /// The outcome and duration of the request, once it has ended.
     ended: Option<(Outcome, Duration)>,
 }
 

@@ -12,7 +12,7 @@ fn new() -> Metrics {
     Metrics::new(2, 1_700_000_000_250)
 }
 
-/// The value of a series, as it is written.
+/// Returns the value of `series` in the encoded metrics `text`.
 fn value(text: &str, series: &str) -> String {
     let line = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("no series {series} in\n{text}")).to_owned()
@@ -79,7 +79,7 @@ fn results_are_classified_by_cause() {
     assert_eq!(failed(ErrorKind::InternalServerError), Outcome::Fault);
 }
 
-/// Each function sets the metric that its name says, and no other one of these.
+/// Each recording function updates its own metric and no other.
 #[test]
 fn each_function_has_its_metric() {
     let metrics = new();

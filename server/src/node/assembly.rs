@@ -295,7 +295,7 @@ fn create_service(
     let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
     let known_items = KnownItems::new(known_bytes, [random(), random()]);
     let tables = catalog.tables.clone();
-    // Another table may soon have the name of a removed one.
+    // Drop a table's cached record when one of its replicas is removed, because a new table may soon reuse the name.
     let on_removal = move |spec: &PartitionSpec| tables.remove(&spec.table_name);
     let lifecycle = Arc::new(Lifecycle::new(resources.clone(), handles, known_items, on_removal));
     let router = Arc::new(Router {

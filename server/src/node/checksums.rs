@@ -11,9 +11,9 @@ use crate::runtime::run_on_storage;
 /// The checksum of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaChecksum {
-    /// The group.
+    /// The id of the replica's Raft group.
     pub group: u64,
-    /// `None` while the replica does not have the data of a single index.
+    /// `None` while the replica's data does not correspond to one log index, for example while it installs a snapshot.
     pub checksum: Option<PartitionChecksum>,
 }
 

@@ -81,7 +81,7 @@ pub(super) async fn join(loops: Vec<RunningLoop>, resources: Arc<Resources>) {
         }
     }
     if !threads.is_empty() {
-        // A panic is reported there.
+        // Ignore the result: `stop` logs the panic of a thread itself.
         let _ = run_blocking(move || {
             stop(threads);
             // The data directory stays locked until here, even if the caller is cancelled.
@@ -121,7 +121,7 @@ async fn write_log(mut writer: LogWriter, mut filler: SegmentFiller, machine: Ar
         match std::future::poll_fn(|cx| writer.poll_step(cx)).await {
             WriterStep::Closed => return,
             WriterStep::Written { .. } => while filler.step() {},
-            // Syncs take time, and a killed node may lose one.
+            // Pause before each sync, so that the simulation can kill the node while writes are unsynced.
             _ if writer.is_before_sync() => machine.pause().await,
             _ => {}
         }

@@ -11,7 +11,7 @@ use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::upkeep::disk_pace::Syncs;
 
-/// Passes everything on, and counts the bytes and the time of each sync with the writes before it.
+/// Wraps the log's disk, and records the bytes and duration of each sync, including the writes since the previous sync.
 pub(super) struct MeteredDisk {
     disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,

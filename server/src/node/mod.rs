@@ -9,8 +9,9 @@
 //! A node starts in an order in which it checks everything before it changes anything: sockets, data directory, log and engine, replicas, threads,
 //! listeners. [`Node::shutdown`] stops it in the reverse order.
 //!
-//! The data directory stays locked while the log or the engine is open. So the last field of a part that holds either is one that keeps the lock: the
-//! [`DataDir`], the [`Resources`] or the [`Service`]. Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
+//! The data directory must stay locked while the log or the engine is open. Fields are dropped in order, so a struct
+//! that holds either must end with a field that keeps the lock: the [`DataDir`], the [`Resources`] or the [`Service`].
+//! Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
 //!
 //! A node has no global state, so that several can run in one process.
 
@@ -87,7 +88,7 @@ pub(crate) struct Inner {
 pub struct Node {
     pub(crate) inner: Arc<Inner>,
     threads: Vec<RunningLoop>,
-    /// Closing it ends the flusher.
+    /// Carries no messages. Closing this mailbox stops the flusher loop.
     flusher: Mailbox<Infallible>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     /// Where the damaged engine was moved, if this start has begun a rebuild.
@@ -103,7 +104,8 @@ impl Inner {
         self.resources.own
     }
 
-    /// The context of a client's request. Its deadline is limited.
+    /// Creates the context of a client's request. `timeout` defaults to `request_timeout`, and is capped at that
+    /// setting or `REQUEST_TIME_MAX`, whichever is longer.
     pub(crate) fn context(&self, request_id: Arc<str>, timeout: Option<Duration>) -> CallContext {
         let default = self.config.request_timeout;
         let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
@@ -146,7 +148,8 @@ impl Inner {
 }
 
 impl Node {
-    /// Answers a request. Without a `timeout`, the node's own setting applies. It is at most a minute, or the node's own setting if that is longer.
+    /// Answers a request. `timeout` defaults to the node's `request_timeout`, and is capped at that setting or one
+    /// minute, whichever is longer.
     ///
     /// # Errors
     /// The error of the operation.
@@ -217,7 +220,7 @@ impl Node {
     /// Waits until the node is ready to serve.
     ///
     /// # Errors
-    /// Why it is not ready after the timeout, or after the node has failed.
+    /// The timeout passed or the node failed. The error lists the reasons why the node is not ready.
     pub async fn wait_ready(&self, timeout: Duration) -> std::result::Result<(), Vec<String>> {
         let deadline = tokio::time::Instant::now() + timeout;
         loop {

@@ -24,7 +24,7 @@ use crate::upkeep::disk_pace::Syncs;
 /// The log and the engine of a node.
 pub(crate) struct Stores {
     pub(crate) log: Arc<Log>,
-    /// Measures its syncs.
+    /// Measures how long the log's syncs take.
     pub(super) syncs: Arc<Syncs>,
     pub(crate) recovery: Recovery,
     pub(crate) engine: Arc<dyn Engine>,
@@ -32,7 +32,7 @@ pub(crate) struct Stores {
     pub(crate) old_engine: Option<PathBuf>,
     /// Snapshots from other nodes. `None` for a database in memory.
     pub(crate) snapshots: Option<SnapshotFiles>,
-    /// A temporary directory, which is deleted when this is dropped.
+    /// The temporary directory for the log of an in-memory database. Dropping it deletes the directory.
     pub(crate) scratch: Option<tempfile::TempDir>,
 }
 
@@ -46,8 +46,8 @@ pub(super) struct OpenContext {
     pub(super) clock: Arc<dyn Clock>,
 }
 
-/// Opens the log and the engine of a data directory. The log is first, because it never changes files that it refuses. The log of a database in memory is in a temporary
-/// directory. If the engine `is_rebuilt`, the existing one is moved aside once.
+/// Opens the log, then the engine, so that an invalid log is refused before the engine's files change. Without `dir`,
+/// the log is in a temporary directory. If `is_rebuilt`, the old engine is moved aside unless an earlier start did so.
 pub(super) fn open(
     config: &NodeConfig,
     dir: Option<&DataDir>,
@@ -158,7 +158,8 @@ fn trusted(opened: Opened) -> Result<Arc<dyn Engine>> {
     )))
 }
 
-/// Refuses an engine without a replica that the log knows. The engine stores each replica before the log does, and deletes it after the log has recorded the removal.
+/// Fails if the log has a replica that the engine lacks. This means data loss, because a replica is added to the engine
+/// before the log, and removed from the engine last.
 pub(crate) fn refuse_losses(inventory: &Inventory) -> Result<()> {
     let Some(first) = inventory.lost.keys().next() else { return Ok(()) };
     Err(Error::Engine(format!(

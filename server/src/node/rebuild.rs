@@ -17,20 +17,22 @@ use crate::dir::{DataDir, Identity};
 use crate::node::start::{StartError, refused};
 use crate::peers::grpc;
 
-/// The error for a single node.
+/// The error message when a single node is ordered to rebuild its engine.
 pub(crate) const NO_OTHER_NODE: &str =
     "rebuild_engine = true is not allowed: no other node has the data of this single node";
-/// How long the other nodes may take to agree.
+/// How long to wait for the other nodes to confirm that they have this node's data.
 pub(crate) const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same if the operator orders the rebuild, and another node is still fetching its own data.
+/// Replaces `AGREE_TIMEOUT` if the operator orders the rebuild while another node is still rebuilding its own engine.
 const AGREE_TIMEOUT_REBUILDING: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Whether to rebuild the engine: an earlier start has begun it, or the operator orders it or a file is damaged, and the other nodes agree.
+/// Whether to rebuild the engine. An interrupted rebuild always continues. A new one needs the operator's order or a
+/// damaged file, and the other nodes must have the data.
 ///
 /// # Errors
-/// Why the operator's order is refused. Nothing was changed.
+/// The rebuild marker cannot be read, or the operator ordered a rebuild that the other nodes cannot supply. Nothing was
+/// changed.
 pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool, StartError> {
     if dir.is_rebuilding().map_err(refused)? {
         return Ok(true);
@@ -44,7 +46,7 @@ pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool
             tracing::warn!(damage, "the engine is damaged: rebuilding it from the other nodes");
             Ok(true)
         }
-        // The other nodes may need the rest of its data.
+        // Start with the damaged engine, because the other nodes may need its intact data.
         Err(why) => {
             tracing::error!(damage, %why, "the engine is damaged and cannot be rebuilt yet: starting with it");
             Ok(false)
@@ -55,7 +57,8 @@ pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool
 /// Asks the other nodes whether they have this node's data. `rebuilding_timeout` applies while one of them is fetching its own data.
 ///
 /// # Errors
-/// Why they do not agree.
+/// This node is new or alone, or the other nodes do not confirm in time that they have intact replicas of all its
+/// partitions.
 pub(crate) async fn others_agree(
     config: &NodeConfig,
     dir: &DataDir,
@@ -122,21 +125,22 @@ async fn describe_cluster(
     Ok(cluster)
 }
 
-/// Why the other nodes do not agree.
+/// Why the other nodes cannot supply the data for a rebuild.
 #[derive(Debug, PartialEq, Eq)]
 enum Objection {
-    /// They may agree soon.
+    /// The cause may end soon, such as an unreachable node or a catalog without a leader.
     Temporary(String),
-    /// One of them is fetching its own data.
+    /// Another node is still fetching its own data.
     Rebuilding(String),
-    /// They will not agree soon.
+    /// Waiting does not help: a partition has no intact replica on another node.
     Permanent(String),
 }
 
 /// Checks in the state of the cluster whether the other nodes have the data of the node `own`.
 fn check(cluster: &v1::DescribeClusterResponse, own: u64) -> Result<(), Objection> {
     use Objection::{Permanent, Rebuilding, Temporary};
-    // Without the catalog, the answer contains no versions of nodes, and no tables.
+    // A node that cannot read the catalog reports empty node versions and no tables. Reject such an answer, because its
+    // list of partitions is incomplete.
     let is_known = cluster.nodes.iter().any(|node| node.node_id == own && !node.version.is_empty());
     if !is_known || cluster.catalog_leader_node_id.is_none() {
         let why = "it cannot reach the catalog, or does not find this node there";

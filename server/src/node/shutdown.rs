@@ -1,4 +1,4 @@
-//! Stops a node: in order, or at once.
+//! Stops a node, either gracefully or at once.
 
 use std::time::Duration;
 
@@ -70,7 +70,8 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// Stops the node at once, like a crash. This blocks until its threads have ended. After [`Node::shutdown`], they have.
+    /// Stops the node at once, like a crash. Blocks until its threads have ended, unless [`Node::shutdown`] has already
+    /// joined them.
     fn drop(&mut self) {
         self.inner.state.stop();
         for task in &self.tasks {

@@ -8,8 +8,9 @@ use super::start::{StartError, refused};
 use crate::config::NodeConfig;
 use stator_machine::net::TcpListener;
 
-/// How often to try an address again that is in use, and the pause between the attempts.
+/// Maximum retries to bind an address that is in use.
 const BIND_ATTEMPTS: usize = 10;
+/// The pause between two attempts to bind.
 const BIND_PAUSE: Duration = Duration::from_millis(50);
 
 /// Listens on an address. If it is in use, this tries again for a moment, because the last process of this node may just be ending.
@@ -66,7 +67,7 @@ impl Sockets {
             None => Ok(None),
         };
         let admin = bind_http(config.admin_listen, "admin_listen").await?;
-        // Simulated nodes have no operators.
+        // The admin port needs a real socket, so simulated nodes have no admin port.
         let admin = admin.and_then(TcpListener::into_real);
         let http = bind_http(config.http_listen, "http_listen").await?;
         Ok(Self { listener, admin, http })

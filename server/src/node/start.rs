@@ -39,12 +39,13 @@ impl Node {
     /// Starts a node that serves clients and other nodes.
     ///
     /// # Errors
-    /// Why it cannot start, in one line. The data directory is not changed then, except after a disk error.
+    /// The settings are invalid, the data directory is unusable, or the node cannot join its cluster. The message is
+    /// one line. The data directory stays unchanged, except after a disk error.
     pub async fn serve(config: NodeConfig, sockets: Sockets) -> Result<Self, StartError> {
         Self::serve_on(Arc::new(FileStorage), config, sockets).await
     }
 
-    /// Starts a node like [`Node::serve`], with other disks and another engine than those of the data directory.
+    /// Starts a node like [`Node::serve`], but opens its disks and its engine through `storage`.
     ///
     /// # Errors
     /// Those of [`Node::serve`].
@@ -67,7 +68,7 @@ impl Node {
     /// Opens an embedded database: a single node without sockets. With `in_memory`, it stores nothing on disk.
     ///
     /// # Errors
-    /// Why it cannot start, in one line.
+    /// The data directory, log or engine cannot be opened, or `rebuild_engine` is set. The message is one line.
     pub async fn embedded(mut config: NodeConfig, in_memory: bool) -> Result<Self, StartError> {
         if config.rebuild_engine {
             return Err(refused(rebuild::NO_OTHER_NODE));
@@ -117,7 +118,8 @@ impl Node {
         if let Some(sockets) = sockets {
             node.open_listeners(sockets)?;
         }
-        // The others did not agree to a rebuild when the node started.
+        // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the task that keeps asking
+        // them.
         if !is_rebuilt && is_engine_damaged {
             node.inner.service.damage_found.notify_one();
         }

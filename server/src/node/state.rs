@@ -10,14 +10,14 @@ use tokio::sync::watch;
 pub(crate) struct NodeState {
     /// Why the node cannot continue, once it has failed.
     failure: watch::Sender<Option<String>>,
-    /// The same as a flag, which is checked for each request.
+    /// Whether `failure` is set. Every request checks this flag, which needs no lock.
     has_failed: AtomicBool,
     /// Whether the node has connected to the catalog.
     has_joined: AtomicBool,
     /// Whether the node hands over its leaderships before it stops.
     is_leaving: AtomicBool,
     stop: watch::Sender<bool>,
-    /// Has one receiver for each task and each piece of blocking work of the executor.
+    /// Counts the executor's running tasks and blocking jobs: each holds one receiver until it ends.
     tasks: watch::Sender<()>,
 }
 
@@ -106,7 +106,7 @@ impl NodeState {
     /// Resolves when tasks and listeners have to stop.
     pub(crate) async fn stopping(&self) {
         let mut stop = self.stop.subscribe();
-        // The sender lives as long as this state.
+        // Waiting cannot fail, because `self` owns the sender.
         let _ = stop.wait_for(|stop| *stop).await;
     }
 }

@@ -24,13 +24,13 @@ pub trait Storage: Send + Sync + 'static {
     /// Checks the engine, without changing anything.
     ///
     /// # Errors
-    /// This build cannot open it.
+    /// This build cannot open the engine in `dir`.
     fn inspect_engine(&self, dir: &Path, kind: EngineKind) -> stator_storage::Result<()>;
 
     /// Opens the engine.
     ///
     /// # Errors
-    /// It is damaged, or cannot be read.
+    /// The engine is damaged, or cannot be read.
     fn open_engine(
         &self,
         dir: &Path,
@@ -39,7 +39,7 @@ pub trait Storage: Send + Sync + 'static {
     ) -> stator_storage::Result<Opened>;
 }
 
-/// The files of the data directory.
+/// The `Storage` that uses real files in the data directory.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileStorage;
 

@@ -23,7 +23,8 @@ pub(super) async fn resume(
         }
     }
     node.service.lifecycle.resume(inventory, is_rebuilt);
-    // Before other nodes can connect.
+    // Load the identities of the other nodes before they can connect, so that a node with a replaced data directory is
+    // rejected.
     node.membership.load_nodes().map_err(|error| error.to_string())?;
     if node.membership.must_meet() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! The attempts to serve one request: which node is next, and how long to wait before.
+//! Tracks the attempts to serve one request: which node to try next, and how long to wait between attempts.
 
 use std::time::Duration;
 
@@ -9,10 +9,12 @@ use stator_model::{Error, ErrorKind, Result};
 use crate::clock::Clock;
 use crate::context::CallContext;
 
-/// The first pause between two attempts, and the longest, in milliseconds.
+/// The first pause between two attempts. It doubles after each pause.
 const PAUSE_MIN_MS: u32 = 2;
+/// The longest pause between two attempts.
 const PAUSE_MAX_MS: u32 = 50;
-/// The most attempts for a caller that retries by itself. All nodes of a partition have been tried by then.
+/// If the caller retries by itself, routing gives up after more than this many attempts. That is enough to try each
+/// replica of a partition.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// Paces the attempts at a request.
@@ -78,7 +80,8 @@ impl<'a> Attempts<'a> {
         self.backoff.attempts as usize >= members
     }
 
-    /// Whether the first attempt has named the leader. The request is sent there without a pause.
+    /// Whether the answer to the first attempt named the leader. If so, the request is sent to that leader without a
+    /// pause.
     pub(super) const fn is_first_hint(&self) -> bool {
         self.candidates.named.is_some() && self.backoff.attempts <= 1
     }
@@ -88,7 +91,7 @@ impl<'a> Attempts<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
     pub(super) node: NodeId,
-    /// Whether the node is only the next member, and not known to be the leader.
+    /// Whether the node was picked round-robin from the partition's members, rather than as the known leader.
     pub(super) is_guess: bool,
 }
 
@@ -99,7 +102,7 @@ pub(super) struct Candidates {
     /// The leader that the last attempt named.
     named: Option<NodeId>,
     last: Option<NodeId>,
-    /// A node that did not answer. The others name it as the leader until they notice.
+    /// A node that did not answer. It is avoided even if other nodes still name it as the leader.
     silent: Option<NodeId>,
     next_member: usize,
 }
@@ -109,7 +112,8 @@ impl Candidates {
         Self { named: None, last: None, silent: None, next_member: 0 }
     }
 
-    /// Records the leader that an attempt has named. If it `is_unreachable` from here, it may be tried again through another node.
+    /// Records the leader that the last answer named. If this node cannot reach that leader, clears `silent`, so that
+    /// the leader can be retried through a relay node.
     pub(super) const fn set_named(&mut self, leader: Option<NodeId>, is_unreachable: bool) {
         self.named = leader;
         if is_unreachable {
@@ -139,7 +143,8 @@ impl Candidates {
             let mut in_turn = (0..count).map(|step| (self.next_member + step) % count);
             let index = in_turn
                 .find(|&at| answers(node_at(at)) && (Some(node_at(at)) != self.last || count == 1))
-                // The last node again, or else a silent one, if there is no other.
+                // If no other member is left, retry the previous node or, as a last resort, the one that did not
+                // answer.
                 .or_else(|| (0..count).find(|&at| answers(node_at(at))))
                 .or_else(|| (0..count).find(|&at| can_serve(node_at(at))))?;
             self.next_member = index + 1;

@@ -1,12 +1,13 @@
 //! Sends a request to the node that leads its partition.
 //!
-//! A paused node accepts requests and does not answer. A read then costs a part of its time and is tried on another node. A write cannot
-//! be tried again, because the node may apply it later: the client gets an uncertain error once another node leads. So a write is sent only
-//! to a known leader. If none is known, all replicas are asked first, and a node that is cut off reports at once that nothing was written.
+//! A paused node accepts requests and does not answer. A read times out early and is retried on another node. A write
+//! cannot be retried, because the paused node may apply it later: the client gets an uncertain error once another node
+//! leads. So a write is sent only to a known leader. If none is known, this node first asks the other replicas. If they
+//! all time out, it reports that nothing was written.
 //!
-//! A node that cannot reach the leader sends the request to another node, which forwards it to the leader. It does so only while the request
-//! has certainly not been sent, so that no write is applied twice. Nodes of version 0.1.0 do not forward requests: if there are no others,
-//! the leader is tried directly.
+//! A node that cannot reach the leader relays the request through a third node. It does so only if the request has
+//! certainly not been sent, so that no write is applied twice. Nodes of version 0.1.0 do not relay requests; if no node
+//! does, the leader is tried directly.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,21 +32,22 @@ use crate::routing::{Attempt, Router};
 const GET_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the replicas may take to report their leader before a write is refused.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A read is tried on so many nodes that do not answer.
+/// The timeout of a forwarded read is its remaining time divided by this, which leaves time to try other nodes.
 const READ_PARTS: u32 = 3;
-/// While a write waits for its answer: how often to check for a new leader, and how long to wait for the answer after the change.
+/// How often to check for a new leader while a forwarded write waits for its answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// How long a forwarded write still waits for the old leader's answer after the leader has changed.
 const LATE_ANSWER: Duration = Duration::from_millis(250);
-/// Another node gets a deadline that is earlier by this, so that its answer arrives in time.
+/// Subtracted from the deadline of a forwarded request, so that the answer has time to travel back.
 const TRAVEL_TIME: Duration = Duration::from_millis(20);
 
-/// The deadline for another node.
+/// Returns the timeout to send with a forwarded request: the time `left`, minus a margin for the answer to travel back.
 fn deadline_ms(left: Duration) -> u32 {
     let given = left - TRAVEL_TIME.min(left / 10);
     u32::try_from(given.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Whether a node ignored the request to forward, as version 0.1.0 does. It has not served the request either.
+/// Whether a node that was asked to relay a request to `leader` neither relayed nor served it, as version 0.1.0 does.
 fn has_ignored(response: &wire::ForwardResponse, leader: NodeId) -> bool {
     use wire::forward_response::Result as Received;
     let Some(Received::NotHere(not_here)) = &response.result else { return false };
@@ -73,7 +75,8 @@ impl Router {
         };
         let mut left = cx.left(self.clock.monotonic_ns());
         if effect == Effect::Read {
-            // If the node is paused, another one leads by then.
+            // Use only part of the remaining time, so that the read can be retried on a new leader if this target is
+            // paused.
             left /= READ_PARTS;
         }
         if matches!(request, Request::GetItem(_)) {
@@ -165,7 +168,7 @@ impl Router {
         let others = peers.nodes().into_iter();
         let others = others.filter(|node| *node != leader && !self.is_unreachable(*node));
         let mut others: Vec<NodeId> = others.collect();
-        // Start with another node each time, because some may not reach the leader either.
+        // Rotate the first relay node between requests, because some nodes may not reach the leader either.
         let first = self.state.next_relay.fetch_add(1, Ordering::Relaxed) % others.len().max(1);
         others.rotate_left(first);
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -184,7 +187,8 @@ impl Router {
                 sent => return sent,
             }
         }
-        // The leader may still be reachable from here, although it cannot reach this node, for example after this node has moved.
+        // No node relayed the request, so try the silent leader directly. The link may be broken in one direction only,
+        // for example after this node's address changed.
         if self.is_unreachable(leader) && !left().is_zero() {
             let message = wire::ForwardRequest { deadline_ms: deadline_ms(left()), ..message };
             peers.forward(leader, message, left()).await
@@ -193,7 +197,8 @@ impl Router {
         }
     }
 
-    /// Forwards a request for a node that cannot reach the leader that it names. `None` if the request was not served.
+    /// Relays a request to the leader named in `message`, for a node that cannot reach that leader. `None` if the
+    /// leader did not answer and the request is safe to retry.
     ///
     /// # Errors
     /// The request is a write that may have been applied.
@@ -217,7 +222,7 @@ impl Router {
     /// Asks the other replicas which of them leads a partition.
     ///
     /// # Errors
-    /// The result of the attempt to send a write, if no leader has answered. Nothing was written.
+    /// No replica answered as the leader. The error is the `Attempt` for the caller to return; nothing was written.
     async fn find_leader(
         &self,
         peers: &Peers,
@@ -237,7 +242,8 @@ impl Router {
         while let Some((node, answer)) = calls.next().await {
             match answer.as_ref().map(|answer| &answer.groups[..]) {
                 Ok([own]) if own.role() == wire::ReplicaRole::Leader => return Ok(node),
-                // The named leader may still answer itself, and a replica without a leader may only be late to notice one.
+                // A follower answered. Keep waiting for the leader's own answer, unless the follower names a leader
+                // that this node cannot reach.
                 Ok([own]) => match self.unreachable_leader(partition, own) {
                     Some(leader) => return Err(Attempt::NotHere(Some(leader))),
                     None => has_answer = true,
@@ -246,7 +252,8 @@ impl Router {
                 Err(_) => {}
             }
         }
-        // Nodes that are down refuse calls at once, and may come back soon. Nodes that do not answer may serve other clients.
+        // Retry if a replica answered or the calls failed fast: nodes that are down may restart soon. If the calls
+        // timed out, this node is probably cut off, so fail the request.
         if has_answer || begun.elapsed() < timeout {
             return Err(Attempt::NotHere(None));
         }
@@ -268,7 +275,8 @@ impl Router {
 
     /// Resolves a moment after another node has replaced the leader of a group. Never resolves if this node has no replica of the group.
     async fn leader_replaced(&self, leader: NodeId, group: GroupId) {
-        // This node may know an older leader than the one to which the request was sent.
+        // Remember the leader that the local replica knows now. It may be a predecessor of `leader`, and must not count
+        // as its replacement.
         let former = self.replicas.get(group).and_then(|replica| replica.view.leader());
         let mut replaced_at = None;
         loop {

@@ -5,7 +5,7 @@ use std::sync::{PoisonError, RwLock};
 
 use stator_consensus::{GroupId, NodeId};
 
-/// The most leaders to remember.
+/// Maximum cached leaders. The cache is cleared when it is full.
 const LEADERS_MAX: usize = 64 * 1024;
 
 /// The last known leader of each partition.

@@ -6,7 +6,9 @@
 //!
 //! # Invariants
 //! - A write that another node may have applied is not sent again. The client gets an uncertain error.
-//! - A request that another node has forwarded is not forwarded again.
+//! - The node that receives a forwarded request serves or refuses it, and does not route it again. There is one
+//!   exception: a node that cannot reach the leader asks a third node to relay the request, which passes it on once, to
+//!   that leader only.
 
 mod attempts;
 mod forward;
@@ -39,7 +41,7 @@ pub(crate) enum Attempt<T> {
     Done(Result<T>),
     /// The node does not serve the partition, and has not done anything. It may know the leader.
     NotHere(Option<NodeId>),
-    /// A node did not answer a read in its share of the time.
+    /// The given node did not answer a read within the timeout of one attempt.
     NoAnswer(NodeId),
     /// Nothing was done, because the table has changed since its record was read.
     StaleRoute,
@@ -100,7 +102,8 @@ pub(crate) struct PartitionCall<S, R, A, O> {
 }
 
 impl<S> PartitionCall<S, (), (), ()> {
-    /// The call for an operation that concerns one partition as a whole.
+    /// Creates the call for an operation that a single partition serves. If the table changes, the partition is located
+    /// again.
     #[expect(clippy::type_complexity, reason = "the types of closures have no names")]
     pub(crate) fn of<O: Operation + Clone>(
         request: &O,
@@ -148,7 +151,8 @@ pub(crate) fn answer_of<O: Operation>(answer: Answer) -> Result<O::Answer> {
     O::answer(answer).ok_or_else(other_answer)
 }
 
-/// The error for an answer of another operation. Something was done, and it is not known what.
+/// The error for an answer whose type does not match the request. It is uncertain, because the request may have been
+/// applied.
 pub(crate) fn other_answer() -> Error {
     Error::uncertain("the answer belongs to another operation")
 }
@@ -171,7 +175,7 @@ pub(crate) fn not_here(leader: Option<NodeId>) -> Error {
 enum Destination {
     Here(Arc<Replica>),
     Other(Candidate),
-    /// This node should have a replica, but does not: its record of the table is too old or too new.
+    /// There is no usable replica or node, because a cached record of the table does not match the existing replicas.
     Unknown,
 }
 
@@ -187,16 +191,17 @@ pub(crate) struct Router {
     pub(crate) state: RoutingState,
 }
 
-/// What a router remembers.
+/// The state that a router keeps between requests: known leaders and the next relay node.
 #[derive(Default)]
 pub(crate) struct RoutingState {
     leaders: KnownLeaders,
-    /// The position of the next node that forwards a request for this one.
+    /// A round-robin counter that picks the relay node when this node cannot reach a leader.
     next_relay: AtomicUsize,
 }
 
 impl Router {
-    /// Has a request served by the leader of its partition, or by any replica if its freshness permits it.
+    /// Serves a request on the leader of its partition, or on any replica for an eventually consistent read. Retries
+    /// until the deadline.
     ///
     /// `locate` finds the partition. It is called before each attempt, because the table can change.
     ///
@@ -227,7 +232,8 @@ impl Router {
                 let Located { table, index, prepared } = locate().await?;
                 let partition = &table.partitions()[index];
                 let destination = self.choose(&mut attempts, partition, call.freshness);
-                // Another node may only have lost its replica, so the other members are tried before the table counts as changed.
+                // A stale route from another node may only mean that it lost its replica. Conclude that the table has
+                // changed only after trying all members.
                 let is_conclusive = !matches!(destination, Destination::Other(_))
                     || attempts.have_covered(partition.members.len());
                 let attempt = match destination {
@@ -260,7 +266,7 @@ impl Router {
         }
     }
 
-    /// Repeats an operation until it returns a result. It returns `None` if a table has changed meanwhile.
+    /// Retries `operation` with backoff while it returns `None`, which means that a table changed while it ran.
     ///
     /// # Errors
     /// The errors of the operation. `Unavailable` if the deadline has passed.
@@ -332,7 +338,7 @@ impl Router {
     /// Records why an attempt has not served the request, for the next attempt and for other requests.
     ///
     /// # Errors
-    /// Another node has forwarded the request. That node tries the next one.
+    /// `Unavailable` if the request was forwarded to this node: the sender does the retries.
     fn evaluate(
         &self,
         attempts: &mut Attempts<'_>,

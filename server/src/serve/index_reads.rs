@@ -33,7 +33,8 @@ impl Service {
         let hidden = table.hidden(self.time.agreed_ms());
         let name = entries_of(table_name, index_name);
         let entries = || ReadSource { name, freshness: Freshness::Eventual, hidden };
-        // The node that forwarded the request knows that the index is active. This node may learn it later.
+        // Skip the checks for a forwarded read of an index: the sender saw the index as active, and this node's cached
+        // record may be older.
         let forwarded_to = cx.target.and_then(|target| self.replicas.get(target.group));
         if forwarded_to.is_some_and(|replica| replica.spec.is_index()) {
             return Ok(entries());
@@ -47,7 +48,7 @@ impl Service {
         {
             table = self.table(table_name, cx).await?;
         }
-        // The read of the table reports that there is no such index.
+        // For an unknown index, fall back to the table: preparing the read then reports that the index does not exist.
         let Some(index) = global_index(&table, index_name) else { return of_table() };
         if index.status != IndexStatus::Active {
             return Err(Error::validation(format!(
@@ -70,7 +71,7 @@ impl Service {
     ) -> Result<()> {
         let ReadTarget { table_name, index_name, select, projection, names, .. } = *read;
         let wants_all = select == Some(Select::AllAttributes);
-        // A node that sends a read on has checked it.
+        // Skip forwarded reads: the node that forwarded them has done this check.
         let is_selective = cx.target.is_none() && (wants_all || projection.is_some());
         let Some(name) = index_name.filter(|_| is_selective) else { return Ok(()) };
         let table = self.table(table_name, cx).await?;
@@ -93,7 +94,7 @@ impl Service {
 pub(crate) struct ReadSource {
     pub(crate) name: String,
     pub(crate) freshness: Freshness,
-    /// Which items are hidden because they have expired, if the settings of another table decide it.
+    /// For a global index, the filter that hides expired items, from the base table's settings. `None` for other reads.
     pub(crate) hidden: Option<Hidden>,
 }
 

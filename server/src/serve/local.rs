@@ -21,11 +21,12 @@ use crate::mailbox::Refused;
 use crate::routing::{Attempt, not_here};
 use crate::serve::Service;
 
-/// How long a read waits for an engine that has no space to apply the entries that the read needs.
+/// How long a read waits before it checks whether a full disk keeps the engine from applying entries. If so, the read
+/// fails.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Service {
-    /// Has a replica on this node evaluate and replicate a request, and waits for its outcome.
+    /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for the outcome.
     pub(crate) async fn write_here(
         &self,
         replica: &Replica,
@@ -44,13 +45,13 @@ impl Service {
         let written = match self.ask_host(replica, cx, event).await {
             HostReply::Answer(HostAnswer::Outcome(outcome)) => {
                 if group == CATALOG_GROUP {
-                    // The catalog's controller runs on this node, whichever node has received the request.
+                    // Wake the catalog's controller. It runs on the catalog's leader, which is this node.
                     self.catalog.changed.notify_one();
                 }
                 Attempt::Done(Ok(outcome))
             }
             HostReply::Answer(HostAnswer::Refused(refusal)) => refused(&refusal),
-            // Not an answer to a write.
+            // The host should answer only reads with `MayRead`, so treat the write's outcome as unknown.
             HostReply::Answer(HostAnswer::MayRead) => Attempt::Done(Err(Error::uncertain(
                 "The result of the write is unknown: read the item before you write it again",
             ))),
@@ -95,7 +96,7 @@ impl Service {
             Err(ReadError::Refused(error)) => Attempt::Done(Err(error)),
             Err(ReadError::Fault(error)) => {
                 if matches!(error, stator_storage::Error::Corruption { .. }) {
-                    // The other replicas continue to serve.
+                    // Stop the damaged replica, and let another replica serve the read.
                     self.lifecycle.stop_replica(replica.spec.group, &error.to_string());
                     self.damage_found.notify_one();
                     return Attempt::NotHere(None);
@@ -134,7 +135,8 @@ impl Service {
         })
     }
 
-    /// Resolves with the reason once the engine has had no space to apply entries for a moment. Reads that need these entries fail early.
+    /// Resolves with an error message when a full disk keeps the engine from applying entries. Checks every
+    /// `APPLY_TIMEOUT`, so that waiting reads fail before their deadline.
     async fn engine_full(&self) -> &'static str {
         loop {
             tokio::time::sleep(APPLY_TIMEOUT).await;

@@ -1,4 +1,5 @@
-//! MergeItems: writes the items that another region, or the table of an index, has sent for one partition.
+//! MergeItems: applies the item versions that a feed sends to one partition, from another region or from the base table
+//! of a global index.
 
 use std::sync::Arc;
 
@@ -46,7 +47,8 @@ impl Service {
             };
             self.write_here(&replica, merge, cx).await.then(|outcome| match outcome {
                 PartitionOutcome::Merged(merged) => {
-                    // Not for indexes, and not for regions that the table has left.
+                    // Count conflicts and check the sender's clock only if the sender is a region that still shares the
+                    // table.
                     if merged.source.is_some() && !replica.spec.is_index() {
                         let (table, region) = (&request.table_name, &request.region_name);
                         self.metrics.conflicts(table, region, merged.conflicts);
@@ -66,7 +68,7 @@ impl Service {
     }
 }
 
-/// Converts the request for the partition.
+/// Converts a MergeItems request to the `Merge` that the partition applies.
 fn merge(request: &MergeItems, versions: Vec<PreparedVersion>) -> Result<Merge> {
     let region = |name: &str| {
         Region::new(name).ok_or_else(|| Error::validation(format!("Invalid region name {name}")))

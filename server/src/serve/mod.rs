@@ -55,7 +55,7 @@ pub(crate) struct Service {
     pub(crate) damage_found: Arc<Notify>,
     /// How many requests this node has made itself.
     pub(crate) background_requests: AtomicU64,
-    /// The last field, because it keeps the data directory locked.
+    /// Must be the last field, so that it is dropped after the engine: it keeps the data directory locked.
     pub(crate) lifecycle: Arc<Lifecycle>,
 }
 
@@ -90,7 +90,7 @@ impl Service {
 }
 
 impl Inner {
-    /// Answers a request with a message of `bytes`.
+    /// Admits and serves a request, and records its metrics. `bytes` is the size of its message.
     #[allow(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
@@ -114,7 +114,7 @@ impl Inner {
         }
     }
 
-    /// Answers a request like [`Inner::answer`], but by `work`.
+    /// Admits a request and records its metrics like [`Inner::answer`], but runs `work` to produce the result.
     pub(crate) async fn answer_by<T>(
         &self,
         request: &Request,

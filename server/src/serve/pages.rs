@@ -3,11 +3,12 @@
 //! A page of Query comes from one partition. A page of Scan comes from several partitions in the order of their hash ranges, until it is full. Each partition's part is read
 //! on a node with a replica, which gets the remaining size of the page.
 //!
-//! The memory for pages is always limited: a page that is being read occupies one of the few threads for long reads, and keeps it until the caller takes the page. While
-//! Scan asks the next partition, the items that it has need answer space, and the page ends if there is none. Pages that other nodes send count as answers there.
+//! The memory for pages is limited. A page that is being read holds one of the few permits for long reads until the
+//! caller takes it. Scan reserves memory for the items that it holds while it reads the next partition, and ends the
+//! page if none is free. A page from another node counts against that node's limit for answers.
 //!
-//! After half of its time, a page of Scan ends with the next item. If a partition is empty, it ends with a key in that partition that no item has, because a table with a thousand
-//! nearly empty partitions cannot be read in the time of one page.
+//! Once half of its time has passed, a Scan page ends at the next item. In an empty partition, it ends at a made-up key
+//! instead, because one request cannot visit a thousand nearly empty partitions in time.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -57,7 +58,8 @@ impl Service {
         let locate = || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
             let (table, prepared) = self.prepare_for_schema(&source.name, cx, prepare).await?;
-            // After the key condition, as in DynamoDB.
+            // Check the selected attributes after the key condition, so that errors come in the same order as in
+            // DynamoDB.
             self.check_selection(&request.into(), cx).await?;
             let hidden = source.hidden.clone();
             let hidden = hidden.or_else(|| table.hidden(self.time.agreed_ms()));
@@ -130,13 +132,13 @@ impl Service {
         for (place, partition) in partitions.iter().enumerate() {
             let next = partitions.get(place + 1);
             part.limit = request.limit.map(|limit| limit.saturating_sub(answer.scanned_count));
-            // Not in the first partition, so that each page covers at least one.
+            // Ignore the time limit for the first partition, so that each page makes progress.
             let is_late = place > 0 && expired();
             if is_late {
                 part.limit = Some(part.limit.map_or(1, |limit| limit.min(1)));
             }
             let mut page = loop {
-                // An earlier attempt does not reduce the size of the page.
+                // Give each attempt a new read budget, so that a discarded attempt does not shrink the page.
                 let part_cx = cx.with_a_page(left.max(1));
                 let page = self.scan_partition(&table, first + place, &part, &from, &part_cx);
                 let page = page.await?;
@@ -237,7 +239,7 @@ impl Service {
         move || clock.monotonic_ns() >= until_ns
     }
 
-    /// Runs a long read on one of the few threads for them. Further reads wait.
+    /// Runs a long read on a blocking thread. At most `query_threads` such reads run at once, and the others wait.
     pub(crate) async fn pooled<T: Send + 'static>(
         &self,
         cx: &CallContext,
@@ -245,7 +247,7 @@ impl Service {
     ) -> Result<T, ReadError> {
         let left = cx.left(self.clock.monotonic_ns());
         let permit = self.admission.long_read(left).await.map_err(ReadError::Refused)?;
-        // The permit is returned with the result: until the caller has taken it, no other read may use more memory.
+        // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.
         let (result, _permit) = run_blocking(move || (read(), permit))
             .await
             .map_err(|_| ReadError::Refused(Error::internal("a read failed unexpectedly")))?;
@@ -256,7 +258,7 @@ impl Service {
 /// A page that was read on this node.
 struct PageRead {
     page: Page,
-    /// The size of the items that were read for it.
+    /// The total size of the items that were scanned for the page, before filtering.
     bytes: usize,
     usage: PageUsage,
 }
@@ -273,10 +275,11 @@ pub(super) fn bytes_of(items: &[EncodedItem]) -> usize {
     items.iter().map(|item| item.as_bytes().len() + 5).sum()
 }
 
-/// How many keys are tried. That is enough for the smallest partitions.
+/// Maximum keys that `key_within` tries. That is enough to hit the hash range of the smallest partition.
 const KEYS_TRIED: u64 = 1 << 16;
 
-/// Finds a key with a hash in a range, by trying one after another. It marks a position between items.
+/// Makes up a key whose hash is in `hashes`, by trial. A Scan page returns it as the position to resume from in an
+/// empty partition.
 fn key_within(
     schema: &KeySchema,
     index_name: Option<&str>,

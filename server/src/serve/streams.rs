@@ -32,7 +32,7 @@ use crate::context::{CallContext, Freshness};
 use crate::routing::{Located, PartitionCall};
 use crate::serve::Service;
 
-/// How far ahead of this node's clock the time of a new iterator may be: the caller has its own clock.
+/// How far the requested start time of an iterator may be in the future, to tolerate a client's clock that is ahead.
 const AHEAD_MAX_MS: u64 = 1000;
 
 impl Service {
@@ -208,7 +208,8 @@ impl Service {
         let (from, shard, given_ms) = (position(place.next), place.shard, place.given_ms);
         let own = Region::new(&self.config.region);
         let read = move |stream: &StreamArn, spec: &PartitionSpec, of: &StreamShard<'_>| {
-            // Checked on the leader, whose clock has set the time of the iterator.
+            // Check the iterator's expiry here on the leader, because the leader's clock gave the iterator its
+            // timestamp.
             if now_ms >= given_ms.saturating_add(SHARD_ITERATOR_MS) {
                 let what = "Shard iterator has expired";
                 return Err(Error::new(ErrorKind::ExpiredIterator, what).into());
@@ -260,7 +261,8 @@ impl Service {
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (stream, read) = (stream.clone(), read.clone());
-                // Before the engine's snapshot: entries that are applied later may be visible in part.
+                // Read the applied index before taking the engine's snapshot, and read only up to it: later entries may
+                // be only partly visible.
                 let through = replica.view.applied();
                 self.pooled(cx, move || {
                     let view = engine.snapshot();
@@ -280,7 +282,8 @@ impl Service {
 
 /// The time at which an iterator starts, if the request has one in the place of a sequence number.
 ///
-/// `now_ms` is `None` if another node has forwarded the request: that node has compared the time with its clock, and this one may be behind.
+/// `now_ms` is `None` for a forwarded request, which skips the check for a future time: the sender has done it, and
+/// this node's clock may be behind.
 fn start_time(request: &GetShardIterator, now_ms: Option<u64>) -> Result<Option<u64>> {
     let is_at = request.shard_iterator_type == ShardIteratorType::AtSequenceNumber;
     let given = request.sequence_number.as_deref().filter(|_| is_at);
@@ -291,8 +294,8 @@ fn start_time(request: &GetShardIterator, now_ms: Option<u64>) -> Result<Option<
     Ok(Some(ms))
 }
 
-/// The error for an iterator that starts at a time. A leader of version 0.1.0 refuses the time as an invalid sequence number, which ends with the
-/// upgrade.
+/// Turns a validation error for an `AT_TIMESTAMP` iterator into a retryable one. A leader of version 0.1.0 rejects the
+/// time as an invalid sequence number until it is upgraded.
 fn retryable(error: Error) -> Error {
     if error.kind() != ErrorKind::Validation {
         return error;
@@ -334,12 +337,13 @@ fn record(
     };
     let key = primary_key(&spec.key_schema, &change.key).ok_or_else(|| corrupt("it has no key"))?;
     let keys = EncodedItem::encode(&key.to_attributes(&spec.key_schema));
-    // The stamp of a conflict belongs to the version that lost. If a change of another region won, the version from here lost.
+    // Find the region whose write lost a conflict. A conflict record carries the loser's stamp. If `change.beats` is
+    // set, a remote write won and this region lost.
     let view = of.stream().view;
     let lost_region = match (change.is_conflict, view) {
         (true, _) => Some(change.stamp.region),
         (false, StreamView::ImagesAndConflicts) if change.beats => {
-            // The table may not be in other regions any more.
+            // Fall back to the configured region name, in case the table has stopped being replicated to other regions.
             of.own_region().or(own_region)
         }
         _ => None,

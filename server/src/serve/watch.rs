@@ -22,7 +22,7 @@ use crate::serve::Service;
 
 /// How often to check whether all partitions have started the stream.
 const START_PAUSE: Duration = Duration::from_millis(20);
-/// The timeout for a shard, so that the others do not wait long.
+/// The timeout for reading one shard. It is short, so that an unavailable shard does not hold up the others.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Service {
@@ -40,7 +40,7 @@ impl Service {
         }
     }
 
-    /// Notes the position in each shard.
+    /// Starts a watch: returns the starting position in each shard, without items or changes.
     async fn begin_watching(&self, request: &Watch, cx: &CallContext) -> Result<WatchAnswer> {
         let (table, stream) = self.begun_stream(&request.table_name, cx).await?;
         if request.from == WatchFrom::Items && !stream.view.has_new() {
@@ -168,7 +168,7 @@ impl Service {
                 Err(error) => return Err(error),
             }
         }
-        // No shard was served.
+        // Fail only if every remaining shard was unavailable.
         if let Some(error) = failure.filter(|_| left.is_empty() && read.is_empty()) {
             return Err(error);
         }

@@ -43,12 +43,12 @@ pub(crate) use stator_replicas::snapshots::{FRAME_BYTES_MAX, files, incoming};
 
 /// The format of the frames that this node sends, and the newest one that it accepts.
 const FORMAT: u32 = 1;
-/// How many snapshots are received at the same time.
+/// Maximum snapshots that this node receives at the same time.
 const STREAMS_MAX: usize = 4;
 
 /// The snapshots that this node receives.
 pub(crate) struct ReceivedSnapshots {
-    /// `None` for a database in memory.
+    /// Stores received snapshots on disk. `None` for an in-memory database.
     files: Option<Arc<SnapshotFiles>>,
     permits: Semaphore,
     replicas: Arc<Replicas>,

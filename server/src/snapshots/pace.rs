@@ -17,12 +17,12 @@ impl Pace {
         Self { bytes_per_second: bytes_per_second.max(1), next: Mutex::new(Instant::now()) }
     }
 
-    /// The rate.
+    /// Returns the rate limit.
     pub(crate) const fn bytes_per_second(&self) -> u64 {
         self.bytes_per_second
     }
 
-    /// Waits until so many bytes may be sent. Unused time is not saved.
+    /// Waits until the rate limit allows `bytes` more. Idle time earns no credit for later bursts.
     pub(crate) async fn take(&self, bytes: usize) {
         let micros = (bytes as u64).saturating_mul(1_000_000) / self.bytes_per_second;
         let at = {

@@ -32,7 +32,7 @@ impl ReceivedSnapshots {
     /// Receives a snapshot for a replica on this node.
     ///
     /// # Errors
-    /// Why the snapshot is refused.
+    /// This node is busy or has no matching replica, a frame is invalid or late, or the file cannot be written.
     pub(crate) async fn receive(
         &self,
         frames: impl Stream<Item = Result<wire::SnapshotFrame, Status>> + Unpin,
@@ -164,7 +164,7 @@ async fn blocking<T: Send + 'static>(
     })
 }
 
-/// The frames of a stream. Each must arrive in time.
+/// Wraps a stream of snapshot frames, and fails if no frame arrives for `SILENCE_MAX`.
 struct Frames<S>(S);
 
 impl<S: Stream<Item = Result<wire::SnapshotFrame, Status>> + Unpin> Frames<S> {

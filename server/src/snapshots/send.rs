@@ -26,19 +26,20 @@ use crate::peers::{Failed, Peers};
 
 /// How many transfers run at the same time.
 const TRANSFERS_MAX: usize = 2;
-/// How long a transfer waits for its turn.
+/// How long a new transfer waits for its turn, which is one of the `TRANSFERS_MAX` permits to send.
 const TURN_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for a transfer that has given up its turn. The host waits a little longer than this.
+/// How long a slow transfer that has yielded to others waits to continue. The host's timeout for the transfer is a
+/// little longer.
 const NEXT_TURN_TIMEOUT: Duration = Duration::from_secs(480);
 /// A transfer gives up its turn after it has waited this long for its receiver, if other transfers wait.
 const SLOW_TURN_MAX: Duration = Duration::from_secs(60);
 /// How long the receiver may take to accept a frame.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long it may take to sync the data and confirm it.
+/// How long the receiver may take to sync the snapshot and confirm it.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many frames wait between the engine and the connection.
 const FRAMES_MAX: usize = 1;
-/// How often in a row a stream may break without progress.
+/// A transfer fails after this many consecutive attempts without progress.
 const ATTEMPTS_MAX: u32 = 5;
 /// How long to wait before a broken stream is resumed.
 const RESUME_PAUSE: Duration = Duration::from_millis(200);
@@ -95,7 +96,7 @@ impl SnapshotStream<'_> {
             };
             source.close_view();
             tracing::debug!(group = message.group.0, why, "a transfer was interrupted");
-            // A header without frames asks for the position of the receiver.
+            // After a pause, ask the receiver which frame it needs next.
             tokio::time::sleep(RESUME_PAUSE * (attempts + 1)).await;
             let before = next;
             match self.ask(to_node, &header).await {
@@ -137,7 +138,7 @@ impl SnapshotStream<'_> {
         Ok(peers.client_on(to_node, connect(&address).await?))
     }
 
-    /// Asks for the position of the receiver.
+    /// Asks the receiver which frame it needs next, by sending only the header.
     async fn ask(
         &self,
         to_node: NodeId,
@@ -148,7 +149,7 @@ impl SnapshotStream<'_> {
         receipt(timeout(RECEIPT_TIMEOUT, asked).await)
     }
 
-    /// Sends the frames from a number on.
+    /// Streams the snapshot, starting at frame number `from`, and returns the receiver's receipt.
     async fn stream(
         &self,
         source: &mut Source,

@@ -1,7 +1,7 @@
 //! Limits how many snapshots a node sends at the same time.
 //!
-//! A slow receiver could block others for hours. So while other transfers wait, a slow one gives up its turn and continues with the next one. Fast transfers keep their
-//! turn to the end.
+//! A transfer needs a permit, called a turn. A slow receiver could block others for hours, so a slow transfer gives up
+//! its turn and queues again if others are waiting. Fast transfers keep their turn to the end.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// A receiver that takes longer for a frame on average is slow.
+/// A receiver is slow if it takes at least this long per frame on average.
 const FRAME_TIME: Duration = Duration::from_secs(1);
 
 /// Limits how many transfers run at the same time.
 pub(super) struct Turns {
     free: Semaphore,
-    /// How many transfers wait for one.
+    /// How many transfers are waiting for a permit.
     waiting: AtomicUsize,
     slow_max: Duration,
 }
@@ -25,23 +25,24 @@ impl Turns {
         Self { free: Semaphore::new(count), waiting: AtomicUsize::new(0), slow_max }
     }
 
-    /// Creates the turn of a transfer. It has to wait for it.
+    /// Creates the `Turn` of a new transfer. It holds no permit until `Turn::take` succeeds.
     pub(super) const fn turn(&self) -> Turn<'_> {
         Turn { turns: self, held: None, frames: 0, stalled: Duration::ZERO }
     }
 }
 
-/// The turn of a transfer.
+/// A transfer's permit to send, if it holds one, and how fast its receiver has been since it got the permit.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     pub(super) held: Option<SemaphorePermit<'a>>,
-    /// How many frames the receiver has accepted in this turn, and how long that took.
+    /// How many frames the receiver has accepted since the transfer got its permit.
     pub(super) frames: u32,
+    /// The total time spent waiting for the receiver since the transfer got its permit.
     pub(super) stalled: Duration,
 }
 
 impl Turn<'_> {
-    /// Waits for the turn, unless the transfer has it.
+    /// Waits up to `wait_max` for a permit to send, unless the transfer already holds one.
     pub(super) async fn take(&mut self, wait_max: Duration) -> Result<(), String> {
         if self.held.is_some() {
             return Ok(());

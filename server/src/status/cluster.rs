@@ -79,7 +79,7 @@ pub(crate) async fn describe_cluster(
     let tables_known = known.is_ok();
     let (records, tables) =
         known.unwrap_or_else(|_| (known_nodes(service, membership), Vec::new()));
-    // The time before the calls, so that one slow node does not make the others seem silent.
+    // Read the clock before calling the nodes, so that waiting for a slow node does not make the others seem silent.
     let now_ns = service.clock.monotonic_ns();
     let statuses = status.statuses_on(records.iter().map(|record| record.id), &[]).await;
     let clocks = service.time.compare();

@@ -1,4 +1,4 @@
-//! Counts the copies of each table, and finds out why copies are missing.
+//! Counts the healthy replicas ("copies") of each table, and finds out why copies are missing.
 
 use std::collections::BTreeMap;
 
@@ -90,7 +90,8 @@ impl CopyCounter<'_> {
             let node = NodeId(replica.node_id);
             let cause = match status_on(node).map(wire::GroupStatus::role) {
                 _ if !self.statuses.contains_key(&node) => &mut table.silent_node_ids,
-                // A node creates the replicas that it missed by itself. A suspect replica without data is being rebuilt.
+                // Missing and empty replicas count as lacking, not damaged, even if they are suspects: their node
+                // creates or rebuilds them by itself.
                 None | Some(wire::ReplicaRole::Lacking) => &mut table.lacking_node_ids,
                 Some(wire::ReplicaRole::Stopped) => &mut table.damaged_node_ids,
                 Some(_) if replica.suspect => &mut table.damaged_node_ids,

@@ -33,7 +33,7 @@ use crate::upkeep::disk_pace::DiskPace;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Callers that name at most so many groups do not wait for other callers.
+/// A status request for at most this many groups is cheap, and bypasses the limit on concurrent status reads.
 const FEW_GROUPS: usize = 16;
 
 /// Reads the states of replicas, on this node and on others.
@@ -66,7 +66,8 @@ impl StatusReader {
                 role: wire::ReplicaRole::Stopped.into(),
                 ..wire::GroupStatus::default()
             });
-        // Only the log knows these groups until the node has read the catalog.
+        // Also report replicas that are in the log but missing from the engine. They cannot be recreated until the node
+        // has read the catalog.
         let lost = self.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
             group: group.0,
             role: wire::ReplicaRole::Lacking.into(),
@@ -216,7 +217,7 @@ impl StatusReader {
         (items, best.values().map(|status| status.size_bytes).sum())
     }
 
-    /// Whether the leaders of all partitions of a table report that something is true.
+    /// Whether every partition of `table` has a replica whose status satisfies the predicate `is`.
     pub(crate) async fn all_partitions(
         &self,
         table: &TableRecord,

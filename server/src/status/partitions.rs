@@ -10,13 +10,14 @@ use stator_proto::v1;
 use crate::catalog::records::{PartitionRecord, TableRecord};
 use crate::verify::Comparison;
 
-/// The most partitions in an answer.
+/// Maximum partitions that a description of the cluster lists.
 const PARTITIONS_MAX: usize = 10_000;
 
 /// The reports of the nodes that answered.
 pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 
-/// Describes the partitions of these tables, those with problems first, and returns how many there are.
+/// Describes up to `PARTITIONS_MAX` partitions of these tables, preferring unhealthy ones. Also returns the total
+/// number of partitions.
 pub(super) fn partitions<'a>(
     tables: impl Iterator<Item = &'a TableRecord>,
     statuses: &Statuses,
@@ -64,7 +65,8 @@ pub(super) fn describe<'a>(
         .filter_map(|node| Some((node, runs(node)?)))
         .filter(|(_, own)| own.role() == wire::ReplicaRole::Leader)
         .max_by_key(|(_, own)| own.term);
-    // Applied entries are committed, even if the replica does not know it yet. Without a leader, the replica that knows most counts.
+    // Take the commit index from the leader, or else the highest of any replica. The applied index counts too, because
+    // the reported commit index can lag behind it.
     let known = |own: &wire::GroupStatus| own.commit_index.max(own.applied_index);
     let committed = match leader {
         Some((_, own)) => known(own),

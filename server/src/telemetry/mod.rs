@@ -27,7 +27,7 @@ mod tests;
 #[cfg(feature = "cli")]
 pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
     let refused = |why: &dyn std::fmt::Display| ConfigError::new("log_filter", filter, why);
-    // The engines log their compactions, which only a filter with their names shows.
+    // Hide the engine's compaction logs, unless the user's filter names these crates.
     let whole = format!("fjall=warn,lsm_tree=warn,{filter}");
     let filter = tracing_subscriber::EnvFilter::try_new(whole).map_err(|error| {
         let allowed = "expected error, warn, info, debug or trace, also by module, \
@@ -38,7 +38,8 @@ pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
-        // These errors are printed with a macro that panics if it cannot write, for example to a full disk.
+        // Do not report failures to write the log: the subscriber would print them with a macro that panics, for
+        // example on a full disk.
         .log_internal_errors(false)
         .with_writer(std::io::stderr);
     let installed = match format {

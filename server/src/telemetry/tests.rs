@@ -65,7 +65,7 @@ fn long_table_names_are_truncated_in_the_log() {
     assert_eq!([name(""), name("music")], ["", "music"]);
     let longest = "m".repeat(255);
     assert_eq!(name(&longest), longest);
-    // No table has such a name, but a request may.
+    // The name is too long for a table, but an invalid request can still contain it.
     assert_eq!(name(&"é".repeat(200)), "é".repeat(127));
 }
 

@@ -21,12 +21,14 @@ use stator_replicas::{Replica, Resources};
 use crate::status::StatusReader;
 use crate::upkeep::disk_pace::DiskPace;
 
-/// How often to check, and how long another node may take to report its state.
+/// How often to check whether leaderships should move.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long another node may take to report the state of its replica.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two hand-overs.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How many entries the new leader may lack. The transfer sends the rest.
+/// How many entries a follower may lag and still be chosen as the new leader. It receives them during the leadership
+/// transfer.
 const LAG_MAX: u64 = 64;
 
 /// Hands over leaderships to the nodes that should have them.
@@ -37,7 +39,7 @@ pub(crate) struct Balancer {
 }
 
 impl Balancer {
-    /// Runs until it is cancelled.
+    /// Moves leaderships periodically, and at once when the disk becomes slow, until it is cancelled.
     pub(crate) async fn run(self) {
         loop {
             tokio::select! {
@@ -126,7 +128,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Hands over all partitions that this node leads, while there is a reason.
+    /// Hands over all partitions that this node leads. Stops early if its disk is neither full nor slow any more.
     async fn hand_over_all(mut self) {
         for replica in self.balancer.resources.replicas.all() {
             let Some(why) = self.balancer.reason() else { return };
@@ -139,7 +141,8 @@ impl Pass<'_> {
             let healthy = members.filter(|(rank, _)| !compared.suspects(*rank));
             let healthy = healthy.map(|(_, member)| NodeId(member.node));
             let own = self.balancer.resources.own;
-            // Before the nodes are asked. Otherwise they would always lag behind the writes that are committed meanwhile.
+            // Read the commit index before polling the followers. Otherwise writes committed in between would always
+            // make them seem to lag.
             let committed =
                 self.balancer.resources.replicas.state(group).map_or(0, |state| state.committed);
             let needed = committed.max(replica.view.applied());
@@ -153,7 +156,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Asks these nodes for the states of their replicas, except nodes that have not answered before.
+    /// Asks `nodes` for the status of their replicas of `group`. Skips nodes that have already failed to answer in this
+    /// pass.
     async fn statuses(&mut self, mut nodes: Vec<NodeId>, group: u64) -> Vec<GroupStatus> {
         nodes.retain(|node| !self.silent.contains(node));
         let reports = join_all(nodes.iter().map(|node| (self.get_status)(*node, group))).await;

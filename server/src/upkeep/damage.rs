@@ -18,12 +18,14 @@ use stator_replicas::damage::Inspector;
 use stator_replicas::damage::{DamagedFile, with_remedy};
 use tokio::sync::Notify;
 
-/// How often to ask the other nodes.
+/// How often to ask the other nodes whether they have the data for a rebuild.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
-/// Several nodes may be damaged, for example after a power cut, and only one may stop at a time. So each has a turn of this length, by the clock.
+/// The length of the wall-clock time slot ("turn") in which a node may stop for a rebuild. Turns keep several damaged
+/// nodes from stopping at once, for example after a power cut.
 const TURN_MS: u64 = 4_000;
 const TURNS: u64 = 5;
-/// How long a node may ask in its turn.
+/// How long a node waits for the others to agree to its rebuild. It is shorter than `TURN_MS`, so that the node stops
+/// within its own time slot.
 const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
 
 /// Stops the node for a rebuild when its engine is damaged.
@@ -37,7 +39,7 @@ pub(crate) struct DamageWatch {
 }
 
 impl DamageWatch {
-    /// Runs until it is cancelled.
+    /// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its data.
     pub(crate) async fn run(self) {
         loop {
             self.damage_found.notified().await;
@@ -68,7 +70,7 @@ impl DamageWatch {
         run_on_storage(&self.resources, move |_| inspector.find()).await.ok().flatten()
     }
 
-    /// Asks the other nodes at once, and again in this node's turn.
+    /// Checks that the other nodes have this node's data, waits for this node's time slot, and checks again.
     async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
         rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT).await?;
         tokio::time::sleep(until_turn(
@@ -76,7 +78,7 @@ impl DamageWatch {
             self.resources.runtime.clock.wall_ms(),
         ))
         .await;
-        // Not after the turn, because several nodes could then stop at the same time.
+        // Give up before this node's time slot ends. Otherwise several nodes could stop at the same time.
         let agreed = rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT);
         let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
         agreed.unwrap_or_else(|_| {

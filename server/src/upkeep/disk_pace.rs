@@ -29,29 +29,34 @@ use tokio::time::Instant;
 use crate::status::StatusReader;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How many values the median is taken from.
+/// How many recent checks the median sync time covers.
 const VALUES: usize = 5;
-/// A disk is slow if its syncs take at least this long, and so many times as long as on other nodes.
+/// A disk can count as slow only if its syncs take at least this long.
 const SLOW: Duration = Duration::from_millis(25);
+/// A disk can count as slow only if its syncs take this many times the median of all compared nodes.
 const TIMES_SLOWER: u32 = 4;
-/// How many checks in a row must agree that a disk is slow, and that it has recovered: at first, and at most, which is five minutes.
+/// The number of consecutive slow checks after which a disk counts as slow.
 const SLOW_AFTER: u32 = 6;
+/// The number of consecutive normal checks after which a slow disk counts as recovered. It doubles with each relapse.
 const RECOVERED_AFTER: u32 = 8;
+/// The upper limit on the checks needed to recover after relapses: five minutes.
 const RECOVERED_AFTER_MAX: u32 = 600;
-/// A disk that is slow again after fewer checks has had a relapse.
+/// A disk that becomes slow again within this many checks of its recovery has had a relapse.
 const RELAPSE: u32 = 240;
-/// The most nodes to ask, and how long they may take.
+/// Maximum nodes that are asked for their sync times.
 const NODES_MAX: usize = 16;
+/// How long another node may take to report its sync time.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Measures the log's syncs, each with the writes before it.
+/// Measures how long the log's syncs take, including the writes that each one flushes.
 #[derive(Debug, Default)]
 pub(crate) struct Syncs(Mutex<SyncTimes>);
 
 #[derive(Debug, Default)]
 struct SyncTimes {
-    /// The total time and the number of the syncs since the last check.
+    /// The total duration of the syncs since the last check.
     took: Duration,
+    /// The number of syncs since the last check.
     count: u32,
     /// When the current sync began.
     begun: Option<Instant>,
@@ -69,7 +74,8 @@ impl Syncs {
         times.count += 1;
     }
 
-    /// Returns how long syncs have taken since the last check. `None` if there were none. A sync that does not end counts, too.
+    /// Returns the mean sync time since the last call, or the age of the running sync if that is greater. `None` if
+    /// there was no sync.
     fn take(&self) -> Option<Duration> {
         let mut times = self.lock();
         let mean = std::mem::take(&mut times.took).checked_div(std::mem::take(&mut times.count));
@@ -124,9 +130,9 @@ impl DiskPace {
 struct Judge {
     recent: VecDeque<Duration>,
     is_slow: bool,
-    /// How many checks in a row have had the opposite result.
+    /// How many consecutive checks have contradicted `is_slow`.
     against: u32,
-    /// How many of them it takes until a slow disk counts as recovered.
+    /// How many consecutive normal checks a slow disk needs to count as recovered.
     recovered_after: u32,
     /// For how many checks the disk has not been slow.
     normal_for: u32,
@@ -153,12 +159,13 @@ impl Judge {
         median(self.recent.iter().copied().collect())
     }
 
-    /// The limits for a slow disk: a time, and a multiple of the time on other nodes.
+    /// Returns the thresholds for a slow disk: a sync time, and a multiple of the nodes' median. Both are halved while
+    /// the disk is slow, to prevent flapping.
     fn bounds(&self) -> (Duration, u32) {
         if self.is_slow { (SLOW / 2, TIMES_SLOWER / 2) } else { (SLOW, TIMES_SLOWER) }
     }
 
-    /// Whether the times of other nodes are needed to decide.
+    /// Whether the sync time `own` is high enough that it must be compared with those of other nodes.
     fn is_relative(&self, own: Duration) -> bool {
         own >= self.bounds().0
     }
@@ -190,7 +197,7 @@ impl Judge {
     }
 }
 
-/// The median; of two, the greater one.
+/// Returns the median. For an even number of values, it is the greater of the middle two.
 fn median(mut all: Vec<Duration>) -> Duration {
     all.sort_unstable();
     all.get(all.len() / 2).copied().unwrap_or_default()
@@ -204,7 +211,7 @@ pub(crate) struct DiskWatch {
 }
 
 impl DiskWatch {
-    /// Runs until it is cancelled.
+    /// Periodically checks the sync times and marks the disk as slow or recovered, until it is cancelled.
     pub(crate) async fn run(self) {
         let mut judge = Judge::new();
         loop {

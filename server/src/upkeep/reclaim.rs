@@ -18,11 +18,12 @@ use crate::config::NodeConfig;
 use crate::dir::ASIDE;
 use crate::runtime::run_on_storage;
 
-/// How often to ask the engine, if there was nothing to do.
+/// The pause after a step that left the engine with no more space to free.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The same if there may soon be no space to merge files. The engine deletes merged files when it is asked.
+/// Replaces `INTERVAL` when the disk may soon be too full to merge files. Each step also lets the engine delete files
+/// that merges have replaced.
 const INTERVAL_TIGHT: Duration = Duration::from_millis(100);
-/// The shortest rest between two steps, so that others can use what a step locks.
+/// The shortest pause between two steps, so that other threads can take the locks that a step holds.
 const REST_MIN: Duration = Duration::from_millis(20);
 
 /// Makes the engine free disk space.
@@ -34,15 +35,17 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    /// Runs until it is cancelled.
+    /// Makes the engine free disk space step by step, until it is cancelled.
     pub(crate) async fn run(self) {
         let (mut is_failing, mut checked) = (false, None::<Instant>);
         loop {
             let is_short = self.resources.disk_space.is_short();
             let begun = Instant::now();
-            // Steps may follow each other within milliseconds.
+            // Look for old engines to delete at most once per `INTERVAL`, although steps may be only milliseconds
+            // apart.
             let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
-            // A rebuild needs space for the data from the other nodes, which have agreed that they have all of it.
+            // During a rebuild, delete old engines sooner, to make space for the incoming data. The other nodes have
+            // confirmed that they have all of it.
             let is_needed = match self.lifecycle.is_rebuilding() {
                 true => !self.resources.disk_space.is_ample(),
                 false => is_short,

@@ -24,16 +24,18 @@ use stator_replicas::Replica;
 const START_DELAY: Duration = Duration::from_secs(5);
 /// The pause between two partitions.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The size of a piece, in seconds of reading. Reads for comparisons by other leaders use the same rate limit.
+/// A partition is compared in pieces that take this many seconds to read at the rate limit. Reads for other leaders'
+/// comparisons share that limit.
 const SECONDS_PER_PIECE: u64 = 1;
 const PIECE_BYTES_MAX: u64 = 64 << 20;
 /// How long to wait when a node refuses a comparison.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// How long a piece may take. It can be large, because items with the same partition key are never split.
+/// The timeout for comparing one piece of a partition. A piece can be large, because items with the same partition key
+/// are never split.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(600);
-/// How often to remove old views and check for suspects, and after how many of these checks to send the results again
-/// to the other replicas.
+/// How often to drop unused engine views, and to check whether a suspect replica leads.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A comparison that found a difference is resent to the other replicas once per this many polls.
 const RESEND_EVERY: u32 = 10;
 /// How often to read the log's full segments.
 const LOG_EVERY: Duration = Duration::from_secs(60 * 60);
@@ -43,7 +45,7 @@ const LOG_STEP: u64 = 256 << 10;
 impl Verify {
     /// Verifies until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        // Data in memory has no disk that can fail, and a view of it is a copy.
+        // Skip verification for an in-memory database: it has no disk that can fail, and each view would copy its data.
         let has_disk = self.dir.is_some();
         let pace = self.pace.as_ref().filter(|_| has_disk);
         tokio::join!(
@@ -53,7 +55,8 @@ impl Verify {
         );
     }
 
-    /// Removes views that nobody has used, and makes suspects hand over their leaderships.
+    /// Periodically drops unused engine views, makes suspect replicas hand over their leaderships, and resends known
+    /// differences.
     async fn check_views_and_suspects(&self) {
         for round in 1u32.. {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -66,8 +69,8 @@ impl Verify {
                     let group = replica.spec.group;
                     replica.host.push(Event::HandOver { group, to: None });
                 }
-                // Any replica may send this: a restarted one has forgotten the result, and can be the suspect or the
-                // leader.
+                // Every replica resends the result, because any other replica, even the suspect or the leader, may have
+                // restarted and forgotten it.
                 if round.is_multiple_of(RESEND_EVERY) {
                     self.send_comparison(&replica).await;
                 }
@@ -167,7 +170,7 @@ impl Verify {
     /// Reads the full segments of the log once.
     ///
     /// # Errors
-    /// The log is damaged: where, and how. The node cannot continue.
+    /// The log is damaged, so the node must stop. The message names the file and offset.
     async fn verify_log(&self, pace: &Pace) -> Result<(), String> {
         let mut at = Position::default();
         loop {

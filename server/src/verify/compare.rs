@@ -20,8 +20,9 @@ use stator_replicas::Replica;
 
 /// The cluster format from which all nodes support entries that request checksums.
 const FORMAT_WITH_SUMS: u32 = 2;
-/// How long to look for the leader of a partition, and the pause between two attempts.
+/// How long to look for the leader of a partition.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two attempts to find the leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const ALL_HASHES: RangeInclusive<u64> = 0..=u64::MAX;
@@ -36,7 +37,8 @@ pub(super) struct ComparedReplicas {
 }
 
 impl Verify {
-    /// Compares the replicas of a partition that this node leads, by their items with these partition key hashes.
+    /// Compares the replicas of a partition that this node leads. Covers only items whose partition key hash is in
+    /// `hashes`.
     pub(super) async fn compare_replicas(
         &self,
         replica: &Replica,
@@ -115,7 +117,7 @@ impl Verify {
     /// Computes the checksum of the replica here, as it is now.
     ///
     /// # Errors
-    /// Why it cannot be computed.
+    /// The replica has stopped, lacks data, or its data was replaced while it was read.
     async fn checksum_now(
         &self,
         replica: &Replica,
@@ -239,7 +241,8 @@ impl Verify {
         let comparison = Comparison { index, differs: verdict.differs, suspects };
         self.service.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
         self.record_comparison(replica, comparison);
-        // Send it even if all are equal: another node may know of a difference that this one has forgotten.
+        // Send the result even if all replicas are equal: another node may still record a difference that this node has
+        // forgotten.
         self.send_comparison(replica).await;
     }
 
@@ -255,7 +258,7 @@ impl Verify {
         };
         let others = replica.spec.members.iter().map(|member| NodeId(member.node));
         let others = others.filter(|other| *other != self.resources.own);
-        // It is sent again later, so an error does not matter.
+        // Ignore errors: a result with a difference is resent periodically.
         join_all(others.map(|other| peers.tell_comparison(other, reported, SEND_TIMEOUT))).await;
     }
 

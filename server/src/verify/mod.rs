@@ -57,7 +57,7 @@ use crate::snapshots::pace::Pace;
 use crate::status::StatusReader;
 pub(crate) use stator_replicas::comparison::Comparison;
 
-/// How many replicas are read at once for callers that wait. Further callers queue.
+/// Maximum concurrent checksum computations for comparisons that users request. Further ones wait.
 const SUMS_MAX: usize = 2;
 /// The maximum number of concurrent comparisons that clients request from this node.
 const REQUESTS_MAX: usize = 16;

@@ -42,7 +42,8 @@ impl Verify {
     async fn view_at(&self, replica: &Replica, index: u64) -> Result<PartitionView, String> {
         let begun = Instant::now();
         loop {
-            // Read this first: the view is stored before the entry counts as applied.
+            // Read the applied index before looking for the view. The view is stored before the index advances, so this
+            // order cannot miss it.
             let is_past = replica.view.applied() >= index;
             match self.views.take(replica.spec.group, index) {
                 Some(Some(view)) => return Ok(view),
@@ -63,7 +64,8 @@ impl Verify {
     /// Computes the checksum of a view. If `slowly` is set, the rate limit of background verification applies.
     ///
     /// # Errors
-    /// Why it cannot be computed.
+    /// The replica lacks data, its data changed while it was read, or background verification is off although `slowly`
+    /// is set.
     pub(super) async fn compute_checksum(
         &self,
         replica: &Replica,
@@ -105,7 +107,8 @@ impl Verify {
                             .to_owned()
                     });
                 }
-                // This includes read errors of the disk, and data that the engine does not recognize.
+                // The data was not replaced meanwhile, so any error counts as damage, including disk read errors and
+                // unrecognized data.
                 Err(error) if replica.data.holds(data_version) => {
                     let group = replica.spec.group.0;
                     tracing::error!(group, %error, "a replica contains unreadable or unexpected data");

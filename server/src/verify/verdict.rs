@@ -1,4 +1,4 @@
-//! Finds the replicas that differ, from their checksums. Pure.
+//! Finds the replicas that differ, from their checksums. Does no IO.
 
 use stator_storage::partition::PartitionChecksum;
 
@@ -6,9 +6,9 @@ use stator_storage::partition::PartitionChecksum;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ChecksumResult {
     Sum(PartitionChecksum),
-    /// It contains data that was never written or cannot be read.
+    /// The replica contains corrupt or unreadable data.
     Damaged(String),
-    /// It could not be compared.
+    /// The replica could not be compared, for the given reason.
     Unknown(String),
 }
 
@@ -32,7 +32,8 @@ impl ChecksumResult {
 /// The result of comparing a partition's replicas. In the masks, bit 0 is the first replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// Whether any replica differs from another one, or from its own records.
+    /// Whether any replica is damaged, differs from another one, or does not match its own recorded item count and
+    /// size.
     pub(super) differs: bool,
     /// The replicas that are known to be wrong.
     pub(super) suspects: u64,
@@ -46,9 +47,8 @@ impl Verdict {
         !self.differs && replicas > 0 && self.intact.count_ones() as usize == replicas
     }
 
-    /// Returns the suspects, given those from before. An earlier suspect stays one until it equals the majority,
-    /// because it or the replicas that prove it wrong may be unavailable now. Fewer than half of the replicas are
-    /// suspects, because the others must continue without them.
+    /// Returns the new mask of suspects, given the mask `before` this comparison. A suspect is cleared when it equals
+    /// the majority. The mask always has fewer than half of the replicas, so that the others keep a quorum.
     pub(super) fn suspects_after(self, replicas: usize, before: u64) -> u64 {
         let are_few = |suspects: &u64| 2 * (suspects.count_ones() as usize) < replicas;
         let still = before & !self.intact;

@@ -64,7 +64,7 @@ async fn bind_two() -> (Vec<Sockets>, Vec<String>) {
     (sockets, addresses)
 }
 
-/// Starts a founder again with a program that knows formats up to this one.
+/// Restarts a founder as a version that supports formats up to `newest`.
 async fn restart(directory: &Path, addresses: &[String], place: usize, newest: u32) -> Node {
     let config = NodeConfig { newest_format: newest, ..founder(directory, addresses, place) };
     let serve = async || Node::serve(config.clone(), Sockets::bind(&config).await?).await;
@@ -102,13 +102,15 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
         formats.collect::<Vec<_>>()
     };
     assert_eq!(written(&nodes).await, [old, old]);
-    // The old program replaces the new one on the first node, whose record stays as the new one wrote it.
+    // Downgrade the first node and upgrade the second. The first node's catalog record is still the one that the newer
+    // version wrote.
     for (place, newest) in [(0, old), (1, new)] {
         nodes.remove(place).shutdown().await;
         nodes.insert(place, restart(directory.path(), &addresses, place, newest).await);
     }
     assert_eq!(written(&nodes).await, [old, old]);
-    // The older program may have started after the poll that raised the required format. No node writes the new format then.
+    // Simulate an older node that started just after the poll, by raising the required format directly. The written
+    // format must not rise.
     let newer = &nodes[1].inner;
     let cx = newer.service.background_context(PATIENCE);
     newer.service.write(&raise_format(old), &cx.to_catalog()).await.expect("raised");
@@ -137,7 +139,8 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
     }
 }
 
-/// A clock that shows no time is not sent with messages: so the second node is like one of version 0.1.0.
+/// The second node's wall clock reads 0, which means unknown. So its messages carry no clock, like those of version
+/// 0.1.0.
 #[cfg(feature = "faults")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_that_is_not_sent_is_read_again() {

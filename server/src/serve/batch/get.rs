@@ -27,9 +27,10 @@ use crate::serve::Service;
 use crate::serve::item::stored_size;
 use crate::serve::pages::bytes_of;
 
-/// How many items are read on the caller's task.
+/// Up to this many items are read directly on the caller's task. Larger reads use a blocking thread.
 const INLINE_MAX: usize = 8;
-/// A partition's share ends after this size. With one more item, it still fits into the smallest answer.
+/// Reading from one partition stops at this many encoded bytes. Even with one item over the limit, the result fits into
+/// the smallest answer that a client accepts.
 const SHARE_BYTES_MAX: usize = 2 << 20;
 
 impl Service {
@@ -41,10 +42,10 @@ impl Service {
     ) -> Result<BatchGetItemAnswer> {
         let mut answer = BatchGetItemAnswer::default();
         let (mut failure, mut done, mut bytes) = (None, 0, 0);
-        // The answer also contains the keys that were not read.
+        // Leave space in the answer for unprocessed keys, which can be as large as the request.
         let around = v1::BatchGetItemRequest::from(request.clone()).encoded_len();
         let bytes_max = cx.answer_bytes_max().saturating_sub(around).min(BATCH_BYTES_MAX);
-        // The items keep their memory until the answer is complete.
+        // Holds the memory reservations of the items until the answer is complete.
         let mut spaces = Vec::new();
         let mut waiting = request.request_items.clone();
         let mut backoff = Backoff::new(cx);
@@ -92,13 +93,15 @@ impl Service {
                 };
                 let size = bytes_of(&items);
                 let found = answer.responses.entry(name.clone()).or_default();
-                // The first share fits into every answer. So each answer contains some items, and the client gets all of them in the end.
+                // Always include the items of the first partition, which fit into any answer, so that a client that
+                // retries makes progress.
                 if bytes == 0 || bytes + size <= bytes_max {
                     bytes += size;
                     found.extend(items);
                     cx.include(&part_cx);
                 } else {
-                    // Only whole shares, because the items are not assigned to their keys here.
+                    // The items do not fit. Return all keys of this partition as unprocessed, because it is not known
+                    // here which item belongs to which key.
                     left.clone_from(&part.keys);
                 }
                 done += part.keys.len().saturating_sub(left.len());
@@ -196,7 +199,7 @@ impl Service {
     }
 }
 
-/// Adds keys to those of a table.
+/// Appends the keys of `wanted` to the entry of table `name` in `to`.
 fn add_keys(
     to: &mut BTreeMap<String, KeysAndAttributes>,
     name: String,
@@ -210,23 +213,23 @@ fn add_keys(
     }
 }
 
-/// The items of a share.
+/// The result of reading one partition's part of a batch.
 pub(super) struct ShareItems {
     pub(super) items: Vec<EncodedItem>,
     pub(super) left: Left,
-    /// Whether the node had no memory for more.
+    /// Whether items were left out because the node could not reserve memory for them.
     pub(super) is_short: bool,
     /// The capacity that the reads have consumed on this node.
     usage: Usage,
     space: AnswerSpace,
 }
 
-/// The keys of a share that were not read.
+/// The keys that were not read from one partition's part of a batch.
 #[derive(Debug, PartialEq)]
 pub(super) enum Left {
-    /// Those from this one on.
+    /// All keys from this position in the list onward.
     From(usize),
-    /// These keys, which another node has returned.
+    /// The keys that another node returned as unprocessed.
     Keys(Vec<Item>),
 }
 
@@ -240,7 +243,8 @@ impl Left {
 }
 
 impl ShareItems {
-    /// Reads one item after another, until the share is large enough or there is no memory.
+    /// Reads the items in the order of the request, until the size limit for one partition is reached or no memory can
+    /// be reserved.
     pub(super) fn read(
         prepared: &PreparedGets,
         space: AnswerSpace,

@@ -66,7 +66,7 @@ fn read_large(capacity: &Capacity, projection: Option<&str>) -> (ShareItems, usi
     read_all(capacity, projection, &EncodedItem::encode(&Item::from([("value".to_owned(), value)])))
 }
 
-/// The same with 100 copies of this item.
+/// Reads a batch of 100 keys that all return `item`. Returns the result and the number of items read.
 fn read_all(
     capacity: &Capacity,
     projection: Option<&str>,

@@ -24,16 +24,17 @@ use crate::serve::Service;
 use crate::serve::local::write_outcome;
 use stator_replicas::Replica;
 
-/// The result of a share.
+/// The result of writing one partition's part of a batch.
 #[derive(Default)]
 struct Written {
-    /// What was not written.
+    /// The writes to return to the client as unprocessed.
     left: Vec<WriteRequest>,
     /// The metrics of the item collections, if the client asked for them.
     collections: Vec<ItemCollectionMetrics>,
 }
 
-/// The size of a deletion in an entry: the key, whose bytes may be escaped, and an end mark for each part.
+/// The maximum size of an encoded key, which is counted for each delete. Escaping can double each byte, and each of the
+/// two key parts has a 2-byte terminator.
 pub(super) const KEY_BYTES_MAX: usize = 2 * (PARTITION_KEY_BYTES_MAX + SORT_KEY_BYTES_MAX) + 4;
 
 impl Service {
@@ -45,7 +46,8 @@ impl Service {
     ) -> Result<BatchWriteItemAnswer> {
         let mut answer = BatchWriteItemAnswer::default();
         let (mut failure, mut done) = (None, 0);
-        // If one share returns an error for the whole batch, other shares may have been applied.
+        // Tracks whether any write may have been applied. If so, an error that fails the whole batch must report an
+        // unknown outcome.
         let mut none_applied = true;
         let for_all = |none_applied: bool, error: Error| match none_applied {
             true => error,
@@ -130,8 +132,8 @@ impl Service {
         Ok(shares)
     }
 
-    /// Checks a table's part of a batch against its global indexes. The partitions check each item when they write it, but other items of the
-    /// batch may have been written by then.
+    /// Validates a batch's puts against the table's global indexes before anything is written. The partitions check
+    /// each item too, but by then the batch may be partly written.
     async fn check_indexes(
         &self,
         name: &str,
@@ -147,7 +149,8 @@ impl Service {
                 if index.check_write(&write.key, None, item).is_ok() {
                     continue;
                 }
-                // The item may have had these attributes before the index was created.
+                // An invalid index key may be accepted if the stored item already had it before the index was created.
+                // Read that item and check again.
                 let read = GetItem {
                     table_name: name.to_owned(),
                     key: write.key.to_attributes(table.schema()),
@@ -195,7 +198,7 @@ impl Service {
         self.router.route(cx, || ready(Ok(share.located(()))), call).await
     }
 
-    /// Writes a share on this node, in pieces that fit into an entry of the log.
+    /// Writes one partition's part of a batch on this node, in pieces that each fit into a log entry.
     async fn write_share_here(
         &self,
         replica: &Replica,
@@ -253,7 +256,7 @@ fn unprocessed_bytes(answer: &BatchWriteItemAnswer) -> usize {
     writes.map(write_bytes).sum()
 }
 
-/// Adds writes to those of a table.
+/// Appends `writes` to the entry of table `name` in `to`.
 fn add_writes(
     to: &mut BTreeMap<String, Vec<WriteRequest>>,
     name: String,
@@ -264,7 +267,7 @@ fn add_writes(
     }
 }
 
-/// Adds the metrics of collections. Of each collection, only the last ones are kept.
+/// Adds item collection metrics to the answer, replacing earlier metrics of the same collection.
 fn add_collections(to: &mut BatchWriteItemAnswer, name: &str, new: Vec<ItemCollectionMetrics>) {
     if new.is_empty() {
         return;

@@ -51,7 +51,7 @@ async fn log_damage_stops_the_node_with_file_and_offset() {
     assert_eq!(node.inner.verify.verify_log(&pace).await, Ok(()), "the log is not damaged");
     let log = directory.path().join("log");
     let files = std::fs::read_dir(log).expect("listed").map(|file| file.expect("a file").path());
-    // In the middle of an entry in the first full segment.
+    // Corrupt one byte in the middle of an entry in the first full segment.
     let damaged = files.min().expect("a segment");
     let file = std::fs::File::options().write(true).open(&damaged).expect("opened");
     file.write_all_at(b"?", 3 << 20).expect("written");
