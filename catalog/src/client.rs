@@ -43,7 +43,8 @@ impl<T: CatalogTransport> CatalogClient<T> {
         self.0.put(requests::put(item)).await.map(drop)
     }
 
-    /// Changes a table's record. Returns false if the record is not `from` any more, or belongs to another table of the same name.
+    /// Updates a table's record to `to`. Returns false if the stored record does not match `from`, or belongs to
+    /// another table of the same name.
     pub async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
         held(self.0.update(requests::change(from, to)).await)
     }
@@ -64,7 +65,7 @@ impl<T: CatalogTransport> CatalogClient<T> {
         u32::try_from(id).map_err(|_| Error::internal("the table ids are used up"))
     }
 
-    /// Lists the records of a kind in the order of their ids, from the one after `after` on.
+    /// Lists up to `limit` records of a kind, ordered by id. If `after` is given, starts after that id.
     pub async fn list(
         &self,
         kind: &str,

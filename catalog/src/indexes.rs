@@ -16,8 +16,10 @@ use crate::records::{
     number, projection, projection_to_values,
 };
 
-/// Names that [`Regions`] uses for an index and its table, in place of region names.
+/// The region name that stands for a global index in [`Regions`]. An index receives its entries as if its table were
+/// another region.
 pub const ENTRIES: &str = "index";
+/// The region name that stands for the indexed table when it sends entries to a global index.
 pub const ITEMS: &str = "table";
 
 /// An index in the record of its table.
@@ -33,7 +35,7 @@ pub struct IndexRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexOf {
     pub table_id: u32,
-    /// The same as [`IndexRecord::begun_ms`].
+    /// When the index was created or last rebuilt. A copy of [`IndexRecord::begun_ms`].
     pub begun_ms: u64,
 }
 
@@ -102,7 +104,8 @@ impl IndexRecord {
 }
 
 impl IndexOf {
-    /// The table in the form that the index's partitions use: as another region, which sends them the entries.
+    /// Builds the region settings for the index's partitions, which treat the indexed table as another region that
+    /// sends them entries.
     pub fn for_partitions(self) -> Option<Regions> {
         let table = OtherRegion { name: Region::new(ITEMS)?, epoch: self.begun_ms, is_new: false };
         Some(Regions { own: Region::new(ENTRIES)?, is_new: false, others: vec![table] })

@@ -21,7 +21,8 @@ pub struct Candidate {
     pub first_ranked: usize,
 }
 
-/// Counts the replicas that nodes have in these tables. Each node is given with its zone, and whether it answers.
+/// Builds a candidate for each `(id, zone, answers)` in `nodes`, with the number of replicas that the node has in
+/// `tables`.
 pub fn candidates(
     tables: &[TableRecord],
     nodes: impl Iterator<Item = (NodeId, String, bool)>,
@@ -67,7 +68,7 @@ fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
             chosen.push(index);
         }
     }
-    // Then fill up with other nodes. Those that answer come first here, too.
+    // If there are too few zones, add the remaining nodes, responsive ones first.
     for index in 0..candidates.len() {
         if chosen.len() < factor && !chosen.contains(&index) {
             chosen.push(index);
@@ -86,7 +87,7 @@ fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
         .collect()
 }
 
-/// Counts the replicas and the first replicas of each node.
+/// Returns two counts per node: all its replicas, and its first-ranked replicas (the likely leaders).
 pub fn loads<'a>(
     partitions: impl Iterator<Item = &'a PartitionRecord>,
 ) -> BTreeMap<NodeId, (usize, usize)> {

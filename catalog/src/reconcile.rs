@@ -18,9 +18,11 @@ use stator_model::schema::TableStatus;
 
 use crate::records::{PartitionRecord, TableRecord};
 
-/// The most replicas in one request to create or remove them. They share one flush of the node's engine.
+/// Maximum number of replicas in one create or remove request. The replicas of a request share one flush of the node's
+/// engine.
 pub const REPLICAS_AT_ONCE: usize = 256;
-/// The most tables in progress at once. One slow node must not delay the tables on other nodes.
+/// Maximum number of tables reconciled concurrently. Concurrency keeps one slow node from delaying the tables on other
+/// nodes.
 const TABLES_AT_ONCE: usize = 16;
 
 /// The records that the controller reads and writes.
@@ -43,7 +45,7 @@ pub trait Records {
     fn forget_dropped(&self, id: u32) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// The catalog and the nodes, as the controller reaches them.
+/// The controller's interface to the catalog and the nodes.
 #[allow(
     async_fn_in_trait,
     reason = "the callers know the concrete type, and with it whether its futures are `Send`"
@@ -68,7 +70,7 @@ pub trait Cluster {
     async fn configure(&self, at: NodeId, table: &TableRecord, groups: &[u64]) -> Vec<GroupId>;
 }
 
-/// A table that may need a step.
+/// A table for the controller to check: either an existing one, or a dropped one with its id and partitions.
 enum Work<'a> {
     Table(&'a TableRecord),
     Dropped(u32, &'a [PartitionRecord]),
@@ -77,7 +79,7 @@ enum Work<'a> {
 /// Does the next step for each table. Returns whether nothing is left to do. A step that fails does not stop the others.
 pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
     let (tables, dropped) = (cluster.records().tables().await?, cluster.records().dropped().await?);
-    // `delete` removes the replicas of a table that still has its record.
+    // Skip the `dropped` record of a table that is still `DELETING`: `delete` already removes that table's replicas.
     let is_deleting = |id: u32| {
         tables.iter().any(|table| table.id == id && table.status == TableStatus::Deleting)
     };
@@ -95,7 +97,7 @@ pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
     Ok(done)
 }
 
-/// Does the next step for one table. Returns whether it was the last one.
+/// Does the next step for one table. Returns true if the table needs no further step.
 async fn step(cluster: &impl Cluster, work: &Work<'_>) -> bool {
     let (id, stepped) = match work {
         Work::Table(table) => (table.id, next(cluster, table).await),

@@ -52,13 +52,13 @@ pub struct PartitionRecord {
     /// Increases with each change of the range (R19).
     pub generation: u64,
     pub first_hash: u64,
-    /// Inclusive.
+    /// The end of the partition's hash range, inclusive.
     pub last_hash: u64,
-    /// Ordered by rank.
+    /// The partition's replicas, ordered by election priority (rank).
     pub members: Vec<Member>,
 }
 
-/// A table.
+/// The catalog's record of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableRecord {
     pub name: String,
@@ -68,13 +68,14 @@ pub struct TableRecord {
     pub created_ms: u64,
     pub deletion_protection: bool,
     pub settings: SettingsRecord,
-    /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Versions that do not support them keep them.
+    /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Program versions that do not support
+    /// these settings preserve them.
     pub options: Option<String>,
-    /// Ordered by range, without gaps.
+    /// The table's partitions, ordered by hash range. The ranges have no gaps.
     pub partitions: Vec<PartitionRecord>,
 }
 
-/// A node.
+/// The catalog's record of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord {
     pub id: NodeId,
@@ -101,7 +102,7 @@ impl TableRecord {
             hash_start: partition.first_hash,
             hash_end: partition.last_hash,
             key_schema: self.key_schema.clone(),
-            // The default is the own region: its name is not stored with each item.
+            // The default `Region` stands for the local region, which avoids storing its name with each item.
             region: Region::default(),
             members: members.collect(),
             replica: own.replica.0,
@@ -254,7 +255,7 @@ fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
 
 fn partitions_from(fields: &Fields<'_>) -> Result<Vec<PartitionRecord>> {
     let partitions = fields.list("partitions")?;
-    // Every request needs a partition.
+    // Reject a table without partitions: no request for it could be routed.
     if partitions.is_empty() {
         return Err(malformed("partitions"));
     }

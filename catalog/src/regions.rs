@@ -25,19 +25,20 @@ pub struct RegionsRecord {
     pub identity: u64,
     /// The name of this cluster's region.
     pub own: String,
-    /// The entries by region, including this one.
+    /// The table's state in each region, by region name. Includes the local region.
     pub replicas: BTreeMap<String, ReplicaRecord>,
-    /// Whether a client deleted the table in this region. Otherwise, another region may have removed this one from the list.
+    /// Whether a client deleted the table in this region, as opposed to another region removing this one from the list.
     pub is_deleted: bool,
 }
 
-/// The entry of a region.
+/// A table's state in one region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaRecord {
     /// Increases with each change.
     pub version: u64,
     pub status: ReplicaStatus,
-    /// When the region was added, or 0 for the first region. If this increases, all items are sent again.
+    /// When the region was added, or 0 for the first region. Raising this value makes the region exchange all items
+    /// with the other regions again.
     pub since_ms: u64,
     /// Whether the table was removed from the region.
     pub is_gone: bool,
@@ -53,7 +54,7 @@ pub struct RegionRecord {
 }
 
 impl ReplicaRecord {
-    /// The entry with the higher rank wins.
+    /// The sort key for merging region lists: of two entries for the same region, the one with the greater key wins.
     const fn rank(&self) -> (u64, u8, u64) {
         let status = match self.status {
             _ if self.is_gone => 3,
@@ -126,7 +127,7 @@ impl RegionsRecord {
         Self { replicas, ..self.clone() }
     }
 
-    /// Returns the list with another region. The table may have been there before.
+    /// Returns the list with `region` added as `CREATING`. Replaces any earlier entry for that region.
     pub fn with_new(&self, region: &str, now_ms: u64) -> Self {
         let mut replicas = self.replicas.clone();
         let version = replicas.get(region).map_or(0, |before| before.version);

@@ -25,8 +25,8 @@ pub fn put(item: &Item) -> PutItem {
     PutItem { table_name: name(), item: EncodedItem::encode(item), ..PutItem::default() }
 }
 
-/// Changes the status, protection, settings and options of a table's record. The condition fails if one of them is not as in `from` any more, or if
-/// the name belongs to another table. Options are checked and written only if they change.
+/// Builds the update of a table's status, protection, settings and options. It fails if the stored values differ from
+/// `from`, or if the name belongs to another table. Options are checked and written only if they change.
 pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     let mut names = vec![
         ("#status", "status"),
@@ -83,8 +83,8 @@ pub fn delete(key: Item) -> DeleteItem {
     DeleteItem { table_name: name(), key, ..DeleteItem::default() }
 }
 
-/// Raises the format version that a program must support to start. The condition fails if another node has raised it. Nodes do not write the new
-/// format yet.
+/// First step of a format upgrade: programs must support format `from + 1` to start, but nodes still write `from`. The
+/// condition fails if another node has already done this step.
 pub fn raise_format(from: u32) -> UpdateItem {
     change_format(
         from,
@@ -93,7 +93,8 @@ pub fn raise_format(from: u32) -> UpdateItem {
     )
 }
 
-/// Makes the nodes write the next format, which all running programs support.
+/// Second step of a format upgrade: makes the nodes write format `from + 1`. All running programs must support that
+/// format.
 pub fn write_format(from: u32) -> UpdateItem {
     change_format(
         from,

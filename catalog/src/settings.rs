@@ -40,7 +40,7 @@ pub struct SettingsRecord {
     pub index_of: Option<IndexOf>,
 }
 
-/// A stream.
+/// The record of a table's change stream, enabled or disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamRecord {
     /// When the stream was enabled. This also identifies it.
@@ -58,7 +58,7 @@ impl SettingsRecord {
         self.taken_up < self.version
     }
 
-    /// Whether the table's status is `UPDATING`: partitions still have to apply more than a change of expiry.
+    /// Whether the table's status is `UPDATING`: a settings change is pending, and it is not just a change of expiry.
     pub const fn is_updating(&self) -> bool {
         let is_expiry = self.expiry_version == self.version && self.taken_up + 1 == self.version;
         self.is_pending() && !is_expiry
@@ -80,7 +80,8 @@ impl SettingsRecord {
             stream.ended_ms.is_none_or(|ended| now_ms < ended.saturating_add(kept_ms))
         };
         let mut streams: Vec<_> = self.streams.iter().filter(is_kept).copied().collect();
-        // Stream labels are unique, even if the clock is set back.
+        // The start time is the stream's label. Keep it later than the previous stream's, so that labels stay unique if
+        // the clock is set back.
         let last = self.streams.last().map_or(0, |last| last.begun_ms + 1);
         let (version, begun_ms) = (self.version + 1, now_ms.max(last));
         streams.push(StreamRecord { begun_ms, view, ended_ms: None, version });
@@ -103,12 +104,12 @@ impl SettingsRecord {
         Self { version, expires_by, expiry_version: version, hides_expired, ..self.clone() }
     }
 
-    /// Returns the settings with other regions.
+    /// Returns the next version of the settings, with the region list replaced.
     pub fn with_regions(&self, regions: RegionsRecord) -> Self {
         Self { version: self.version + 1, regions: Some(regions), ..self.clone() }
     }
 
-    /// Returns the settings with other global indexes. The partitions must apply them, too.
+    /// Returns the next version of the settings, with the global indexes replaced.
     pub fn with_indexes(&self, indexes: Vec<IndexRecord>) -> Self {
         Self { version: self.version + 1, indexes, ..self.clone() }
     }

@@ -73,8 +73,8 @@ pub(crate) fn admit(
 
 /// Checks that the entries are consecutive and do not contradict committed entries.
 fn check_append(message: &Message, raft: &Raft<Store>) -> CheckResult {
-    // raft-rs reports term 0 for every index beyond its log, so entries after an entry of term 0 would seem to follow
-    // it.
+    // Reject `log_term` 0. raft-rs reports term 0 for every index beyond its log, so such an append would match there
+    // and leave a gap.
     if message.log_term == 0 {
         return Err("the entry before its first one has no term");
     }
@@ -129,7 +129,8 @@ fn check_append_response(message: &mut Message, raft: &Raft<Store>) -> CheckResu
         return Err("it requests a snapshot, and is not a rejection");
     }
     if is_for_current_term {
-        // A follower with a full log can have more entries of an old term than this log has. They can never be committed.
+        // Cap the requested snapshot index at the end of the leader's log. A follower with a full log may have further
+        // entries from an old term, but they can never be committed.
         message.request_snapshot = message.request_snapshot.min(last);
     }
     if is_for_current_term && !message.reject && message.index > last {
@@ -138,8 +139,8 @@ fn check_append_response(message: &mut Message, raft: &Raft<Store>) -> CheckResu
     Ok(())
 }
 
-/// raft-rs asserts that all entries are synced when a vote arrives. Vote requests leave only after that, so an earlier
-/// answer is invalid.
+/// Rejects a vote that arrives while the candidate has unsynced entries, which would make raft-rs panic. Vote requests
+/// are sent only after the sync, so such a vote is invalid.
 fn check_vote_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
     let log = &raft.raft_log;
     let is_for_current_term = message.term == raft.term && raft.state == StateRole::Candidate;
@@ -169,7 +170,8 @@ fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> Ch
     if metadata.index > NUMBER_MAX || metadata.term > message.term {
         return Err("a number in its snapshot is out of bounds");
     }
-    // After a request, raft-rs replaces the log with any snapshot, even with a late one from an earlier transfer.
+    // Reject a stale snapshot that ends inside this log. Once raft-rs has requested a snapshot, it replaces the log
+    // with any that arrives, even one from an earlier transfer.
     let log = &raft.raft_log;
     if raft.pending_request_snapshot != raft::INVALID_INDEX
         && metadata.index < log.last_index()

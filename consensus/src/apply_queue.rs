@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-/// The indexes above, and the jobs between `applied` and `queued`.
+/// Tracks how far a replica's entries are committed, queued, applied and flushed, and which apply jobs are in flight.
 #[derive(Debug)]
 pub(crate) struct ApplyQueue {
     committed: u64,
@@ -19,14 +19,14 @@ pub(crate) struct ApplyQueue {
     /// Last index and size in bytes of each job.
     jobs: VecDeque<(u64, usize)>,
     bytes: usize,
-    /// Bytes of committed entries that are not queued yet. Entries that a restart left to apply are not counted.
+    /// Bytes of committed entries that are not queued yet. Excludes entries committed before the last restart.
     unqueued: usize,
     /// Whether the snapshot that the log starts from is lost. Nothing can be applied until another one arrives.
     lacks_snapshot: bool,
 }
 
 impl ApplyQueue {
-    /// For a replica whose engine has applied entries up to `applied`, and whose log is committed up to `committed`.
+    /// Creates the queue of a replica whose entries are applied up to `applied` and committed up to `committed`.
     pub(crate) const fn new(applied: u64, committed: u64) -> Self {
         Self {
             committed,
@@ -40,12 +40,14 @@ impl ApplyQueue {
         }
     }
 
-    /// For a replica whose log starts after `mark`, and whose engine contains less than that.
+    /// Creates the queue of a replica that needs a snapshot: its log starts after index `mark`, but its engine has not
+    /// reached that index.
     pub(crate) fn without_snapshot(applied: u64, mark: u64, committed: u64) -> Self {
         Self { queued: mark, lacks_snapshot: true, ..Self::new(applied, committed) }
     }
 
-    /// The snapshot that the log starts from is lost, installed or not. The applier has dropped its jobs.
+    /// Records that the snapshot that the log starts from is lost. Forgets the queued jobs, which the applier has
+    /// already dropped.
     pub(crate) fn lose_snapshot(&mut self) {
         self.lacks_snapshot = true;
         self.jobs.clear();
@@ -86,7 +88,7 @@ impl ApplyQueue {
         if self.lacks_snapshot { 0 } else { self.bytes + self.unqueued }
     }
 
-    /// Entries up to `index` are committed. `bytes` is the size of those that were not committed before.
+    /// Advances the commit index to `index`. `bytes` is the size of the newly committed entries.
     pub(crate) fn commit(&mut self, index: u64, bytes: usize) {
         if index > self.committed {
             self.committed = index;
@@ -104,7 +106,7 @@ impl ApplyQueue {
         self.queued < self.committed && self.bytes <= bytes_max && !self.lacks_snapshot
     }
 
-    /// Entries up to `last` were queued.
+    /// Records a job sent to the applier, with its last index and its size.
     pub(crate) fn enqueue(&mut self, last: u64, bytes: usize) {
         self.queued = last;
         self.bytes += bytes;
@@ -112,7 +114,7 @@ impl ApplyQueue {
         self.jobs.push_back((last, bytes));
     }
 
-    /// Entries up to `index` are applied. Returns whether this is new.
+    /// Records that entries up to `index` are applied. Returns whether the applied index advanced.
     pub(crate) fn apply(&mut self, index: u64) -> bool {
         // An index beyond the queue is a late report for an earlier instance of this replica.
         if index <= self.applied || index > self.queued {
@@ -132,7 +134,8 @@ impl ApplyQueue {
         self.durable = self.durable.max(index.min(self.applied));
     }
 
-    /// A snapshot that ends at `index` replaces everything. Jobs that are still queued contain only older entries.
+    /// Resets the queue to a snapshot that ends at `index`. Forgets the queued jobs, because the snapshot covers their
+    /// entries.
     pub(crate) fn reset(&mut self, index: u64) {
         self.committed = index;
         self.queued = index;

@@ -11,18 +11,18 @@ const SLEW_MAX_PERCENT: u32 = 10;
 /// Settings of a host. Lease and election lengths must be the same in the whole cluster (R2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The length of a tick.
+    /// The interval between ticks, Raft's unit of time.
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Groups per tick that send followers a message as soon as entries are committed. In other groups, followers learn
-    /// of a commit from the next entry or heartbeat.
+    /// Maximum number of groups per tick that notify their followers of a commit at once. Followers of the remaining
+    /// groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
     /// Ticks without a message from the leader after which the first-ranked replica campaigns. Each further rank waits
     /// two ticks more.
     pub election_ticks: usize,
-    /// How much shorter the recorded lease length is than a follower's promise. The leases that leaders use are shorter
-    /// still: see [`Config::usable_lease`].
+    /// Safety margin for clock drift: a lease is at least this much shorter than the time for which followers refuse to
+    /// vote. See also [`Config::usable_lease`].
     pub drift_margin: Duration,
     /// Whether leaders serve strong reads under a lease. Otherwise, each strong read asks a quorum.
     pub leases: bool,
@@ -30,37 +30,40 @@ pub struct Config {
     pub read_retry_ticks: u64,
     /// Ticks without work after which a group goes to sleep; 0 disables sleep.
     pub sleep_ticks: u64,
-    /// Bytes after which a turn starts another entry.
+    /// Target size of a Raft entry in bytes. Requests that do not fit go into the next entry.
     pub entry_bytes_max: usize,
     /// Maximum bytes per group of entries that are proposed and not yet applied, and of their outcomes.
     pub in_flight_bytes_max: usize,
-    /// Maximum bytes over all groups of a host of waiting requests, and of entries and outcomes as above.
+    /// Maximum bytes, over all groups of a host, of waiting requests, of proposed but unapplied entries, and of their
+    /// outcomes.
     pub host_in_flight_bytes_max: usize,
-    /// Maximum number of requests in a group that wait for evaluation. Readers that wait for a quorum have the same
-    /// limit of their own.
+    /// Maximum number of requests in a group that wait for evaluation. Applies separately to reads that wait for a
+    /// quorum.
     pub waiting_max: usize,
     /// Maximum bytes of waiting requests in a group.
     pub waiting_bytes_max: usize,
     /// Maximum bytes of entries in one message.
     pub message_bytes_max: u64,
-    /// Bytes of entries after which the groups of a host stop reading from the log for followers in a turn.
+    /// Maximum bytes that a host reads from the on-disk log for lagging followers in one turn. The last read may exceed
+    /// the limit.
     pub read_back_bytes_max: u64,
     /// Maximum number of messages with entries in flight to one follower.
     pub messages_in_flight_max: usize,
     /// Maximum bytes of committed entries in one apply job.
     pub apply_bytes_max: u64,
-    /// Bytes of unapplied entries in a group's apply queue after which it queues no more.
+    /// A group queues no more entries for the applier while its apply queue holds more than this many bytes.
     pub apply_backlog_bytes_max: usize,
     /// Maximum bytes of committed, unapplied entries over all followers of a host. Above it, they refuse new entries.
     pub host_apply_backlog_bytes_max: usize,
     /// Bytes of entries that a group caches in memory, for followers that lag a little.
     pub cache_bytes_max: usize,
-    /// The same limit over all groups of a host. Beyond it, a group caches only entries that it needs itself.
+    /// Maximum bytes of cached entries over all groups of a host. Above it, groups keep only entries that are not yet
+    /// synced or not yet queued for the applier.
     pub host_cache_bytes_max: usize,
-    /// Entries after which a replica truncates its log again.
+    /// A replica truncates its log once at least this many entries can be removed.
     pub truncate_entries: u64,
-    /// Bytes of messages after which a turn accepts no more entries from leaders on other nodes. The log can free space
-    /// only after a complete turn, so one turn must not fill it.
+    /// After receiving this many message bytes in a turn, the host refuses further entries from other nodes. The log
+    /// frees space only between turns, so one turn must not fill it.
     pub turn_message_bytes_max: usize,
     /// Ticks without progress after which an outgoing snapshot is cancelled.
     pub snapshot_ticks: u64,
@@ -105,7 +108,7 @@ impl Config {
     /// Checks that the settings are valid together.
     ///
     /// # Errors
-    /// One line that names the setting, its value and what is allowed.
+    /// A setting is invalid. The message names the setting, its value and the allowed range.
     pub fn validate(&self) -> Result<(), String> {
         if self.tick.is_zero() {
             return Err("tick = 0 is not allowed: it must be at least 1 ms".into());
@@ -159,10 +162,10 @@ impl Config {
         Ok(())
     }
 
-    /// Limits the entries in flight, so that they fit into a log of `log_bytes` bytes. `in_flight_bytes_min` is what a small log must allow.
+    /// Lowers the limits on entries in flight to fit a log of `log_bytes` bytes, but not below `in_flight_bytes_min`.
     ///
-    /// Entries that are proposed and not committed cannot be truncated. If those of a few leaders could fill the logs of all replicas,
-    /// no log would accept the entries that the other leaders need for a commit.
+    /// Uncommitted entries cannot be truncated. Without these limits, a few leaders could fill every node's log with
+    /// them, and no group could commit.
     #[must_use]
     pub fn within_log(self, log_bytes: u64, in_flight_bytes_min: usize) -> Self {
         let of_log = |part| usize::try_from(log_bytes / part).unwrap_or(usize::MAX);
@@ -176,7 +179,7 @@ impl Config {
         }
     }
 
-    /// How long a follower keeps its promise after it has heard from the leader (R2).
+    /// How long a follower refuses to vote or campaign after it has heard from the leader (R2).
     #[must_use]
     pub fn election_timeout(&self) -> Duration {
         self.tick * u32::try_from(self.election_ticks).unwrap_or(u32::MAX)
@@ -188,7 +191,8 @@ impl Config {
         self.promise_length().saturating_sub(self.drift_margin)
     }
 
-    /// How long a leader can rely on a follower's promise. raft-rs counts from a tick boundary, hence one tick less.
+    /// How long a leader can rely on a follower not to vote. This is one tick less than the election timeout, because
+    /// raft-rs counts from a tick boundary.
     fn promise_length(&self) -> Duration {
         self.election_timeout().saturating_sub(self.tick)
     }

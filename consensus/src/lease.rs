@@ -126,29 +126,28 @@ impl ReplicaView {
         self.applied.store(index, SeqCst);
     }
 
-    /// Call this before the data is replaced or restored. Reads in progress have to start again. New reads and
-    /// evaluations have to wait for [`ReplicaView::data_restored`], and until `readable_from` is applied. For a
-    /// snapshot, that is the sender's applied index when it read the last chunk (R18). For a reopened engine, it is the
-    /// index that was applied before.
+    /// Blocks reads and evaluations until [`ReplicaView::data_restored`] is called and entry `readable_from` is
+    /// applied. Call this before replacing the data; reads in progress must restart. Pass the sender's applied index at
+    /// the last chunk for a snapshot (R18), or the previous applied index for a reopened engine.
     pub fn replace_data(&self, readable_from: u64) {
         self.broken.store(true, SeqCst);
         self.readable_from.fetch_max(readable_from, SeqCst);
         self.generation.fetch_add(1, SeqCst);
     }
 
-    /// The data is complete again.
+    /// Marks the replica's data as complete again after `replace_data`.
     pub fn data_restored(&self) {
         self.broken.store(false, SeqCst);
     }
 
-    /// A snapshot that ends at `index` will replace the data. The replica cannot be read before that.
+    /// Blocks reads until the snapshot that ends at `index` is installed.
     pub(crate) fn expect_snapshot(&self, index: u64) {
         self.readable_from.fetch_max(index, SeqCst);
         self.generation.fetch_add(1, SeqCst);
     }
 }
 
-/// The host's part of a replica's lease.
+/// The lease state that the host updates and publishes to readers through `ReplicaView`.
 #[derive(Debug)]
 pub(crate) struct Lease {
     view: Arc<ReplicaView>,
@@ -168,7 +167,7 @@ impl Lease {
         &self.view
     }
 
-    /// The replica starts to lead `term`, without a lease.
+    /// Resets the lease when the replica becomes leader of `term`.
     pub(crate) fn begin_term(&mut self, term: u64) {
         self.end();
         self.term = term;
@@ -176,14 +175,15 @@ impl Lease {
         self.view.term.store(term, SeqCst);
     }
 
-    /// A quorum has confirmed the leadership of `term`, requested at `requested_ns`, and the read index is applied.
+    /// Extends the lease, counting from `requested_ns`. Call this once a quorum has confirmed the leadership of `term`
+    /// and the read index is applied.
     pub(crate) fn grant(&mut self, term: u64, requested_ns: u64) {
         if self.enabled && !self.is_forbidden && term == self.term {
             self.extend(requested_ns.saturating_add(self.length_ns));
         }
     }
 
-    /// The replica is the only voter, so nobody else can lead and the lease does not expire.
+    /// Grants a lease that never expires. This is safe for a group's only voter, because no other replica can lead.
     pub(crate) fn grant_forever(&mut self, term: u64) {
         if !self.is_forbidden && term == self.term {
             self.extend(u64::MAX);

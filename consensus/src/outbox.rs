@@ -1,21 +1,22 @@
 //! Output of a replica that must wait until the log has synced (R6).
 //!
-//! Readies are numbered, and their output leaves strictly in that order. A ready that writes nothing also waits for the
-//! earlier ones, because it can acknowledge entries that they are still writing. raft-rs is notified that a ready is
-//! persisted before the output of the ready leaves.
+//! Each raft-rs `Ready` is numbered, and their output is released strictly in that order. A `Ready` that writes nothing
+//! still waits for earlier ones, because it may acknowledge entries that they are writing. raft-rs is notified of the
+//! sync before the output is released.
 
 use std::collections::VecDeque;
 
-/// A ready that waits for the log. `O` is its output.
+/// A raft-rs `Ready` whose output `O` is held back until the log has synced.
 #[derive(Debug)]
 pub(crate) struct PendingReady<O> {
-    /// Its number in raft-rs.
+    /// The sequence number that raft-rs gave the `Ready`.
     pub(crate) number: u64,
-    /// The turn whose log write covers it.
+    /// The turn whose log write must be synced before the output is released.
     pub(crate) turn: u64,
-    /// The last entry that it wrote, if any.
+    /// The index of the last entry that the `Ready` wrote, if any.
     pub(crate) last_index: Option<u64>,
-    /// Whether it changed the term or the vote. Until that is on disk, nothing may be sent in the new term.
+    /// Whether the `Ready` changed the term or the vote. Nothing may be sent in the new term until the change is
+    /// synced.
     pub(crate) changes_vote: bool,
     pub(crate) output: O,
 }
@@ -30,7 +31,8 @@ impl<O> Outbox<O> {
         Self { pending: VecDeque::new() }
     }
 
-    /// The turn that a ready without writes has to wait for: that of the newest pending ready.
+    /// The turn that the newest pending `Ready` waits for. A later `Ready` that writes nothing must wait for the same
+    /// turn.
     pub(crate) fn last_turn(&self) -> Option<u64> {
         self.pending.back().map(|ready| ready.turn)
     }
@@ -49,9 +51,9 @@ impl<O> Outbox<O> {
         self.pending.push_back(ready);
     }
 
-    /// `turn` overwrites the entries from `from_index` on. Earlier readies that wrote entries there wait for that turn,
-    /// too, because a partial overwrite may have removed their entries from disk. Otherwise, if a leader sent the old
-    /// entries again, they would count as synced.
+    /// Records that `turn` overwrites the log from `from_index` on, and makes each pending `Ready` with entries there
+    /// wait for `turn`. Otherwise those entries could count as synced after a partial overwrite has removed them from
+    /// disk.
     pub(crate) fn overwrite(&mut self, from_index: u64, turn: u64) {
         let wrote =
             |ready: &PendingReady<O>| ready.last_index.is_some_and(|last| last >= from_index);
@@ -60,7 +62,7 @@ impl<O> Outbox<O> {
         }
     }
 
-    /// Returns the next ready that is synced, now that the log has synced `turn`.
+    /// Removes and returns the oldest pending `Ready`, if the sync of `turn` covers it.
     pub(crate) fn release(&mut self, turn: u64) -> Option<PendingReady<O>> {
         if self.pending.front()?.turn <= turn { self.pending.pop_front() } else { None }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-/// The clients of one entry, and its size for the limit of bytes in flight.
+/// A proposed entry: the clients that wait for it, and the bytes that it counts against the in-flight limit.
 #[derive(Debug)]
 struct PendingEntry<W> {
     index: u64,
@@ -10,7 +10,7 @@ struct PendingEntry<W> {
     waiters: Vec<W>,
 }
 
-/// Ordered by index, because a leader's log only grows.
+/// A leader's proposed, unapplied entries and their waiting clients, ordered by index.
 #[derive(Debug)]
 pub(crate) struct Pending<W> {
     entries: VecDeque<PendingEntry<W>>,

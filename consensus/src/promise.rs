@@ -5,7 +5,7 @@
 //! the replica does not campaign. It also drops vote requests of any term, except for those that follow a leadership
 //! transfer. The only voter of a group makes no promise.
 
-/// A replica's promise, in nanoseconds of the monotonic clock.
+/// The period during which a replica neither votes nor campaigns, in nanoseconds of the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
     length_ns: u64,
@@ -13,17 +13,18 @@ pub(crate) struct Promise {
 }
 
 impl Promise {
-    /// For a replica that starts at `now_ns`. It may have made a promise just before it stopped.
+    /// Creates a promise that runs from `now_ns`, for a restarted replica: it may have promised not to vote just before
+    /// it stopped.
     pub(crate) const fn new(now_ns: u64, length_ns: u64) -> Self {
         Self { length_ns, until_ns: now_ns.saturating_add(length_ns) }
     }
 
-    /// For a replica that cannot have made a promise: it was just created, or is the only voter.
+    /// Creates an expired promise, for a replica that was just created or is its group's only voter.
     pub(crate) const fn none(length_ns: u64) -> Self {
         Self { length_ns, until_ns: 0 }
     }
 
-    /// A message of a leader was accepted.
+    /// Extends the promise not to vote. Called for each accepted message from a leader.
     pub(crate) fn renew(&mut self, now_ns: u64) {
         self.until_ns = self.until_ns.max(now_ns.saturating_add(self.length_ns));
     }

@@ -34,7 +34,7 @@ pub(crate) struct LimitedLogReader {
 }
 
 impl LimitedLogReader {
-    /// Reads nothing for followers until the first turn begins.
+    /// Creates a reader that allows no reads for followers until `begin_turn` is called.
     pub(crate) fn new(log: Arc<dyn LogReader>) -> Arc<Self> {
         Arc::new(Self { log, turn: AtomicU64::new(0), bytes_left: AtomicU64::new(0) })
     }
@@ -45,7 +45,8 @@ impl LimitedLogReader {
         self.bytes_left.store(bytes_max, Ordering::Relaxed);
     }
 
-    /// Returns the current turn, if a group that last read in turn `last` may read for a follower now.
+    /// Returns the current turn if a group may read the log for a follower. Returns `None` if the group's `last` read
+    /// was in this turn, or the turn's byte budget is used up.
     pub(crate) fn turn_for_follower(&self, last: u64) -> Option<u64> {
         let turn = self.turn.load(Ordering::Relaxed);
         (turn != last && self.bytes_left.load(Ordering::Relaxed) > 0).then_some(turn)

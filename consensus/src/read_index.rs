@@ -43,7 +43,7 @@ pub(crate) struct ReadIndexQueue<W> {
 }
 
 impl<W> ReadIndexQueue<W> {
-    /// `bytes_of` returns the bytes held by a reader.
+    /// Creates an empty queue. `bytes_of` returns the memory that a waiting reader holds.
     pub(crate) const fn new(retry_ticks: u64, bytes_of: fn(&W) -> usize) -> Self {
         Self {
             counter: 0,
@@ -63,7 +63,7 @@ impl<W> ReadIndexQueue<W> {
         self.next.push(reader);
     }
 
-    /// Adds a reader that needs no confirmation, only that `index` is applied.
+    /// Adds a reader that needs no quorum confirmation and only waits until `index` is applied.
     pub(crate) fn admit(&mut self, index: u64, reader: W) {
         self.add_size(&reader);
         self.confirmed.entry(index).or_default().push(reader);
@@ -120,8 +120,8 @@ impl<W> ReadIndexQueue<W> {
         Some(request)
     }
 
-    /// A quorum has confirmed a request. If it is the one in flight, its readers can go on once `index` is applied.
-    /// `on_confirmed` is called for each reader, and returns the index that it needs in addition.
+    /// Marks the readers of the request in flight as confirmed, if `context` matches that request. Each then waits
+    /// until both `index` and the index that `on_confirmed` returns for it are applied.
     pub(crate) fn confirm(
         &mut self,
         context: &[u8],
@@ -139,7 +139,7 @@ impl<W> ReadIndexQueue<W> {
         }
     }
 
-    /// Removes and returns the readers that can go on now that `applied` is applied.
+    /// Removes and returns the confirmed readers that wait for an index up to `applied`.
     pub(crate) fn ready(&mut self, applied: u64) -> Vec<W> {
         if self.confirmed.first_key_value().is_none_or(|(index, _)| *index > applied) {
             return Vec::new();

@@ -63,16 +63,16 @@ impl SleepMessage {
     }
 }
 
-/// A node with replicas of the groups here.
+/// Another node that shares at least one group with this host.
 #[derive(Clone, Copy, Debug)]
 struct Peer {
-    /// How many groups here have a replica there.
+    /// The number of this host's groups that have a replica on the peer.
     groups: usize,
-    /// The tick of its last message or ping; `None` once its silence has been reported.
+    /// The tick of the peer's last message or ping; `None` once the peer has been reported as silent.
     last_contact: Option<u64>,
 }
 
-/// The nodes that have replicas of the groups here.
+/// The other nodes that share groups with this host.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     peers: BTreeMap<NodeId, Peer>,

@@ -3,8 +3,8 @@
 //! restart.
 //!
 //! # Invariants
-//! - Entries that are not synced, or not queued for the applier, are in memory. So only entries that are on disk are
-//!   read back, and the applier reads back only entries that a restart left to apply.
+//! - Entries stay in memory until they are synced and queued for the applier. So only synced entries are read from
+//!   disk, and the applier needs such reads only after a restart.
 //! - An entry that is read back must have the index and term recorded here. Otherwise it is refused.
 
 use std::cell::Cell;
@@ -18,7 +18,7 @@ use stator_storage::machine::{Committed, GroupId};
 
 use crate::read_back::LimitedLogReader;
 
-/// Maximum number of entries that a ready lists to raft-rs without their content.
+/// Maximum number of placeholder entries (index and term, no data) returned to raft-rs for one `Ready`.
 const LISTED_MAX: usize = 4096;
 
 pub(crate) struct Store {
@@ -30,16 +30,17 @@ pub(crate) struct Store {
     conf_state: ConfState,
     /// Index and term of the last truncated entry, or of the artificial first snapshot (R14).
     mark: (u64, u64),
-    /// The terms of the entries after the mark.
+    /// The term of each entry after the truncation point, `mark`.
     terms: VecDeque<u64>,
-    /// The newest entries, up to the last.
+    /// The tail of the log, cached in memory.
     cache: VecDeque<Entry>,
     cache_bytes: usize,
-    /// Set while raft-rs creates a ready. It then needs to know which entries are committed, but not their content.
+    /// True while raft-rs builds a `Ready`. Uncached entries are then returned without their data, which avoids disk
+    /// reads.
     listing: bool,
     /// A snapshot that is ready to be sent, and its receiver.
     offer: Option<(u64, Snapshot)>,
-    /// The replica that raft-rs needed a snapshot for, while there was none.
+    /// The follower for which raft-rs requested a snapshot when none was prepared.
     snapshot_needed_by: Cell<Option<u64>>,
 }
 
@@ -89,7 +90,7 @@ impl Store {
         self.cache_bytes
     }
 
-    /// The term of an entry, or of the mark.
+    /// The term of the entry at `index`, if that entry is in the log or is the last truncated one.
     pub(crate) fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.mark.0 {
             return Some(self.mark.1);
@@ -133,7 +134,7 @@ impl Store {
         true
     }
 
-    /// Truncates the log up to `index`. Returns the new mark.
+    /// Truncates the log up to `index`. Returns the index and term of the last truncated entry.
     pub(crate) fn truncate(&mut self, index: u64) -> (u64, u64) {
         if index > self.mark.0
             && let Some(term) = self.term_of(index)
@@ -159,12 +160,12 @@ impl Store {
         self.offer = offer;
     }
 
-    /// The replica that raft-rs needed a missing snapshot for since the last call.
+    /// Returns and clears the id of the follower for which raft-rs requested a snapshot when none was prepared.
     pub(crate) fn take_snapshot_needed_by(&self) -> Option<u64> {
         self.snapshot_needed_by.take()
     }
 
-    /// Set this while raft-rs creates a ready.
+    /// Sets whether uncached entries are returned without their data. Enable this while raft-rs builds a `Ready`.
     pub(crate) fn set_listing(&mut self, listing: bool) {
         self.listing = listing;
     }
@@ -218,9 +219,8 @@ impl Store {
         Ok(read)
     }
 
-    /// [`Store::range`] for a follower that lags, within the limit of this turn. If the log cannot be
-    /// read now, asks raft-rs to try again later, because it panics on any other error. A damaged log
-    /// does cause that panic, which stops the replica.
+    /// Calls [`Store::range`] for a lagging follower. Returns `LogTemporarilyUnavailable` if the turn's read budget is
+    /// used up or the read fails. Corruption is passed on instead, so raft-rs panics and the replica stops.
     fn range_for_follower(&self, low: u64, high: u64, bytes_max: u64) -> raft::Result<Vec<Entry>> {
         let later = || raft::Error::Store(StorageError::LogTemporarilyUnavailable);
         let turn = self.reader.turn_for_follower(self.last_read_turn.get()).ok_or_else(later)?;
@@ -248,8 +248,8 @@ impl Store {
         let mut next = low;
         while next < cached_from.min(high) {
             if self.listing {
-                // The host queues committed entries for the applier itself, when there is room. So a long tail of
-                // unapplied entries after a restart is not read here.
+                // Return placeholders instead of reading the disk: the host loads committed entries itself when the
+                // applier has capacity. This avoids loading a long unapplied log after a restart.
                 if batch.taken.len() >= LISTED_MAX {
                     return Ok(batch.taken);
                 }
@@ -341,7 +341,7 @@ impl Storage for Store {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
-        // Only entries for a follower can be delayed.
+        // Apply the per-turn read limit only to reads for a follower (`can_async`): raft-rs cannot retry other reads.
         if context.can_async() && low < self.cached_from() {
             return self.range_for_follower(low, high, bytes_max);
         }

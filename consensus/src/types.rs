@@ -23,16 +23,16 @@ impl fmt::Display for NodeId {
 /// A replica and the node it is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// The replica.
+    /// The replica's id within its group.
     pub replica: ReplicaId,
-    /// Its node.
+    /// The node that stores the replica.
     pub node: NodeId,
 }
 
 /// A replica group, as one of its nodes sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSpec {
-    /// The group.
+    /// The id of the Raft group.
     pub group: GroupId,
     /// The group's replica on this node.
     pub replica: ReplicaId,
@@ -48,7 +48,7 @@ impl GroupSpec {
         self.members.iter().find(|member| member.replica == replica).map(|member| member.node)
     }
 
-    /// This replica's rank, from 0.
+    /// This replica's position in `members`, from 0. A lower rank campaigns sooner.
     #[must_use]
     pub fn rank(&self) -> usize {
         self.members.iter().position(|member| member.replica == self.replica).unwrap_or(0)
@@ -71,15 +71,15 @@ pub enum Class {
 /// A message from one replica to another, opaque to the transport.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerMessage {
-    /// The group.
+    /// The group of the sending and receiving replicas.
     pub group: GroupId,
-    /// The sender.
+    /// The replica that sends the message.
     pub from: ReplicaId,
-    /// The receiver.
+    /// The replica that the message is for.
     pub to: ReplicaId,
-    /// Its class.
+    /// The message's class, which decides its priority in the transport.
     pub class: Class,
-    /// The message.
+    /// The encoded Raft message or sleep message.
     pub payload: Bytes,
 }
 

@@ -31,7 +31,7 @@ pub trait Machine: Send + Sync + 'static {
     /// The next random number of this machine.
     fn random(&self) -> u64;
 
-    /// Waits for a moment, as work does that gets a thread of its own on a real machine.
+    /// Waits briefly, to simulate the delay of work that a real machine runs on a separate thread.
     fn pause(&self) -> MachineFuture<()>;
 
     /// Connects to an address.
@@ -51,7 +51,7 @@ thread_local! {
 /// The simulated machine of this thread. `None` on a real machine.
 #[must_use]
 pub fn simulated() -> Option<Arc<dyn Machine>> {
-    // A thread that ends has no simulation any more.
+    // `try_with` fails while the thread is exiting; treat that as no simulation.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }
 
@@ -77,7 +77,7 @@ impl Drop for Entered {
 pub fn random() -> u64 {
     match simulated() {
         Some(machine) => machine.random(),
-        // The standard library seeds its hash maps from the operating system.
+        // Use a new `RandomState` as the source of randomness: the standard library seeds it from the operating system.
         None => RandomState::new().hash_one(0_u64),
     }
 }

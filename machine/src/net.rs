@@ -1,4 +1,4 @@
-//! TCP sockets, real or simulated. The functions are those of [`tokio::net`].
+//! TCP sockets, real or simulated, with an API like [`tokio::net`].
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ pub trait SimulatedSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
     /// Writes bytes without waiting.
     ///
     /// # Errors
-    /// `WouldBlock` if the connection accepts none.
+    /// `WouldBlock` if the connection cannot accept any bytes now.
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
 }
 
@@ -41,7 +41,7 @@ pub trait SimulatedListener: Send + Sync {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn SimulatedSocket>, SocketAddr)>;
 }
 
-/// A connection.
+/// A TCP connection, real or simulated.
 pub struct TcpStream(Stream);
 
 enum Stream {
@@ -65,7 +65,7 @@ impl TcpStream {
     /// Connects to an address of the form `HOST:PORT`.
     ///
     /// # Errors
-    /// There is no connection.
+    /// The address is invalid or cannot be resolved, or the connection attempt fails.
     pub async fn connect_to(address: &str) -> io::Result<Self> {
         let stream = match simulated() {
             None => Stream::Real(RealStream::connect(address).await?),
@@ -74,7 +74,7 @@ impl TcpStream {
         Ok(Self(stream))
     }
 
-    /// Whether small writes are sent at once.
+    /// Sets `TCP_NODELAY`, which sends small writes at once. Has no effect on a simulated socket.
     ///
     /// # Errors
     /// The connection is closed.
@@ -140,7 +140,7 @@ impl TcpStream {
     /// Writes bytes without waiting.
     ///
     /// # Errors
-    /// `WouldBlock` if the connection accepts none.
+    /// `WouldBlock` if the connection cannot accept any bytes now.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match &self.0 {
             Stream::Real(stream) => stream.try_write(bytes),
@@ -164,7 +164,7 @@ impl TcpStream {
     }
 }
 
-/// The direction of a connection that is read.
+/// The read half of a `TcpStream`.
 pub struct OwnedReadHalf(Reader);
 
 enum Reader {
@@ -172,7 +172,7 @@ enum Reader {
     Simulated(ReadHalf<Box<dyn SimulatedSocket>>),
 }
 
-/// The direction of a connection that is written.
+/// The write half of a `TcpStream`.
 pub struct OwnedWriteHalf(Writer);
 
 enum Writer {
@@ -180,7 +180,7 @@ enum Writer {
     Simulated(WriteHalf<Box<dyn SimulatedSocket>>),
 }
 
-/// Passes the calls of `AsyncRead` on.
+/// Implements `AsyncRead` by delegating to the real or simulated socket.
 macro_rules! read {
     ($type:ty, $inner:ident) => {
         impl AsyncRead for $type {
@@ -198,7 +198,7 @@ macro_rules! read {
     };
 }
 
-/// Passes the calls of `AsyncWrite` on.
+/// Implements `AsyncWrite` by delegating to the real or simulated socket.
 macro_rules! write {
     ($type:ty, $inner:ident) => {
         impl AsyncWrite for $type {
@@ -280,7 +280,7 @@ impl TcpListener {
     /// The address of the listener.
     ///
     /// # Errors
-    /// The error of the operating system.
+    /// The operating system cannot report the socket's address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.0 {
             Listener::Real(listener) => listener.local_addr(),
@@ -300,7 +300,7 @@ impl TcpListener {
     /// Waits for a connection, and returns it with the address of the client.
     ///
     /// # Errors
-    /// The operating system cannot accept it, for example because too many files are open.
+    /// The operating system cannot accept the connection, for example because too many files are open.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match &self.0 {
             Listener::Real(listener) => {

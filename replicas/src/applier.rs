@@ -63,7 +63,7 @@ pub enum ApplyEvent {
     },
     Apply(ApplyJob),
     Install(InstallJob),
-    /// A replica was just added, and its log starts after a snapshot that the engine does not contain: installs the snapshot.
+    /// Installs the snapshot that a newly added replica's log starts from, because the engine does not contain it.
     Restore {
         group: GroupId,
         mark: (u64, u64),
@@ -78,11 +78,12 @@ pub enum ApplyEvent {
         group: GroupId,
         done: Box<dyn FnOnce() + Send>,
     },
-    /// The engine failed outside the applier. `reopened` says how often it had been reopened at that time, if known.
+    /// The engine failed outside the applier. `reopened` is the number of engine reopenings before the failure, if
+    /// known.
     EngineFailed {
         reopened: Option<u64>,
     },
-    /// An installation ended, but the engine failed before the applier could finish the work that follows.
+    /// Finishes a snapshot installation whose final log replay was interrupted by an engine failure.
     InstallationEnded(Box<InstallationEnd>),
 }
 
@@ -111,7 +112,7 @@ impl ApplyMailbox {
     /// Calls `act` while nothing is being applied to the replica.
     ///
     /// # Errors
-    /// The error of `act`; or the replica is not on this node, or the node is stopping.
+    /// `act` fails, the replica is not on this node, or the node is stopping.
     pub async fn with<T: Send + 'static>(
         &self,
         group: GroupId,
@@ -143,7 +144,7 @@ pub struct ApplyLinks {
     pub snapshots: Option<Arc<SnapshotFiles>>,
     pub losses: Arc<EngineLosses>,
     pub disk_space: Arc<DiskSpace>,
-    /// Views of partitions at the entries that request checksums.
+    /// Read views of partitions, each taken at a log entry that requests a checksum.
     pub views: Arc<Views>,
     pub damage: Arc<Inspector>,
 }
@@ -192,7 +193,7 @@ impl Component for ApplyLoop {
     fn step(&mut self, events: &mut Vec<ApplyEvent>, now: Now) -> Option<u64> {
         self.now_ns = now.monotonic_ns;
         if self.recovery.is_some() {
-            // The recovery has already started. Tasks report the failed engine at every attempt.
+            // Drop further failure reports during a recovery: tasks send one each time they retry.
             events.retain(|event| !matches!(event, ApplyEvent::EngineFailed { reopened: None }));
         }
         self.queue.extend(events.drain(..));
@@ -294,8 +295,8 @@ impl ApplyLoop {
                 self.install(group, mark, None, Some(done));
             }
             ApplyEvent::EngineFailed { reopened } => {
-                // Ignore failures from before the last reopening, and those that a known damaged file may have caused. Then a
-                // flush shows whether the engine still fails.
+                // Ignore failures from before the last reopening, and failures that a known damaged file may explain.
+                // For any other, flush to check whether the engine still fails.
                 let is_new = reopened.map_or(!self.links.disk_space.is_engine_damaged(), |count| {
                     count == self.links.losses.reopened()
                 });

@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// A moment by both clocks of a node.
+/// A reading of a node's monotonic clock and wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     pub monotonic_ns: u64,
@@ -32,7 +32,7 @@ pub trait Clock: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealClock;
 
-/// On Linux, `Monotonic` stops while the machine sleeps.
+/// Linux needs `Boottime`, because its `Monotonic` clock stops while the machine sleeps.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const MONOTONIC: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
@@ -48,7 +48,8 @@ impl Clock for RealClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        // A time before 1970 counts as 0. New stamps then follow the latest known stamp.
+        // A time before 1970 counts as 0. Item stamps still increase, because they continue from the latest known
+        // stamp.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }

@@ -3,14 +3,15 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// The result of a comparison.
+/// The result of comparing the checksums of a group's replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// The index of the entry at which the replicas were compared.
     pub index: u64,
     /// Whether any replicas differ.
     pub differs: bool,
-    /// The replicas that differ from the majority or from their own records. Bit 0 is the first member.
+    /// A bit mask of the replicas whose data differs from the majority or from their own records. Bit 0 is the first
+    /// member.
     pub suspects: u64,
 }
 
@@ -25,7 +26,7 @@ impl Comparison {
 #[derive(Debug, Default)]
 pub struct Compared {
     last: Mutex<Comparison>,
-    /// Whether the local replica is a suspect. This copy is atomic, because every request checks it.
+    /// Whether the local replica failed the last comparison. Cached outside the mutex, because every request checks it.
     is_suspect: AtomicBool,
 }
 
@@ -34,7 +35,8 @@ impl Compared {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the local replica is a suspect. It then serves no requests, so that its data does not spread.
+    /// Whether the local replica failed the last comparison. If so, it serves no requests, so that bad data does not
+    /// spread.
     pub fn is_suspect(&self) -> bool {
         self.is_suspect.load(Ordering::Relaxed)
     }

@@ -16,7 +16,7 @@ pub trait Component: Send + 'static {
     fn step(&mut self, events: &mut Vec<Self::Event>, now: Now) -> Option<u64>;
 }
 
-/// Stops the node, for this reason.
+/// A callback that stops the node. Its argument is the reason.
 pub type Fatal = Arc<dyn Fn(String) + Send + Sync>;
 
 /// Stops the node if the thread panics, because no other thread does its work.

@@ -1,7 +1,8 @@
 //! Finds damaged files of the engine, and decides whether the node stops or continues with reads.
 //!
-//! If writes keep failing, the applier has all files checked. If other nodes have the data, this node stops, and its next start copies the data from them. A node
-//! without peers refuses writes and continues with reads. If only reads or merges find damage, the node asks the other nodes before it stops.
+//! If writes keep failing, the applier checks all engine files. If one is damaged and other nodes have the data, this
+//! node stops, and its next start copies the data from them. A node without peers refuses writes and continues with
+//! reads. If only reads or compactions find damage, the node asks the other nodes before it stops.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,8 +14,8 @@ use crate::component::Fatal;
 use crate::disk_space::DiskSpace;
 use crate::registry::Replicas;
 
-/// How long a node with known damage runs before it may stop for a rebuild. The other nodes did not agree to a rebuild at its last
-/// start, because the partitions need this node.
+/// Minimum uptime before a node with a damaged engine stops again for a rebuild, if the other nodes refused the rebuild
+/// at its last start.
 const RETRY_REBUILD: Duration = Duration::from_secs(300);
 
 /// A damaged file of the engine.
@@ -30,7 +31,8 @@ pub struct Inspector {
     replicas: Arc<Replicas>,
     disk_space: Arc<DiskSpace>,
     fatal: Fatal,
-    /// When the node started, if its engine was already known to be damaged and the other nodes had not agreed to a rebuild.
+    /// The node's start time. Set only if the node started with a damaged engine, because the other nodes refused a
+    /// rebuild.
     rebuild_refused_ns: Option<u64>,
 }
 

@@ -6,10 +6,10 @@
 //!               │ only deletes of     │ entries of items either  │ is in flight, and the engine is reopened
 //!               │ items               │                          │
 //! ```
-//! The *reserve* is half of `min-free` plus the space that the engine needs to merge its files, which counts as at least the other half. So merges can always
-//! finish, and deletes, which free space only after a merge, are still accepted. Below the reserve, the node also informs the other nodes: a leader accepts no
-//! writes to a partition if a majority of its replicas are on such nodes. The catalog still accepts writes, so that tables can be deleted, which removes whole
-//! files. When space is short, the node merges deleted items early.
+//! The *reserve* is half of `min-free`, plus the space that compactions need (at least another half). So compactions
+//! can always finish, and deletes are still accepted. Below the reserve, the node notifies the other nodes: a leader
+//! refuses writes if a majority of the partition's replicas are on such nodes. The catalog still accepts writes, so
+//! that tables can be deleted. When space is short, the node compacts deleted items early.
 //!
 //! If the log is full, followers here accept no entries at all, not even those of the catalog, until the log is truncated. The other nodes learn whether
 //! the disk or the log is full. They are not informed if a follower refuses entries only because too many wait to be applied: it accepts entries again
@@ -33,21 +33,23 @@ use crate::clock::Clock;
 
 /// Minimum time between two measurements of the free space, in nanoseconds.
 const MEASURE_EVERY_NS: u64 = 200_000_000;
-/// Merges need less space than this. If more is free, there is no need to ask the engine how much they need.
+/// An upper bound for the disk space that compactions need. If this much is free beyond `min_free`, the engine is not
+/// asked for an estimate.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
-/// An engine failure within this time after the disk was short counts as caused by the disk, in nanoseconds.
+/// For this many nanoseconds after free space was below `min_free`, engine failures are attributed to a full disk.
 const SHORT_LATELY_NS: u64 = 30_000_000_000;
 
-/// Names of the spare file, and of the file that tests whether `min_free` bytes can be allocated.
+/// The name of the preallocated file that is deleted to free space when the disk is full.
 const SPARE: &str = "spare";
+/// The name of the temporary file that tests whether `min_free` bytes can be allocated.
 const TRIAL: &str = "trial";
 
-/// What is full on a node. With a greater value, the node refuses more entries.
+/// The resource that is full on a node, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Full {
-    /// The disk. The node refuses entries with items, or soon will.
+    /// The disk is nearly full. The node refuses entries that write items, or soon will.
     Disk,
-    /// The log. The node refuses all entries.
+    /// The log is full. The node refuses all entries.
     Log,
 }
 
@@ -62,24 +64,24 @@ pub struct DiskSpace {
     /// Returns the free bytes of a directory's file system.
     free_bytes: FreeBytes,
     looked_ns: AtomicU64,
-    /// When less than `min_free` was last measured.
+    /// The last time at which the measured free space was below `min_free`; 0 if never.
     short_ns: AtomicU64,
     free: AtomicU64,
     /// The engine whose merges need space on this disk.
     engine: Option<Arc<dyn Engine>>,
-    /// How much space these merges need.
+    /// The disk space that the engine's compactions need, in bytes.
     merged_bytes: AtomicU64,
     /// Set by an engine failure, until a file of `min_free` bytes can be allocated.
     needs_quota_check: AtomicBool,
     /// Allocates a file of this size.
     allocate: fn(&Path, u64) -> io::Result<()>,
-    /// Whether the spare file exists, or could not be created.
+    /// Whether the spare file was created. Also true after a failed attempt, so that the attempt is not repeated.
     has_spare: AtomicBool,
     /// Whether a failed engine waits for free space.
     is_waited_for: AtomicBool,
     /// How many hosts wait because the log is full.
     log_full: AtomicUsize,
-    /// The damage of an engine whose data no other node has.
+    /// A description of a damaged engine file. Set only if no other node has the data; writes are then refused.
     engine_damage: OnceLock<String>,
 }
 
@@ -113,7 +115,7 @@ impl DiskSpace {
         Self { free_bytes: Box::new(free_bytes), ..self }
     }
 
-    /// Includes the space that this engine's merges need.
+    /// Makes the reserve include the disk space that `engine` needs for compactions.
     pub fn for_merges_of(self, engine: Arc<dyn Engine>) -> Self {
         Self { engine: Some(engine), ..self }
     }
@@ -124,7 +126,7 @@ impl DiskSpace {
         half + self.merged_bytes.load(Ordering::Relaxed).max(self.min_free - half)
     }
 
-    /// Why writes are refused, if they are.
+    /// Returns the error message for writes if the engine is damaged or the disk is nearly full, otherwise `None`.
     pub fn refusal(&self) -> Option<String> {
         if let Some(damage) = self.engine_damage.get() {
             return Some(format!(
@@ -164,7 +166,8 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free)
     }
 
-    /// Whether there is enough space to open a failed engine, which is the size of the spare file.
+    /// Whether there is enough free space to reopen a failed engine: an eighth of `min_free`, the size of the spare
+    /// file.
     pub fn has_room_to_open(&self) -> bool {
         self.free().is_none_or(|free| free >= self.min_free / 8)
     }
@@ -201,7 +204,8 @@ impl DiskSpace {
         self.engine_damage.get().is_some()
     }
 
-    /// Why strongly consistent reads are refused, if they are: the latest writes cannot be applied.
+    /// Returns the error message for strong reads while a full disk keeps the engine from applying writes, otherwise
+    /// `None`.
     pub fn reads_refusal(&self) -> Option<&'static str> {
         self.is_waited_for.load(Ordering::Relaxed).then_some(
             "The node's disk is full, so the latest writes cannot be read until space is free. Eventually consistent reads continue.",
@@ -226,7 +230,7 @@ impl DiskSpace {
         short_ns > 0 && self.clock.monotonic_ns().saturating_sub(short_ns) < SHORT_LATELY_NS
     }
 
-    /// Creates the spare file if it is missing and more than `min_free` stays free beside it.
+    /// Creates the spare file if it is missing and at least `min_free` bytes would remain free.
     pub fn keep_spare(&self) {
         let bytes = self.min_free / 8;
         let (Some(dir), Some(free)) = (&self.dir, self.free()) else { return };
@@ -255,7 +259,8 @@ impl DiskSpace {
         let path = dir.join(TRIAL);
         let allocated = (self.allocate)(&path, self.min_free);
         let _ = fs::remove_file(&path);
-        // Any other error only means that the file system cannot reserve space.
+        // Only "disk full" and "quota exceeded" count as full. Other errors mean that the file system cannot
+        // preallocate.
         let is_full = allocated.is_err_and(|error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
         });
@@ -360,7 +365,7 @@ mod tests {
         limited.look_again();
         assert!(!limited.is_ample() && limited.is_scarce());
         assert_eq!(limited.full(), Some(Full::Disk));
-        // There is room again.
+        // Lift the simulated quota.
         limited.allocate = allocate;
         limited.looked_ns.store(0, Ordering::Relaxed);
         assert!(limited.is_ample() && limited.full().is_none());

@@ -26,7 +26,8 @@ use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 
-/// The time between two flushes has this many parts. After each part, the engine may sync some data early.
+/// The flush interval is divided into this many parts. Between two parts, the engine may sync some data ahead of the
+/// flush.
 const PARTS: u32 = 10;
 
 /// Which replicas lack data that the engine lost when it was reopened.
@@ -55,7 +56,7 @@ impl EngineLosses {
         last_ns.is_some_and(|last_ns| Duration::from_nanos(now_ns.saturating_sub(last_ns)) < time)
     }
 
-    /// How often the engine was reopened.
+    /// The number of times the engine was reopened.
     pub fn reopened(&self) -> u64 {
         self.reopened.load(Ordering::SeqCst)
     }
@@ -74,7 +75,7 @@ pub struct FlushLinks {
     /// The time between two flushes.
     pub every: Duration,
     pub engine: Arc<dyn Engine>,
-    /// Reopens an engine that failed.
+    /// The applier's mailbox, for reporting a failed flush. The applier then reopens the engine.
     pub applier: ApplyMailbox,
     pub log: Arc<Log>,
     pub replicas: Arc<Replicas>,
@@ -90,12 +91,12 @@ pub struct FlushLoop {
     stage: Stage,
     /// The last entry of each replica that is known to be durable.
     flushed: Applied,
-    /// How often the engine had been reopened at the last failure that was reported.
+    /// The engine's reopen count when a flush failure was last reported. Prevents duplicate reports.
     reported: Option<u64>,
 }
 
 enum Stage {
-    /// Waits until `due_ns`. This is part number `part` of the pause.
+    /// Waits until `due_ns`. The flush interval consists of `PARTS` such waits, and `part` counts them.
     Rest { part: u32, due_ns: Option<u64> },
     /// Flushes the engine, which makes the entries up to `applied` durable.
     Flush { applied: Applied, reopened: u64 },
@@ -119,7 +120,8 @@ impl Component for FlushLoop {
             }
             Stage::Rest { part, .. } if part + 1 < PARTS => {
                 self.links.engine.flush_ahead();
-                // This may have taken long, so the next step sets the time.
+                // `flush_ahead` may have been slow, so let the next step compute the deadline from a fresh clock
+                // reading.
                 (Stage::Rest { part: part + 1, due_ns: None }, now.monotonic_ns)
             }
             Stage::Rest { .. } => {
@@ -184,8 +186,8 @@ impl FlushLoop {
         }
     }
 
-    /// Reports to the hosts what is durable, and which groups should truncate the log. The latter is reported even if the flush failed, because a replica that waits
-    /// for a snapshot can truncate without the engine.
+    /// Reports the flushed indexes to the hosts, and asks groups to truncate if the log needs space. Truncation is
+    /// requested even after a failed flush, because a replica that waits for a snapshot can truncate without one.
     fn report(&mut self, applied: Applied, reopened: u64) {
         if applied != self.flushed && self.links.losses.reopened() == reopened {
             for (group, index) in &applied {

@@ -1,7 +1,8 @@
 //! Runs the Raft groups of a node: passes events to them, and carries out the effects.
 //!
 //! # Turns that are larger than one batch of the log
-//! The host writes such a turn in several batches, in the order of its records. That is as safe as one batch, which is not atomic either:
+//! The host splits a large turn into several log batches, in record order. This is as safe as a single batch, which is
+//! not atomic either:
 //! - *Hard states follow their entries* (R12). A group's records are in the order of its readies, and the log writes the hard states of a batch last. So whatever
 //!   prefix a crash leaves, no commit index is ahead of its entries.
 //! - *Nothing is sent too early* (R6). Acknowledgements, votes and all messages of a new term wait for [`Event::Persisted`], which comes after the last batch. So
@@ -140,13 +141,14 @@ impl Component for HostLoop {
     fn step(&mut self, events: &mut Vec<HostEvent>, now: Now) -> Option<u64> {
         let now_ns = now.monotonic_ns;
         let tick_ns = u64::try_from(self.links.config.tick.as_nanos()).unwrap_or(u64::MAX);
-        // The log is checked after each append. It can also be full at the start, or be filled by another host.
+        // Check whether the log is full at startup, on each tick and while stalled. Checking after appends is not
+        // enough: the log may start full, or another host may fill it.
         if self.is_stalled || self.next_tick_ns.is_none_or(|due_ns| now_ns >= due_ns) {
             self.write_log();
         }
         let next_tick_ns = *self.next_tick_ns.get_or_insert(now_ns + tick_ns);
         if now_ns >= next_tick_ns {
-            // Skip missed ticks: a process that was paused must not blame its peers for the silence.
+            // Skip missed ticks, so that a process that was paused does not time out its peers when it resumes.
             self.next_tick_ns = Some(now_ns + tick_ns);
             events.push(Event::Tick);
         }
@@ -193,7 +195,7 @@ impl HostLoop {
         spawn("stator-host-0".to_owned(), self, inbox, clock, fatal)
     }
 
-    /// The Raft groups.
+    /// Returns the host that runs this node's Raft groups.
     #[must_use]
     pub const fn groups(&self) -> &Host<PartitionEvaluator, Token> {
         &self.host
@@ -244,7 +246,8 @@ impl HostLoop {
         for node in effects.ping {
             links.outbound.ping(node);
         }
-        // In this order, because a group may give up a snapshot and request the next one in the same turn.
+        // Send cancellations before new requests: a group may cancel a snapshot and request the next one in the same
+        // turn.
         for group in effects.snapshots_over {
             links.outbound.order_snapshot(Order::Over { group });
         }
@@ -300,7 +303,7 @@ impl HostLoop {
             (Ok(()), Some(turn)) => {
                 mailbox.push(Event::Persisted { turn });
             }
-            // Only the last batch of a turn reports it.
+            // Only the last batch of a turn sends `Event::Persisted`.
             (Ok(()), None) => {}
             (Err(error), _) => failed(&error),
         })?;
@@ -317,7 +320,8 @@ impl HostLoop {
         }
     }
 
-    /// Writes the records that release segments ahead of all others.
+    /// Writes the queued records that free log segments (truncations, resets, tombstones) ahead of the other queued
+    /// records.
     fn release_segments(&mut self) {
         let log = &self.links.log;
         let releasing =

@@ -79,8 +79,8 @@ impl Inventory {
     }
 }
 
-/// The start state of a replica whose engine is rebuilt. It keeps its votes and entries (R8). It has data only if its log starts right
-/// after the artificial first entry (R14).
+/// Returns the start state of a replica whose engine is being rebuilt, keeping its vote and log (R8). Unless the log is
+/// complete from `FIRST_MARK` (R14), the replica needs a snapshot.
 #[must_use]
 pub fn recovered_without_data(known: &GroupRecovery) -> Recovered {
     let mark = (known.mark.index, known.mark.term);
@@ -116,10 +116,11 @@ fn recovered(known: Option<&GroupRecovery>, record: &AppliedRecord) -> (Recovere
             },
             false,
         ),
-        // The node crashed after it created the replica and before the first log record, so the replica has not acknowledged anything. A replica without data joins
-        // an existing group, so it must not vote like a founding replica.
+        // The node crashed before this replica's first log record. Start the replica empty: it is joining an existing
+        // group, so it must not vote like a founding replica.
         None if record.state == ReplicaState::AwaitingSnapshot => (Recovered::default(), false),
-        // If the replica has applied more than the first entry, its log is lost. Starting the group reports that.
+        // The log has no record of the replica, so start it as new. If it has applied entries, its log was lost and the
+        // start fails.
         None => (Recovered { applied, ..Recovered::fresh() }, true),
     }
 }

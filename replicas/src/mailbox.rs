@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 #[cfg(test)]
 mod tests;
 
-/// The capacity that an emptied vector keeps. More is released.
+/// Maximum capacity, in events, that the reused event vector keeps after a burst.
 const ROOM_KEPT: usize = 8_192;
 
 /// Creates a mailbox that refuses requests once `waiting_max` events wait.
@@ -112,7 +112,8 @@ pub enum Refused<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// Adds an event of the node itself, however many wait. Returns false and drops the event if the mailbox is closed.
+    /// Adds an internal event, ignoring the limit on waiting events. Returns false and drops the event if the mailbox
+    /// is closed.
     pub fn push(&self, event: T) -> bool {
         // A refused event is dropped when this returns, without the lock, because its destructor may run any code.
         let Some(state) = self.shared.open() else { return false };
@@ -139,7 +140,7 @@ impl<T> Mailbox<T> {
     /// Adds a request, unless too many events wait.
     ///
     /// # Errors
-    /// The request, if the mailbox is full or closed.
+    /// The mailbox is full or closed. The error returns the request to the caller.
     pub fn try_push(&self, request: T) -> Result<(), Refused<T>> {
         let state = self.shared.lock();
         if state.closed {
@@ -195,7 +196,7 @@ impl<T> Inbox<T> {
         events.clear();
         events.shrink_to(ROOM_KEPT);
         let mut state = self.shared.lock();
-        // Set only if the thread has to wait, to save reading the clock.
+        // Compute the deadline lazily, so that the clock is read only if the thread has to wait.
         let mut deadline = None;
         while state.waiting.is_empty() {
             if state.closed {
@@ -240,7 +241,8 @@ impl<T> Inbox<T> {
         self.shared.lock().waiting.extract_if(.., |event| is_wanted(event)).collect()
     }
 
-    /// Lets the consumer sleep until a producer wakes it, unless an event waits. For a consumer that is driven by steps instead of [`Inbox::drain`].
+    /// Marks the consumer as asleep if no event is waiting, without blocking. Used by a consumer that is driven step by
+    /// step instead of blocking in [`Inbox::drain`].
     pub fn rest(&self) {
         let mut state = self.shared.lock();
         state.asleep = state.waiting.is_empty() && !state.closed;

@@ -21,9 +21,9 @@ pub const READ_ATTEMPTS: u8 = 8;
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// It returns every write that was answered before the read arrived. Only the leader serves it.
+    /// The read sees every write that was acknowledged before the read arrived. Only the leader can serve it.
     Strong,
-    /// It may return older data. Any replica serves it.
+    /// The read may return stale data. Any replica can serve it.
     Eventual,
 }
 
@@ -41,7 +41,7 @@ pub trait ReadRequest {
 
     /// When the request arrived, by the node's monotonic clock.
     fn arrived_ns(&self) -> u64;
-    /// The current time by that clock.
+    /// The current time by the node's monotonic clock.
     fn now_ns(&self) -> u64;
     /// Sends [`Event::Read`](stator_consensus::Event::Read) to the replica's host, and waits for the answer.
     fn confirm_leadership<'a>(
@@ -52,7 +52,7 @@ pub trait ReadRequest {
 
 /// Why a replica has not served a read.
 pub enum NotRead<E> {
-    /// Another replica has to serve it. Contains the leader's node, if known.
+    /// Another replica has to serve the read. Contains the leader's node, if known.
     Elsewhere(Option<NodeId>),
     /// A majority has not confirmed this replica as the leader.
     Unconfirmed(E),
@@ -63,7 +63,8 @@ pub enum NotRead<E> {
 struct DataTicket(GenerationTicket, ReadTicket);
 
 impl Replica {
-    /// Calls `read` until its result is as fresh as required.
+    /// Runs `read` with the checks that `freshness` requires. Retries if the lease ends or the data is replaced
+    /// meanwhile, up to `READ_ATTEMPTS` attempts.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
@@ -81,8 +82,8 @@ impl Replica {
             for attempt in 0..READ_ATTEMPTS {
                 let mut lease = None;
                 if freshness == Freshness::Strong {
-                    // The lease is checked again after the read, in the same term. If it holds then, no other node has led since the request
-                    // arrived, so the first check may use the time of arrival.
+                    // The first attempt uses the arrival time instead of reading the clock. This is safe, because the
+                    // lease is checked again after the read with the current time.
                     let now_ns = if attempt == 0 { request.arrived_ns() } else { request.now_ns() };
                     lease = self.view.begin(now_ns);
                     if lease.is_none() {
@@ -110,7 +111,7 @@ impl Replica {
         read().filter(|_| self.has_same_data(data))
     }
 
-    /// Returns `None` while the data is incomplete.
+    /// Captures the data generation before a read. Returns `None` while the replica's data is incomplete.
     #[inline]
     fn data_ticket(&self) -> Option<DataTicket> {
         Some(DataTicket(self.data.note()?, self.view.begin_unleased()?))

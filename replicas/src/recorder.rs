@@ -34,16 +34,16 @@ impl SnapshotStep {
 
 /// Receives reports from the loops. By default, ignores them.
 pub trait Recorder: Send + Sync + 'static {
-    /// A host has finished a turn, and carries out its effects next.
+    /// Called after a host's turn, before its effects are carried out.
     fn turn(&self, _effects: &Effects<PartitionEvaluator, Token>) {}
 
-    /// The log receives this batch next, and may refuse it.
+    /// Called before a batch is appended to the log, which may still refuse it.
     fn offered(&self, _log: &Log, _records: &[Record]) {}
 
     /// The log has accepted a batch, but not synced it yet.
     fn staged(&self, _log: &Log, _records: &[Record]) {}
 
-    /// These entries of a group are in the engine.
+    /// Called after a group's entries were applied to the engine.
     fn applied(&self, _group: GroupId, _entries: &[Committed]) {}
 
     /// The engine failed, and will be reopened.
@@ -62,7 +62,7 @@ pub trait Recorder: Send + Sync + 'static {
     /// A leader has deleted expired items. `_late` is how long the first of them was overdue.
     fn expired(&self, _items: usize, _late: Duration) {}
 
-    /// The change logs of all replicas have this size together.
+    /// Reports the total size of the change logs of all replicas on the node.
     fn change_logs(&self, _bytes: u64) {}
 }
 

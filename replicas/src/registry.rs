@@ -14,15 +14,16 @@ use crate::host::{HostEvent, HostMailbox};
 /// A host with more waiting events than this is overloaded.
 const HOST_FLOODED: usize = 32 * 1024;
 
-/// A replica on this node. A read checks both `view` and `data`, because each is closed at times that the other does not know of:
-/// - The host closes `view` when it accepts a snapshot, before the applier learns of it. Evaluation checks `view`, too.
-/// - The applier closes `data` while the engine's data is incomplete, for example after a crash during an installation or after the engine was reopened, and when
-///   the replica is removed. Snapshot writers check `data`, too.
+/// A replica on this node. A read must check both `view` and `data`, because they block reads in different situations:
+/// - The host blocks reads through `view` when it accepts a snapshot, before the applier learns of it. Evaluation
+///   checks `view`, too.
+/// - The applier blocks reads through `data` when the replica is removed, and while its data is incomplete, as after an
+///   interrupted installation or an engine reopening. Snapshot writers check `data`, too.
 pub struct Replica {
     pub spec: Arc<PartitionSpec>,
     /// The lease, the leader and the applied index, as readers see them.
     pub view: Arc<ReplicaView>,
-    /// Whether the data may be read, and whether it is still the same.
+    /// Lets a reader check that the replica's data is complete and was not replaced during the read.
     pub data: Arc<DataGeneration>,
     /// The mailbox of the host that runs the replica.
     pub host: HostMailbox,
@@ -45,7 +46,8 @@ pub struct Replicas {
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,
-    /// Groups that were removed from this node and must never be created here again (R8). True once the removal survives a crash.
+    /// Groups that were removed from this node and must never be created here again (R8). The value is true once the
+    /// removal is durable.
     removed: RwLock<BTreeMap<GroupId, bool>>,
     /// Tasks that wait until the log has synced a group's tombstone.
     tombstones: Mutex<BTreeMap<GroupId, Vec<oneshot::Sender<()>>>>,
@@ -93,7 +95,7 @@ impl Replicas {
         removed.entry(group).or_insert(false);
     }
 
-    /// Call this when the removal of a group survives a crash.
+    /// Records that the removal of a group is durable, and forgets the group's status and failure.
     pub fn note_gone(&self, group: GroupId) {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(group, true);
         self.failed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
@@ -203,7 +205,7 @@ impl Replicas {
         self.states.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
-    /// How many of the partitions here the node leads, not counting those with only one replica.
+    /// Counts the local replicas whose leader is on `node`, except for partitions with a single replica.
     pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         let leads =

@@ -12,7 +12,7 @@ use crate::clock::Clock;
 
 /// Runs the tasks of one node.
 pub trait Executor: Send + Sync + 'static {
-    /// Resolves after this time.
+    /// Returns a future that resolves after `duration`.
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
     /// Starts a task. It is cancelled when the node stops.
     fn spawn(&self, task: BoxFuture<'static, ()>);

@@ -36,7 +36,7 @@ pub struct Name {
 }
 
 impl Name {
-    /// Parses exactly what [`fmt::Display`] writes.
+    /// Parses a `GROUP-ID` name. Accepts only the exact form that [`fmt::Display`] writes.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (group, id) = text.split_once('-')?;

@@ -1,4 +1,5 @@
-//! Views of partitions at entries that request checksums.
+//! Keeps a read view of a partition at each log entry that requests a checksum, so that all replicas checksum the same
+//! state.
 //!
 //! An engine keeps all data that a view can see, and scans have to skip newer versions. So a view is dropped after a
 //! short time, even if the leader never asks for the checksum.
@@ -20,13 +21,13 @@ const VIEWS_MAX: usize = 256;
 pub struct Views(Mutex<BTreeMap<(GroupId, u64), StoredView>>);
 
 struct StoredView {
-    /// `None` if the replica did not have all its data at the entry.
+    /// The partition's data as of the log entry. `None` if the replica's data was incomplete at that point.
     view: Option<PartitionView>,
     since_ns: u64,
 }
 
 impl Views {
-    /// Stores a view. The replica has just applied the entry that requests checksums, and no later one.
+    /// Stores the view for a checksum request. Call this right after entry `index` is applied, before any later entry.
     pub fn keep(&self, group: GroupId, index: u64, view: Option<PartitionView>, now_ns: u64) {
         self.sweep(now_ns);
         let kept = StoredView { view, since_ns: now_ns };
@@ -47,7 +48,7 @@ impl Views {
         all.remove(&(group, index)).map(|kept| kept.view)
     }
 
-    /// Drops old views.
+    /// Drops the views that are older than `VIEW_LIFETIME`.
     pub fn sweep(&self, now_ns: u64) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, kept| {

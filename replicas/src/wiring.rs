@@ -20,7 +20,7 @@ use crate::snapshots::files::SnapshotFiles;
 use crate::views::Views;
 use crate::{Fatal, Recorder, Replica, Replicas};
 
-/// The most requests and messages that can wait for a host.
+/// A host's mailbox refuses requests once this many events are waiting.
 const HOST_WAITING_MAX: usize = 64 * 1024;
 
 /// The storage and services that the loops and tasks of a node share.
@@ -64,9 +64,9 @@ pub struct BatchSizes {
     pub tombstones: usize,
     /// Keys of a removed replica that one batch of the engine deletes.
     pub deleted_keys: usize,
-    /// About the largest size of a feed's delivery.
+    /// The approximate maximum size of one batch that a feed sends.
     pub delivery_bytes: usize,
-    /// About the size of a snapshot's chunk.
+    /// The approximate size of a snapshot chunk.
     pub chunk_bytes: usize,
 }
 

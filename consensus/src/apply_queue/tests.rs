@@ -21,7 +21,7 @@ fn committed_entries_count_until_they_are_applied() {
     apply_queue.enqueue(11, 10);
     assert_eq!(apply_queue.backlog(), 30);
     assert!(apply_queue.apply(11) && apply_queue.backlog() == 20);
-    // More bytes than were counted, as after a restart.
+    // Enqueue more bytes than `commit` counted, which can happen after a restart.
     apply_queue.enqueue(12, 50);
     assert!(apply_queue.apply(12) && apply_queue.backlog() == 0);
     apply_queue.commit(13, 5);

@@ -8,7 +8,8 @@ use crate::host::{Answer, Effects};
 use crate::read_index::ReadIndexRequest;
 use crate::types::Refusal;
 
-/// Waits until a read index is confirmed and applied, or only until an index is applied.
+/// An operation that waits until a log index is applied. It may first need a quorum to confirm the leadership (read
+/// index).
 pub(super) enum Waiter<O, T> {
     /// A client's strong read. The client reads the engine itself when it is allowed to.
     Reader { token: T, deadline_ns: u64 },
@@ -19,7 +20,8 @@ pub(super) enum Waiter<O, T> {
 }
 
 impl<O, T> Waiter<O, T> {
-    /// Called when a quorum has confirmed the read index request. Returns the index that must be applied in addition.
+    /// Called when a quorum has confirmed the read index request. Returns the index of the newest entry that this
+    /// waiter depends on, or 0.
     fn on_confirmed(&mut self, request: &ReadIndexRequest) -> u64 {
         match self {
             Self::Reader { .. } => 0,
@@ -57,7 +59,7 @@ impl<O, T> Waiter<O, T> {
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// A client requests a strong read, and the leader has no valid lease.
+    /// Queues a strong read until a quorum confirms the leadership. Used when the leader has no valid lease.
     pub(crate) fn read(&mut self, cx: &mut Context<'_, E, T>, token: T, deadline_ns: u64) {
         self.sleep.wake();
         if self.reads.len() >= cx.config.waiting_max {
@@ -67,7 +69,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// A request that changed nothing is answered like a strong read (R4).
+    /// Queues the answer to a request that changed nothing. Like a strong read, it needs a lease or a quorum, and waits
+    /// until entry `rests_on` is applied (R4).
     pub(super) fn answer_unchanged(
         &mut self,
         cx: &Context<'_, E, T>,
@@ -114,7 +117,7 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// A quorum has confirmed a read index request.
+    /// Handles a quorum's confirmation of the read index request that `context` identifies.
     pub(super) fn confirm(&mut self, context: &[u8], index: u64) {
         let index = if planted(Mutation::LeaseBeforeApplied) { 0 } else { index };
         self.reads.confirm(context, index, Waiter::on_confirmed);
@@ -138,7 +141,8 @@ impl<E: Evaluator, T> Group<E, T> {
                 Waiter::Outcome { token, outcome, .. } => {
                     cx.effects.answer(token, Answer::Outcome(outcome));
                 }
-                // The replica has led this term without a break: when it stops leading, it drops all waiters (R5).
+                // Granting the lease is safe: a replica drops all waiters when it stops leading, so this one has led
+                // since it requested the renewal (R5).
                 Waiter::Renewal { term, requested_ns } => {
                     self.renewals -= 1;
                     let is_late = planted(Mutation::LeaseFromTheAnswer);
@@ -176,7 +180,7 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// The entry being filled will not be proposed, so its requests are certainly not applied.
+    /// Refuses the requests of a draft entry that will not be proposed. They are certainly not applied.
     pub(super) fn refuse_drafted(&mut self, effects: &mut Effects<E, T>, refusal: &Refusal) {
         for (token, _) in self.drafted.drain(..) {
             effects.refuse(token, refusal.clone());

@@ -8,8 +8,8 @@ use super::{Context, Fault, Group};
 use crate::config::Config;
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// Whether this replica may campaign now. Its promise must have expired (R2). The only voter of a group elects
-    /// itself at once, so it must have synced its log (R6). A leader also needs its data (R12, R18).
+    /// Whether this replica may campaign now: it must have its data (R12, R18), and its promise not to vote must have
+    /// expired (R2). A sole voter wins at once, so it must have synced its log first (R6).
     pub(super) fn may_campaign(&self, cx: &Context<'_, E, T>) -> bool {
         let log = &self.node.raft.raft_log;
         let may_vote = if self.is_alone() {
@@ -21,9 +21,8 @@ impl<E: Evaluator, T> Group<E, T> {
         may_vote && self.has_caught_up(cx.config)
     }
 
-    /// Whether to obey a leader's order to campaign at once. The promise does not matter here, because the leader
-    /// itself releases the replica from it. But the order must come from the leader of this term (R3), and a leader
-    /// needs its data.
+    /// Whether to accept a leadership transfer (`MsgTimeoutNow`). The current leader must have sent it (R3), and this
+    /// replica must have its data. The transfer releases the replica from its promise not to campaign.
     pub(super) fn may_accept_transfer(&self, cx: &Context<'_, E, T>, order: &Message) -> bool {
         let raft = &self.node.raft;
         (order.term, order.from) == (raft.term, raft.leader_id)

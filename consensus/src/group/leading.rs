@@ -24,15 +24,16 @@ use crate::types::Refusal;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leading {
     pub(super) term: u64,
-    /// Whether the first entry of its term is applied. The leader evaluates nothing before that.
+    /// Whether the first entry of this term is applied. Until then, the leader evaluates no requests.
     pub(super) ready: bool,
 }
 
 /// How the evaluation of requests into an entry ended.
 enum FillResult {
-    /// The entry is full, or there are no more requests. The outcomes that wait for it take `outcome_bytes`.
+    /// The entry is full, or there are no more requests. `outcome_bytes` is the size of the answers held until the
+    /// entry is applied.
     Complete { outcome_bytes: usize },
-    /// The data was replaced or could not be read, so the evaluated requests do not count.
+    /// The data was replaced or could not be read during the evaluation, so the entry must be discarded.
     DataChanged,
 }
 
@@ -77,7 +78,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.is_alone() || self.node.raft.state == StateRole::Candidate
     }
 
-    /// Updates the leadership from Raft's own state. Its soft state can hide a change of term (R6).
+    /// Starts or stops leading to match Raft's role and term. Reads both directly, because raft-rs's `SoftState` can
+    /// hide a change of term (R6).
     pub(super) fn update_leadership(&mut self, cx: &mut Context<'_, E, T>) -> Result<(), Fault> {
         let raft = &self.node.raft;
         let leads = (raft.state == StateRole::Leader).then_some(raft.term);
@@ -133,7 +135,7 @@ impl<E: Evaluator, T> Group<E, T> {
         match begun {
             Ok(()) => {}
             Err(error) if is_data_damaged(&error) => return Err(error.to_string()),
-            // The next turn tries again.
+            // The engine error may be temporary, so retry in the next turn.
             Err(_) => return Ok(()),
         }
         self.leading = Some(Leading { ready: true, ..leading });
@@ -183,7 +185,8 @@ impl<E: Evaluator, T> Group<E, T> {
     ) -> Result<FillResult, Fault> {
         let (mut reserved, mut outcome_bytes) = (0usize, 0usize);
         while let Some(weight) = self.waiting.next_weight() {
-            // The images of an update can be larger than its estimated weight.
+            // Use the entry's actual size if it exceeds the estimates: the item images of an update can be larger than
+            // estimated.
             let with_next = reserved.max(draft.payload.len()).saturating_add(weight);
             if reserved > 0 && with_next > cx.config.entry_bytes_max {
                 break;
@@ -201,8 +204,8 @@ impl<E: Evaluator, T> Group<E, T> {
             reserved = with_next;
             self.evaluating = Some(token);
             let evaluated = self.evaluator.evaluate(request, draft);
-            // Checked before the error: an engine that is being reopened refuses reads, and that is no fault of the
-            // replica.
+            // Check for replaced data before handling an evaluation error. Reads fail while the engine is being
+            // reopened, and that must not stop the replica.
             if !self.lease.view().holds_unleased(ticket) {
                 return Ok(FillResult::DataChanged);
             }

@@ -9,8 +9,8 @@
 //!
 //! The time limit starts again with each [`SnapshotGoesOn`](crate::Event::SnapshotGoesOn), because large snapshots take
 //! longer. A transfer ends with [`SnapshotSent`](crate::Event::SnapshotSent), at the time limit, when the leader loses
-//! its leadership, or when the follower has caught up without it. The shell and raft-rs are notified: raft-rs never
-//! sends anything again to a follower whose snapshot was lost without a report.
+//! its leadership, or when the follower has caught up without it. The host's caller and raft-rs are notified: raft-rs
+//! never sends anything again to a follower whose snapshot was lost without a report.
 
 use raft::SnapshotStatus;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
@@ -25,8 +25,8 @@ use crate::types::ReplicaId;
 /// Ticks after which a follower repeats its request for a snapshot, which may have been lost.
 const REQUEST_TICKS: u64 = 40;
 
-/// Ticks for which a full log is kept for outgoing snapshots. A slow or stalled receiver must not block the writes of
-/// all other groups for longer; it gets another snapshot.
+/// Ticks for which outgoing snapshots may delay the truncation of a full log, which blocks the writes of all groups.
+/// After that, the log is truncated and a slow receiver needs another snapshot.
 const FULL_TICKS: u64 = 100;
 
 /// A snapshot that is being prepared for a follower or sent to it.
@@ -55,7 +55,7 @@ impl OutgoingSnapshot {
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// Requests a snapshot from the shell, if raft-rs needed one and found none.
+    /// Asks the host's caller to prepare a snapshot, if raft-rs needed one for a follower and none was ready.
     pub(super) fn prepare_snapshot(&mut self, cx: &mut Context<'_, E, T>) {
         let Some(to) = self.node.store().take_snapshot_needed_by() else { return };
         if self.leading.is_none() || self.outgoing.is_some() {
@@ -71,16 +71,16 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.effects.snapshots_wanted.push((self.spec.group, to));
     }
 
-    /// The snapshot that this replica's log starts from cannot be installed, or the engine has lost it. If this replica
-    /// leads, it transfers its leadership to one that has its data.
+    /// Handles the loss of the snapshot that this replica's log starts from: stops applying entries and, on a leader,
+    /// transfers the leadership.
     pub(crate) fn snapshot_lost(&mut self, cx: &Context<'_, E, T>) {
         self.sleep.wake();
         self.apply_queue.lose_snapshot();
         self.transfer_leadership(cx, None);
     }
 
-    /// Asks the leader for a snapshot in place of a lost one. raft-rs refuses to ask until the log contains an entry of
-    /// the leader's term, so this is retried. Once it has asked, it accepts no more entries.
+    /// Asks the leader for a snapshot to replace a lost one, and retries until raft-rs allows the request. While the
+    /// request is pending, the replica accepts no entries.
     pub(super) fn request_snapshot(&mut self, cx: &Context<'_, E, T>) {
         if !self.apply_queue.lacks_snapshot()
             || self.leading.is_some()
@@ -96,8 +96,9 @@ impl<E: Evaluator, T> Group<E, T> {
         // Fails if the log has no entry of the leader's term yet.
         let mut is_asked = self.node.request_snapshot().is_ok();
         if !is_asked && cx.log_full_since.is_some() {
-            // A full log may not accept the entries before such an entry. The next message of the leader is answered with the request. It is for a snapshot that contains all
-            // entries of this log, because this replica may have acknowledged them.
+            // raft-rs wants an entry of the leader's term first, but a full log accepts none, so set the request
+            // directly; the next reply to the leader carries it. The snapshot must cover the whole log, because this
+            // replica may have acknowledged all of it.
             let raft = &mut self.node.raft;
             raft.pending_request_snapshot = raft.raft_log.last_index();
             is_asked = true;
@@ -117,8 +118,9 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Keeps a request for a snapshot of uncommitted entries from raft-rs. It would send no more entries to that follower, although the commit may need its
-    /// acknowledgement. The follower repeats the request with each heartbeat. Returns whether Raft still gets the message.
+    /// Removes a follower's snapshot request from `message` if the requested index is uncommitted; the follower repeats
+    /// it later. Otherwise raft-rs would stop sending entries to a follower that the commit may need. Returns false if
+    /// the message must be dropped.
     pub(super) fn defer_snapshot_request(&mut self, message: &mut Message) -> bool {
         let raft = &mut self.node.raft;
         if message.request_snapshot <= raft.raft_log.committed
@@ -130,15 +132,16 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(progress) = raft.mut_prs().get_mut(message.from) {
             progress.recent_active = true;
         }
-        // The request names the follower's last synced entry. If this log has that entry, the request counts as its acknowledgement.
+        // The request names the follower's last synced entry. If the leader's log has that entry, turn the message into
+        // an acknowledgement of it.
         let (index, term) = (message.reject_hint, message.log_term);
         (message.reject, message.index) = (false, index);
         message.request_snapshot = raft::INVALID_INDEX;
         term > 0 && raft.raft_log.match_term(index, term)
     }
 
-    /// Wakes a sleeping leader, for a replica that needs a snapshot and knows no leader. Other replicas would campaign,
-    /// but this one may not, so it sends pre-vote requests as if it did. They bind nobody, and it ignores the answers.
+    /// Wakes a sleeping leader if this replica needs a snapshot and knows no leader. Such a replica may not campaign,
+    /// so it only sends pre-vote requests and ignores the answers.
     pub(super) fn wake_leader(&mut self, cx: &mut Context<'_, E, T>) {
         let raft = &self.node.raft;
         if !self.apply_queue.lacks_snapshot()
@@ -183,7 +186,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().offer(Some((to, snapshot)));
     }
 
-    /// The transfer has made progress, so its time limit starts again.
+    /// Restarts the timeout of the snapshot transfer to replica `to`, which has made progress.
     pub(crate) fn snapshot_progressed(&mut self, cx: &Context<'_, E, T>, to: ReplicaId) {
         if let Some(outgoing) = self.outgoing.as_mut().filter(|outgoing| outgoing.to == to) {
             outgoing.until_tick = cx.tick + cx.config.snapshot_ticks;
@@ -228,7 +231,7 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// The engine has flushed all entries up to this index.
+    /// Records that the engine has flushed all entries up to `index`.
     pub(crate) fn durable(&mut self, index: u64) {
         self.apply_queue.flush(index);
     }
@@ -238,7 +241,8 @@ impl<E: Evaluator, T> Group<E, T> {
     pub(super) fn lagging_followers(&self) -> usize {
         let raft = &self.node.raft;
         let is_behind = |progress: &raft::Progress| {
-            // A follower that was away and missed nothing stays in the probe state until there is something to send.
+            // Only a follower in the `Replicate` state may trail the commit index. The probe state alone does not mean
+            // lag: an up-to-date follower stays in it until there is something to send.
             let slack =
                 if progress.state == raft::ProgressState::Replicate { MANY_ENTRIES } else { 0 };
             progress.matched + slack < raft.raft_log.committed
@@ -248,10 +252,9 @@ impl<E: Evaluator, T> Group<E, T> {
         led.filter(|(_, progress)| is_behind(progress)).count()
     }
 
-    /// The last entry that this replica itself does not need. Under pressure, a replica without its snapshot drops all
-    /// committed entries: it cannot apply them, and the snapshot it waits for contains them. It must not keep them
-    /// until that snapshot arrives, because a full log can block the request for it. It keeps uncommitted entries, and
-    /// the term of the last entry, which it needs for votes.
+    /// Returns the last index that this replica can truncate, normally the last one that the engine has flushed. If the
+    /// log needs space (`is_pressed`), a replica that waits for a snapshot can truncate all committed entries: the
+    /// snapshot covers them, and a full log could block the request for it.
     fn last_unneeded(&self, is_pressed: bool) -> u64 {
         let log = &self.node.raft.raft_log;
         let covered = is_pressed
@@ -262,8 +265,8 @@ impl<E: Evaluator, T> Group<E, T> {
         to.min(log.persisted)
     }
 
-    /// Truncates entries that are durably applied and that no follower needs. Under pressure, the needs of followers
-    /// are ignored: one that lags gets a snapshot.
+    /// Truncates entries that the engine has flushed and no follower needs. If the log needs space, `pressed_to` is the
+    /// last index to truncate, and lagging followers get a snapshot instead.
     pub(crate) fn truncate(&mut self, cx: &mut Context<'_, E, T>, pressed_to: Option<u64>) {
         let mark = self.node.store().mark().0;
         let mut to = self.last_unneeded(pressed_to.is_some());

@@ -55,7 +55,7 @@ use crate::sleep::Sleep;
 use crate::store::Store;
 use crate::types::{GroupSpec, Member, NodeId, PeerMessage, ReplicaId};
 
-/// The state of a turn that its groups need.
+/// The host state that a group uses during one turn: settings, time, limits and output.
 pub(crate) struct Context<'a, E: Evaluator, T> {
     pub(crate) config: &'a Config,
     /// Whether the client still waits for its request. Called once for each request.
@@ -68,7 +68,7 @@ pub(crate) struct Context<'a, E: Evaluator, T> {
     pub(crate) commit_broadcasts_left: u64,
     /// The tick at which the log became full, while it is full.
     pub(crate) log_full_since: Option<u64>,
-    /// The node transfers all its leaderships, so no replica here campaigns.
+    /// Whether the node is handing over all its leaderships before it stops. If so, its replicas do not campaign.
     pub(crate) retiring: bool,
     /// Memory used by the other groups of the host.
     pub(crate) others: Footprint,
@@ -92,7 +92,7 @@ pub(crate) struct Group<E: Evaluator, T> {
     node: RawNode<Store>,
     evaluator: E,
     leading: Option<Leading>,
-    /// The last commit index that this leader has sent to its followers in a message of its own.
+    /// The last commit index that this leader has broadcast, or that all followers already knew.
     last_broadcast_commit: u64,
     /// The term and leader last reported in the effects.
     reported_leader: (u64, Option<NodeId>),
@@ -105,7 +105,7 @@ pub(crate) struct Group<E: Evaluator, T> {
     waiting: RequestQueue<E::Request, T>,
     /// The client whose request is being evaluated.
     evaluating: Option<T>,
-    /// Clients whose outcomes depend on the entry being filled.
+    /// The token and outcome of each request that depends on the entry being built.
     drafted: Vec<(T, E::Outcome)>,
     outbox: Outbox<ReadyOutput>,
     apply_queue: ApplyQueue,
@@ -213,7 +213,7 @@ impl<E: Evaluator, T> Group<E, T> {
         Footprint {
             in_flight: self.pending.bytes() + self.waiting.bytes() + self.reads.bytes(),
             cache: self.node.store().cache_bytes(),
-            // A leader's entries count as in flight.
+            // A leader's unapplied entries are already counted in `in_flight`.
             backlog: if self.leading.is_some() { 0 } else { self.apply_queue.backlog() },
         }
     }
@@ -244,11 +244,9 @@ impl<E: Evaluator, T> Group<E, T> {
             MessageType::MsgAppend if cx.log_full_since.is_some() => {
                 self.drop_new_entries(cx, &mut message);
             }
-            // A follower that applies too slowly, or whose node has no room on disk or in memory, accepts no more
-            // entries: unapplied entries stay in memory, and a campaign loads all of them (R11, R12). The leader sends
-            // them again later; it still gets answers to its heartbeats, so it does not take the follower for dead.
-            // Only committed entries count against the limit, because applying them frees memory. Uncommitted ones
-            // might wait for the very entries that are refused.
+            // Drop new entries if this follower applies too slowly or its node lacks disk space or memory (R11, R12);
+            // the leader resends them. Only committed entries count as backlog, because uncommitted ones may need the
+            // dropped entries to commit.
             MessageType::MsgAppend
                 if !message.entries.is_empty()
                     && (!takes_entries || self.has_large_backlog(cx)) =>
@@ -284,15 +282,14 @@ impl<E: Evaluator, T> Group<E, T> {
             || host_backlog > cx.config.host_apply_backlog_bytes_max
     }
 
-    /// Whether a follower rejects entries after an index that it is known to have. raft-rs would believe such a late
-    /// answer if it is probing the follower, and would go back to older entries. If those are truncated, it never sends
-    /// anything to the follower again.
+    /// Whether this is an outdated rejection of an index that the follower has since acknowledged. It could make
+    /// raft-rs go back to truncated entries, and then never send to that follower again.
     fn is_stale_rejection(&self, answer: &Message) -> bool {
         let matched = self.node.raft.prs().get(answer.from).map_or(0, |progress| progress.matched);
         answer.reject && answer.request_snapshot == INVALID_INDEX && answer.index <= matched
     }
 
-    /// A planted bug: makes a leader's entries look as if they followed this replica's log.
+    /// A deliberate bug for mutation tests: changes an append so that it passes Raft's log matching check.
     fn force_match(&self, mut message: Message) -> Message {
         if message.get_msg_type() == MessageType::MsgAppend
             && message.index <= self.node.raft.raft_log.last_index()
@@ -331,14 +328,15 @@ impl<E: Evaluator, T> Group<E, T> {
             || self.is_cache_over_limit(cx)
     }
 
-    /// A replica could not be reached, so its leader checks what it has before it sends more (R9).
+    /// Reports an unreachable follower to raft-rs, which then probes the follower's log before it sends more entries
+    /// (R9).
     pub(crate) fn unreachable(&mut self, replica: ReplicaId) {
         if self.leading.is_some() && replica != self.spec.replica {
             self.node.report_unreachable(replica.0);
         }
     }
 
-    /// A node could not be reached.
+    /// Reports this group's replica on `node` as unreachable.
     pub(crate) fn node_unreachable(&mut self, node: NodeId) {
         for at in 0..self.spec.members.len() {
             let Member { replica, node: its_node } = self.spec.members[at];
@@ -348,14 +346,14 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Sends the commit index to the followers once all of the log is committed. Until then, the next entries carry it.
-    /// raft-rs itself is configured not to send a message for each commit and follower, because that would double the
-    /// number of messages. If many groups write occasionally, their followers wait for the next heartbeat.
+    /// Sends the commit index to the followers once the whole log is committed, unless the host has used up its
+    /// broadcasts for this tick. This replaces raft-rs's broadcast after every commit, which would double the number of
+    /// messages.
     fn broadcast_commit(&mut self, cx: &mut Context<'_, E, T>) {
         let log = &self.node.raft.raft_log;
         let committed = log.committed;
         let is_new = committed == log.last_index() && committed > self.last_broadcast_commit;
-        // Followers may know it from a heartbeat.
+        // Skip the broadcast if all followers already know the commit index, for example from a heartbeat.
         let raft = &self.node.raft;
         let lacks = |(id, progress): (&u64, &raft::Progress)| {
             *id != raft.id && progress.committed_index < committed

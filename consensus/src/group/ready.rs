@@ -1,4 +1,4 @@
-//! Handles Raft's readies: what they write, send and apply (R6, R11).
+//! Handles each `Ready` of raft-rs: a batch of records to write, messages to send and entries to apply (R6, R11).
 //!
 //! ```text
 //!  ready ──▶ entries, hard state ──▶ the turn's log write ──▶ persisted(turn) ──▶ messages
@@ -18,7 +18,7 @@ use crate::host::{ApplyJob, InstallJob};
 use crate::outbox::PendingReady;
 use crate::store::to_log;
 
-/// The output of a ready, which must wait until the log has synced it.
+/// The parts of a raft-rs `Ready` that are held back until the log has synced its records.
 #[derive(Debug, Default)]
 pub(crate) struct ReadyOutput {
     messages: Vec<Message>,
@@ -28,7 +28,7 @@ pub(crate) struct ReadyOutput {
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// The log has synced all turns up to this one.
+    /// Releases the messages and snapshot installations that waited for the log to sync `turn`.
     pub(crate) fn persisted(&mut self, cx: &mut Context<'_, E, T>, turn: u64) {
         while let Some(ready) = self.outbox.release(turn) {
             self.node.on_persist_ready(ready.number);
@@ -37,11 +37,11 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// The applier has applied entries up to this index.
+    /// Records that entries up to `index` are applied, and notifies raft-rs, readers and the evaluator.
     pub(crate) fn applied(&mut self, index: u64) {
         let log = &self.node.raft.raft_log;
-        // A late report for an earlier instance of this replica may name an index that this one has not reached.
-        // raft-rs would panic.
+        // Ignore an index that this replica has not reached, because raft-rs would panic. It is a late report from
+        // before the replica restarted.
         if index > log.committed.min(log.persisted) || !self.apply_queue.apply(index) {
             return;
         }
@@ -97,8 +97,8 @@ impl<E: Evaluator, T> Group<E, T> {
             self.send(cx, std::mem::take(&mut output.messages));
         }
 
-        // This applies to a leader, too: until a new term is on disk, a crash could make the replica forget what it
-        // sent in that term.
+        // Hold back even a leader's messages until a new term or vote is synced. Otherwise a crash could make the
+        // replica forget a term in which it has sent messages.
         if changes_vote || self.outbox.has_unsynced_vote() {
             output.messages.splice(0..0, at_once);
         } else {
@@ -130,7 +130,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().append(entries);
     }
 
-    /// A new commit index alone is not written, because recovery derives it from the applied index (R12).
+    /// Updates the hard state in memory, and logs it if `write` is set. A new commit index alone needs no write,
+    /// because recovery derives it from the applied index (R12).
     fn write_hard_state(&mut self, cx: &mut Context<'_, E, T>, state: HardState, write: bool) {
         if write {
             let HardState { term, vote, commit, .. } = state;
@@ -140,7 +141,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().set_hard_state(state);
     }
 
-    /// A snapshot replaces the log, by a record in the log itself, and the data, by a job for the applier (R18).
+    /// Resets the log to a received snapshot, and returns the job that installs the snapshot's data in the engine
+    /// (R18).
     fn accept_snapshot(&mut self, cx: &mut Context<'_, E, T>, snapshot: &Snapshot) -> InstallJob {
         let group = self.spec.group;
         let metadata = snapshot.get_metadata();
@@ -176,8 +178,7 @@ impl<E: Evaluator, T> Group<E, T> {
         Ok(())
     }
 
-    /// Drops cached entries that are both synced and queued, except for some that a follower that lags a little may
-    /// need.
+    /// Shrinks the entry cache to the group's limit, or as far as possible if the host's limit is exceeded.
     pub(super) fn shrink_cache(&mut self, cx: &Context<'_, E, T>) {
         let bytes_max = if self.is_cache_over_limit(cx) { 0 } else { cx.config.cache_bytes_max };
         self.shrink_cache_to(bytes_max);

@@ -57,7 +57,8 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.effects.send.push((node, message));
     }
 
-    /// The leader says that the group may sleep. This replica obeys if it follows that leader and has its whole log.
+    /// Handles a leader's sleep message. This replica sleeps if it is idle, follows that leader and has committed the
+    /// leader's whole log.
     pub(crate) fn receive_sleep(&mut self, message: &PeerMessage) {
         let raft = &self.node.raft;
         let Some(sleep) = SleepMessage::decode(&message.payload) else { return };
@@ -94,7 +95,7 @@ impl<E: Evaluator, T> Group<E, T> {
             cx.effects.wakes += 1;
             self.sleep.wake();
         } else if self.leading.is_some() {
-            // The follower is awake, so the message to sleep was lost or came too late.
+            // Resend the sleep message: the follower is still answering, so the first one was lost or came too late.
             self.send_sleep(cx, ReplicaId(message.from));
         }
     }

@@ -21,9 +21,9 @@ pub const FIRST_MARK: (u64, u64) = (10, 5);
 /// it has received a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
-    /// Raft's hard state: term, vote, commit.
+    /// The current term, from Raft's hard state.
     pub term: u64,
-    /// The replica that it voted for in that term; 0 for none.
+    /// The replica that this one voted for in `term`; 0 for none.
     pub vote: u64,
     /// The commit index in the log.
     pub commit: u64,
@@ -46,7 +46,7 @@ impl Recovered {
         Self { term, commit: index, mark: FIRST_MARK, applied: FIRST_MARK, ..Self::default() }
     }
 
-    /// Whether this is still the state of [`Recovered::fresh`]. Then the log may not contain the group yet.
+    /// Whether the state still equals [`Recovered::fresh`], in which case the log may have no record of the group yet.
     pub(crate) fn is_new(&self) -> bool {
         self.mark == FIRST_MARK
             && self.terms.is_empty()
@@ -63,10 +63,9 @@ impl Recovered {
         self.mark.0 + self.terms.len() as u64
     }
 
-    /// The hard state to start with. Four differences are normal after a crash: the applied index is after the logged
-    /// commit index, which is not synced on its own; the commit index is before the mark, if the crash came between a
-    /// reset and the hard state that follows it; it is after the last entry that survived; or an entry has a newer term
-    /// than the hard state.
+    /// Returns the hard state to start with, corrected for a crash between log writes. The term is raised to the last
+    /// entry's term. The commit index is raised to the applied index and the truncation point, and capped at the last
+    /// entry.
     fn hard_state(&self) -> HardState {
         let last_term = self.terms.last().copied().unwrap_or(self.mark.1);
         let mut state = HardState::default();
@@ -131,7 +130,8 @@ pub(super) fn raft_node(
         // run.
         min_election_tick: election,
         max_election_tick: election + 1,
-        // The engine may lack its snapshot, but raft-rs can only apply entries that are in the log.
+        // Start at the truncation point even if the engine is behind it (a lost snapshot): raft-rs can only apply
+        // entries that are in the log.
         applied: recovered.applied.0.max(recovered.mark.0),
         max_size_per_msg: config.message_bytes_max,
         max_inflight_msgs: config.messages_in_flight_max,
@@ -140,7 +140,7 @@ pub(super) fn raft_node(
         // The host reserves memory before it evaluates requests (R7). The limit of raft-rs is only a second safeguard.
         max_uncommitted_size: (config.in_flight_bytes_max + 2 * config.entry_bytes_max) as u64,
         max_committed_size_per_ready: config.apply_bytes_max,
-        // See `Group::broadcast_commit`.
+        // `Group::broadcast_commit` sends the commit index instead, with fewer messages.
         skip_bcast_commit: true,
         ..raft::Config::default()
     };

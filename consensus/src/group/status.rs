@@ -5,13 +5,13 @@ use stator_storage::machine::Evaluator;
 use super::Group;
 use crate::types::{NodeId, ReplicaId};
 
-/// A replica that lacks this many entries is lagging. Fewer are in flight while there are writes.
+/// The number of missing entries at which a replica counts as lagging. A smaller gap is normal during writes.
 pub(super) const MANY_ENTRIES: u64 = 100;
 
 /// The state of a replica, for monitoring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// The replica.
+    /// The replica's id within its group.
     pub replica: ReplicaId,
     /// Raft's term.
     pub term: u64,
@@ -19,11 +19,11 @@ pub struct GroupStatus {
     pub leader: Option<NodeId>,
     /// Whether this replica leads.
     pub leads: bool,
-    /// Whether it leads and evaluates requests.
+    /// Whether this replica leads and is ready to evaluate requests.
     pub serves: bool,
-    /// The first entry in its log.
+    /// The index of the first entry in the replica's log.
     pub first_index: u64,
-    /// The last entry in its log.
+    /// The index of the last entry in the replica's log.
     pub last_index: u64,
     /// The last entry known committed.
     pub committed: u64,

@@ -19,7 +19,7 @@ use stator_storage::mutation::{Mutation, planted};
 use super::{Context, Group};
 use crate::types::ReplicaId;
 
-/// A leadership transfer that was requested.
+/// A pending leadership transfer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transfer {
     pub(super) to: ReplicaId,
@@ -58,8 +58,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Starts the transfer in raft-rs once the entries in flight are done. Before that, gives up the lease for the rest
-    /// of the term.
+    /// Once the entries in flight are done, gives up the lease for the rest of the term and starts the transfer in
+    /// raft-rs.
     pub(super) fn begin_transfer(&mut self, cx: &mut Context<'_, E, T>) {
         let committed = self.node.raft.raft_log.committed;
         let Some(transfer) = self.transfer.as_mut().filter(|transfer| !transfer.begun) else {
@@ -76,14 +76,15 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Abandons a transfer that failed. Starts one if the host retires, or if the leader has lost its data.
+    /// Aborts a leadership transfer that failed or timed out. Starts one if the node is about to stop, or if the leader
+    /// has lost its data.
     pub(super) fn tick_transfer(&mut self, cx: &Context<'_, E, T>) {
         if let Some(transfer) = self.transfer {
             let is_refused = transfer.begun && self.node.raft.lead_transferee.is_none();
             if cx.tick >= transfer.until_tick || is_refused {
                 self.node.raft.abort_leader_transfer();
                 self.transfer = None;
-                // A target that was never asked did not fail.
+                // Record the target as failed only if raft-rs actually started the transfer to it.
                 if transfer.begun {
                     self.failed_target = Some(transfer.to);
                 }

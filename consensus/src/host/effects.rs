@@ -1,4 +1,4 @@
-//! The effects of a turn.
+//! The output of a host's turn: log records, messages, apply jobs, answers and counters.
 
 use bytes::Bytes;
 use stator_storage::log::Record;
@@ -20,7 +20,7 @@ pub enum Answer<O> {
 /// Committed entries for the applier, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApplyJob {
-    /// The group.
+    /// The group that committed the entries.
     pub group: GroupId,
     /// Consecutive entries.
     pub entries: Vec<Committed>,
@@ -32,22 +32,22 @@ pub struct ApplyJob {
 /// a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstallJob {
-    /// The group.
+    /// The group whose data the snapshot replaces.
     pub group: GroupId,
     /// The last index that the snapshot contains.
     pub index: u64,
-    /// Its term.
+    /// The term of the snapshot's last entry.
     pub term: u64,
-    /// Data from the sender's shell, opaque here.
+    /// The sender's description of the snapshot. This crate does not interpret it.
     pub header: Bytes,
 }
 
 /// The leader of a group or its term has changed, or the leader is unknown now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderChange {
-    /// The group.
+    /// The group whose leader or term changed.
     pub group: GroupId,
-    /// The term.
+    /// The group's current Raft term.
     pub term: u64,
     /// The leader's node, if one is known.
     pub leader: Option<NodeId>,
@@ -55,21 +55,22 @@ pub struct LeaderChange {
     pub here: bool,
 }
 
-/// The effects of a turn.
+/// The output of one `Host::turn`: the work that the caller must carry out, and counters for metrics.
 pub struct Effects<E: Evaluator, T> {
-    /// The turn's number; [`Event::Persisted`](super::Event::Persisted) names it once the log has synced `log`.
+    /// The turn's number. Pass it back in [`Event::Persisted`](super::Event::Persisted) once the records in `log` are
+    /// synced.
     pub turn: u64,
-    /// One batch for the log.
+    /// Records to write to the node's log, as one batch.
     pub log: Vec<Record>,
     /// Messages, with the node to send each to. They may be sent at once.
     pub send: Vec<(NodeId, PeerMessage)>,
     /// Nodes to ping, so that they know that this one is alive.
     pub ping: Vec<NodeId>,
-    /// Committed entries.
+    /// Committed entries to pass to the applier.
     pub apply: Vec<ApplyJob>,
     /// Snapshots to install, after the apply jobs of earlier turns and before those of this one.
     pub install: Vec<InstallJob>,
-    /// Answers.
+    /// Answers to clients, each with the token of its request.
     pub answers: Vec<(T, Answer<E::Outcome>)>,
     /// Followers that need a snapshot. A group requests one at a time, until it is sent or cancelled.
     pub snapshots_wanted: Vec<(GroupId, ReplicaId)>,
@@ -88,7 +89,7 @@ pub struct Effects<E: Evaluator, T> {
     pub leases: u64,
     /// Entries proposed.
     pub proposed: u64,
-    /// Entries that were evaluated and not proposed.
+    /// The number of entries that were evaluated but discarded instead of proposed.
     pub taken_back: u64,
     /// Requests that changed nothing, and whose answer waits until what they have read is applied.
     pub unapplied_reads: u64,
@@ -98,9 +99,9 @@ pub struct Effects<E: Evaluator, T> {
     pub refused_messages: u64,
     /// Messages of peers with entries that were dropped because this node has no room for them or applies too slowly.
     pub throttled_messages: u64,
-    /// Vote requests that were dropped because of a promise to the leader.
+    /// The number of vote requests dropped because the leader's lease might still be valid (R2).
     pub promises_kept: u64,
-    /// Groups that sent their commit index to followers in a message of its own.
+    /// The number of groups that sent their followers an extra message with the commit index.
     pub commit_broadcasts: u64,
     /// Read index requests, including repeated ones.
     pub read_indexes: u64,

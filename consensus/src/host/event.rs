@@ -1,4 +1,4 @@
-//! The events of a host.
+//! The events that a host takes as input.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ pub struct StartGroup<E: Evaluator> {
     pub spec: GroupSpec,
     /// What recovery found, or [`Recovered::fresh`].
     pub recovered: Recovered,
-    /// Whether the group was just created. Then the first-ranked replica campaigns at once, and no promise exists yet.
+    /// Whether the group was just created. If so, no lease can exist yet, and the first-ranked replica campaigns at
+    /// once.
     pub fresh: bool,
     /// Evaluates requests while this replica leads.
     pub evaluator: E,
@@ -34,13 +35,13 @@ pub enum Event<E: Evaluator, T> {
     Ping(NodeId),
     /// A client's request.
     Submit {
-        /// The group it is for.
+        /// The group that the request is for.
         group: GroupId,
-        /// The request.
+        /// The request for the leader to evaluate.
         request: E::Request,
-        /// The latest time to start with the request, by the clock of [`Host::turn`](super::Host::turn). Once it is
-        /// proposed, it is answered when its result is known, however late. A client that stops waiting earlier must
-        /// treat it as uncertain.
+        /// The host refuses the request if it is still waiting at this time, by the clock of
+        /// [`Host::turn`](super::Host::turn). A proposed request does not expire, so a client that stops waiting must
+        /// treat it as possibly applied.
         deadline_ns: u64,
         /// Identifies the client in the answer.
         token: T,
@@ -63,70 +64,70 @@ pub enum Event<E: Evaluator, T> {
     },
     /// Entries up to an index are applied, or a snapshot that ends there is installed.
     Applied {
-        /// The group.
+        /// The group whose entries are applied.
         group: GroupId,
-        /// The index.
+        /// The index of the last applied entry.
         index: u64,
     },
     /// The engine has flushed all entries up to an index.
     Durable {
-        /// The group.
+        /// The group whose entries are flushed.
         group: GroupId,
-        /// The index.
+        /// The index of the last flushed entry.
         index: u64,
     },
-    /// The log needs space.
+    /// The node's log needs space: truncate a group's entries, even if followers still need them.
     Pressure {
-        /// The group whose entries use it.
+        /// The group whose entries to truncate.
         group: GroupId,
         /// The last entry to truncate.
         index: u64,
     },
     /// An outgoing message of a group was dropped, because there was no connection or no room in the queue.
     Dropped {
-        /// The group.
+        /// The group that sent the message.
         group: GroupId,
-        /// The replica that it was for.
+        /// The replica that the message was for.
         to: ReplicaId,
     },
     /// The connection to a node broke, and messages of any group may be lost.
     Unreachable(NodeId),
     /// A requested snapshot is ready.
     SnapshotPrepared {
-        /// The group.
+        /// The group that requested the snapshot.
         group: GroupId,
         /// The snapshot contains all entries up to this index.
         index: u64,
-        /// Its term.
+        /// The term of the snapshot's last entry.
         term: u64,
-        /// Data for the receiver's shell, opaque here.
+        /// A description of the snapshot for the receiving node. This crate does not interpret it.
         header: Bytes,
     },
     /// An outgoing snapshot has made progress.
     SnapshotGoesOn {
-        /// The group.
+        /// The group whose snapshot is being sent.
         group: GroupId,
-        /// The receiver.
+        /// The replica that receives the snapshot.
         to: ReplicaId,
     },
     /// The transfer of a snapshot has ended.
     SnapshotSent {
-        /// The group.
+        /// The group whose snapshot was sent.
         group: GroupId,
-        /// The receiver.
+        /// The replica that the snapshot was sent to.
         to: ReplicaId,
-        /// Whether the receiver has all of it.
+        /// Whether the receiver got the complete snapshot.
         arrived: bool,
     },
-    /// The snapshot that a replica's log starts from is lost, installed or not: the engine does not contain it, and its
-    /// files are missing or damaged. The applier has dropped its jobs for the replica.
+    /// The snapshot that a replica's log starts from is lost: the engine does not contain it, and its files are missing
+    /// or damaged. The applier has dropped its jobs for the replica.
     SnapshotLost {
-        /// The group.
+        /// The group whose replica needs another snapshot.
         group: GroupId,
     },
     /// Transfer the leadership of a group.
     HandOver {
-        /// The group.
+        /// The group that should get a new leader.
         group: GroupId,
         /// The new leader; `None` selects the replica with the longest log.
         to: Option<ReplicaId>,
@@ -138,15 +139,15 @@ pub enum Event<E: Evaluator, T> {
     Start(Box<StartGroup<E>>),
     /// Stop a replica, for example because its engine has failed.
     Stop {
-        /// The group.
+        /// The group whose replica to stop.
         group: GroupId,
-        /// Why.
+        /// Why the replica stops. Waiting clients get this text in their error.
         reason: String,
     },
     /// Remove a replica from this node for good (R8). If it leads, transfer its leadership first: see
     /// [`Event::HandOver`].
     Remove {
-        /// The group.
+        /// The group whose replica to remove.
         group: GroupId,
     },
 }

@@ -1,8 +1,8 @@
 //! The host: drives many replicas, one turn at a time.
 //!
-//! All inputs of a host are [`Event`]s, and all outputs of a turn are in its [`Effects`]. The shell drains its mailbox,
-//! calls [`Host::turn`] once with all events, and carries out the effects: one log write for all groups, messages, jobs
-//! for the applier, answers. The records of all groups in a turn share one write and one sync.
+//! All inputs of a host are [`Event`]s, and all outputs of a turn are in its [`Effects`]. The caller drains its
+//! mailbox, calls [`Host::turn`] once with all events, and carries out the effects: one log write for all groups,
+//! messages, jobs for the applier, answers. The records of all groups in a turn share one write and one sync.
 //!
 //! The cost of a turn depends on the number of groups with events, and the cost of a tick on the number of groups that
 //! are awake. The host visits all groups only if a node falls silent or the connection to it breaks.
@@ -31,11 +31,11 @@ use crate::types::{Class, GroupId, NodeId, PeerMessage, Refusal};
 /// The groups that accept entries from leaders on other nodes. A leader later sends refused entries again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcceptedEntries {
-    /// All groups.
+    /// All groups accept entries.
     All,
-    /// This group alone.
+    /// Only the given group accepts entries.
     Only(GroupId),
-    /// None.
+    /// No group accepts entries.
     None,
 }
 
@@ -51,7 +51,7 @@ impl AcceptedEntries {
     }
 }
 
-/// Drives many replicas.
+/// Runs Raft for many replicas of a node, in turns that each process a batch of events.
 pub struct Host<E: Evaluator, T> {
     config: Config,
     reader: Arc<LimitedLogReader>,
@@ -59,7 +59,7 @@ pub struct Host<E: Evaluator, T> {
     /// Boxed, so that a lookup among a thousand groups does not load the others into the CPU cache.
     groups: BTreeMap<GroupId, Box<Group<E, T>>>,
     awake: BTreeSet<GroupId>,
-    /// Groups that this host has removed for good, with the turn of the removal. `None` once the log has synced it.
+    /// Permanently removed groups. The value is the turn that logged the removal, or `None` once that turn is synced.
     removed: BTreeMap<GroupId, Option<u64>>,
     peers: Peers,
     /// Turns that the log has not synced yet, with the groups that have records in them.
@@ -138,8 +138,8 @@ impl<E: Evaluator, T> Host<E, T> {
         }
     }
 
-    /// Calls `claim` before it starts a request, to check whether the client still waits. If the client has cancelled
-    /// the request by then, the request is certainly never applied.
+    /// Sets the callback that checks, just before a request is evaluated, whether its client still waits. If `claim`
+    /// returns false, the request is refused and never applied.
     #[must_use]
     pub fn claiming(self, claim: fn(&T) -> bool) -> Self {
         Self { claim, ..self }
@@ -167,8 +167,8 @@ impl<E: Evaluator, T> Host<E, T> {
         self.groups.values().filter(|group| group.is_leading() && !group.is_alone()).count()
     }
 
-    /// Sets which groups accept entries from leaders on other nodes. By default, all do. A node without room refuses
-    /// them, but otherwise stays a normal follower.
+    /// Sets which groups accept entries from leaders on other nodes; by default, all do. A node that is short of space
+    /// uses this to refuse entries while it still votes and answers heartbeats.
     pub const fn set_accepted(&mut self, accepted: AcceptedEntries) {
         self.accepted = accepted;
     }
@@ -253,8 +253,8 @@ impl<E: Evaluator, T> Host<E, T> {
                 });
             }
             Event::Persisted { turn: synced } => self.persisted(turn, effects, synced),
-            // While a node is down, the messages of many groups to it are dropped one by one. So this must not visit
-            // all groups.
+            // Notify only the affected group. While a node is down, this event arrives for every dropped message, so
+            // visiting all groups would be too slow.
             Event::Dropped { group, to } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.unreachable(to);
@@ -265,7 +265,7 @@ impl<E: Evaluator, T> Host<E, T> {
             }
             Event::Start(start) => self.start(turn, effects, *start),
             Event::Stop { group, reason } => {
-                // Nobody truncates this log later, so it keeps only entries that the engine has not flushed.
+                // Truncate all flushed entries first, because a stopped replica cannot truncate its log later.
                 self.with_group(turn, effects, group, |group, cx| {
                     group.truncate(cx, Some(u64::MAX));
                     Ok(())
@@ -333,7 +333,7 @@ impl<E: Evaluator, T> Host<E, T> {
         }
         let reader = self.reader.clone();
         let cx = turn.context(&self.config, self.claim, self.footprint, effects);
-        // This includes a replica that joins an existing group late: the log must record where it starts.
+        // The log must record the starting point of every new replica, including one that joins an existing group late.
         let is_new = start.fresh || start.recovered.is_new();
         let group = catch_unwind(AssertUnwindSafe(|| {
             let StartGroup { spec, recovered, fresh, evaluator, view } = start;
@@ -376,7 +376,7 @@ impl<E: Evaluator, T> Host<E, T> {
                 self.removed.insert(id, Some(self.turn));
                 effects.log.push(Record::Tombstone { group: id });
             }
-            // The caller asks again, so it may have missed the first answer.
+            // The removal is already synced. Report it again, because the caller may have missed the first report.
             Some(None) => effects.removed.push(id),
             Some(Some(_)) => {}
         }
@@ -392,7 +392,7 @@ impl<E: Evaluator, T> Host<E, T> {
         }
     }
 
-    /// If the synced records of this group include its tombstone, its removal is durable.
+    /// Reports the group as removed if the synced turn `written` contains its tombstone.
     fn confirm_removal(&mut self, effects: &mut Effects<E, T>, id: GroupId, written: u64) {
         if let Some(turn) = self.removed.get_mut(&id).filter(|turn| **turn == Some(written)) {
             *turn = None;

@@ -66,12 +66,12 @@ impl State {
 #[derive(Debug, Default)]
 struct Inner {
     synced: State,
-    /// Includes everything that was staged.
+    /// The log's state including the records that are not synced yet.
     with_staged: State,
     staged: VecDeque<(u64, Vec<Record>)>,
 }
 
-/// Shared by the shell, which writes, and the host, which reads back.
+/// A simulated log, shared by the test node, which writes it, and the host, which reads entries back.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk(Arc<Mutex<Inner>>);
 
@@ -103,7 +103,7 @@ impl Disk {
         self.with(|inner| inner.staged.iter().map(|(_, records)| records.len()).sum())
     }
 
-    /// Keeps the first `kept` records of those that are not synced.
+    /// Simulates a crash in which only the first `kept` unsynced records survive.
     pub(crate) fn crash(&self, kept: usize) {
         self.with(|inner| {
             let staged = std::mem::take(&mut inner.staged);

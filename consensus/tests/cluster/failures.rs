@@ -69,7 +69,7 @@ fn a_dropped_message_affects_only_its_group() {
         await_result(&mut world, token, &OpResult::Done);
     }
     world.run(200 * MS);
-    // The network is so slow that no answer arrives in time.
+    // Slow down the network, so that the leader proposes all writes below before any acknowledgement arrives.
     world.conditions = Conditions { delay: (20 * MS, 21 * MS), ..Conditions::default() };
     world.records_messages = true;
     world.send_event(1, Event::Dropped { group: GROUP, to: ReplicaId(103) });

@@ -23,7 +23,7 @@ pub(crate) enum OpResult {
     Done,
     Value(u64),
     Refused(Refusal),
-    /// The node crashed.
+    /// The node crashed before it answered.
     Lost,
 }
 
@@ -56,7 +56,7 @@ impl History {
             | Request::Big { key, value, .. }
             | Request::LargeOutcome { key, value, .. }
             | Request::Underestimated { key, value, .. } => (key, OpKind::Write(value)),
-            // These conditions are meant to fail, so they are reads.
+            // No register ever holds `u64::MAX`, so this condition fails and returns the value, like a read.
             Request::PutIf { key, expected: u64::MAX, .. } => (key, OpKind::Read),
             Request::PutIf { key, value, .. } => (key, OpKind::Write(value)),
             Request::Fail { .. }
@@ -117,7 +117,7 @@ impl History {
         self.finish(token, OpResult::Refused(refusal), now);
     }
 
-    /// The node has crashed, so its answers are lost.
+    /// Marks all unanswered operations on a crashed node as lost.
     pub(crate) fn lose(&mut self, node: u64, now: u64) {
         for operation in self.operations.values_mut() {
             if operation.node == node && operation.end.is_none() {
@@ -156,7 +156,7 @@ fn check_register(register: (GroupId, u8), operations: &[&Operation]) {
             (OpKind::Read, Some((at, OpResult::Value(value)))) => observed.push((*at, *value)),
             _ => {}
         }
-        // Nobody may see a write that was certainly not applied.
+        // Leave writes that were certainly not applied out of `requested`, so that reading their value fails the check.
         let is_not_applied = matches!(
             &operation.end,
             Some((_, OpResult::Refused(refusal))) if *refusal != Refusal::Uncertain

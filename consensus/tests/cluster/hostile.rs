@@ -69,7 +69,7 @@ fn mutate(rng: &mut Rng, message: &PeerMessage) -> PeerMessage {
     let mut raft_message = Message::default();
     let is_raft = raft_message.merge_from_bytes(&message.payload).is_ok();
     if !is_raft || rng.one_in(3) {
-        // Changes some bytes.
+        // Corrupt the encoded message: overwrite, insert or cut off random bytes.
         let mut bytes = message.payload.to_vec();
         for _ in 0..rng.range(1, 4) {
             let at = rng.range(0, bytes.len() as u64 + 1) as usize;
@@ -81,7 +81,7 @@ fn mutate(rng: &mut Rng, message: &PeerMessage) -> PeerMessage {
         }
         return PeerMessage { payload: bytes.into(), ..message.clone() };
     }
-    // Changes some fields.
+    // Corrupt one or two fields of the decoded message.
     let near = |rng: &mut Rng, number: u64| match rng.range(0, 5) {
         0 => number.saturating_sub(1),
         1 => number + 1,
@@ -225,7 +225,7 @@ fn proposals_reads_and_transfers_from_peers_are_refused() {
     world.check();
 }
 
-/// R2: a higher term makes raft-rs forget its promise; the host keeps it.
+/// R2: a higher term makes raft-rs forget a follower's promise not to vote, so the host must enforce the promise.
 #[test]
 fn a_promise_outlives_a_higher_term() {
     let mut world = settled(5);
@@ -265,7 +265,7 @@ fn a_deposed_leader_holds_no_lease() {
     world.check();
 }
 
-/// R2: a promise survives a restart.
+/// R2: a follower's promise not to vote survives a restart.
 #[test]
 fn a_promise_outlives_a_restart() {
     let mut world = settled(6);
@@ -286,7 +286,8 @@ fn a_promise_outlives_a_restart() {
     );
 }
 
-/// R2: a replica does not campaign during its promise, however fast its ticks come.
+/// R2: a replica does not campaign within an election timeout of the leader's last message, however fast its ticks
+/// come.
 #[test]
 fn a_promise_forbids_campaigning() {
     let mut world = settled(11);
@@ -304,7 +305,7 @@ fn a_promise_forbids_campaigning() {
     );
 }
 
-/// R2: during a promise, a replica accepts only the vote requests of a leadership transfer.
+/// R2: a follower that has promised not to vote still accepts the vote request of a leadership transfer.
 #[test]
 fn a_transfer_overrides_the_promise() {
     let mut world = settled(7);
@@ -336,8 +337,7 @@ fn a_stale_order_to_campaign_is_dropped() {
     assert_eq!(world.status(2, GROUP).expect("the replica exists").leader, Some(NodeId(2)));
 }
 
-/// R5: a repeated old answer confirms nothing new. An isolated leader gets its last answers again and again. Its lease
-/// ends nevertheless, and its readers are not confirmed.
+/// R5: replaying old heartbeat responses to an isolated leader neither extends its lease nor confirms its reads.
 #[test]
 fn repeated_answers_do_not_extend_a_lease() {
     let mut world = settled(9);

@@ -60,7 +60,8 @@ fn outcomes_count_against_the_limit_of_bytes_in_flight() {
     };
     let mut world = World::with_group(3, 16, config);
     put_and_wait(&mut world, 1);
-    // The outcomes of one entry, of many entries, and of none.
+    // Three cases with large outcomes: writes that share one entry, writes in separate entries, and requests that write
+    // nothing.
     for (nth, pause) in [0, MS / 100, MS / 100].into_iter().enumerate() {
         let submit = |value| {
             let (key, len) = (value as u8, 1000);
@@ -135,7 +136,8 @@ fn a_turn_splits_its_requests_into_several_entries() {
 
 #[test]
 fn the_size_of_an_entry_is_limited_by_its_real_content() {
-    // The second request still fits by its weight, but makes the entry larger than its limit. So there is no third.
+    // Each entry holds two requests: the second fits by its estimated size, but its real size leaves no space for a
+    // third.
     check_five_entries(|key| Request::Underestimated { key, value: 1, len: 1600 });
 }
 
@@ -169,7 +171,7 @@ fn a_follower_without_space_refuses_entries_and_catches_up_later() {
     heal_and_check(&mut world);
 }
 
-/// The log can free space only after a complete turn.
+/// A follower limits the entries that it accepts per turn, because the log can free space only between turns.
 #[test]
 fn a_turn_accepts_a_limited_number_of_entries() {
     let config = Config { turn_message_bytes_max: 1000, ..Config::default() };

@@ -21,8 +21,8 @@ fn request_truncation(world: &mut World, id: u64) {
     world.run(100 * MS);
 }
 
-/// Without truncation, its entries could fill the log before its snapshot arrives, and installing that may need space in the
-/// log.
+/// A replica that waits for a snapshot must still truncate. Otherwise its entries could fill the log and block the
+/// snapshot's installation.
 #[test]
 fn a_replica_without_data_truncates_its_log_under_pressure() {
     for restarts in [false, true] {
@@ -49,7 +49,7 @@ fn a_replica_without_data_truncates_its_log_under_pressure() {
             world.boot(3);
             world.run(SECOND);
         }
-        // It still votes: nobody can lead without it.
+        // Check that node 3 still votes: with node 2 down, node 1 needs that vote to lead.
         world.crash(2);
         world.crash(1);
         world.boot(1);
@@ -65,7 +65,7 @@ fn a_replica_without_data_truncates_its_log_under_pressure() {
 
 #[test]
 fn a_full_log_is_truncated_in_spite_of_an_outgoing_snapshot() {
-    // A snapshot without reports is cancelled after 15 s.
+    // With 300 ticks, a snapshot that makes no progress is cancelled after 15 s.
     let mut world = World::with_group(3, 201, Config { snapshot_ticks: 300, ..small() });
     put_and_wait(&mut world, 1);
     world.crash(3);

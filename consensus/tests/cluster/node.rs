@@ -46,7 +46,7 @@ pub(crate) struct Node {
     /// message.
     pub(crate) received: BTreeMap<(GroupId, u64), Data>,
     pub(crate) turn_due: bool,
-    /// When the log has finished its queued writes.
+    /// The time at which the simulated disk will finish its queued log writes.
     pub(crate) disk_free_at: u64,
     pub(crate) paused_until: u64,
     /// How much too fast the clock runs, in millionths; negative if too slow.

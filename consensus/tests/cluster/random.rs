@@ -21,8 +21,8 @@ struct Client {
     target: u64,
     waits_for: Option<Token>,
     idle_until: u64,
-    /// When to give up the current request. A write is proposed by then or never, so it is applied before the client's
-    /// next write.
+    /// When the client stops waiting for the current request. This is after the request's deadline, so an abandoned
+    /// write cannot be applied after the next one.
     gives_up_at: u64,
     value: u64,
 }
@@ -222,7 +222,7 @@ fn run_many(seeds: std::ops::Range<u64>) {
             world.history.count(|operation| matches!(operation.end, Some((_, OpResult::Value(_)))));
         total.add(&world.counts);
     }
-    // Checks that the runs have covered everything.
+    // Check that the runs did enough reads and writes, and that every counted event occurred.
     assert!(done > 1000 && seen > 1000, "{done} writes done, {seen} values seen");
     for (what, count) in total.all() {
         assert!(count > 0, "{what} never happened");

@@ -100,7 +100,7 @@ fn a_failed_condition_is_a_consistent_read() {
         let clock = world.nodes[&1].clock(world.now);
         world.nodes[&1].views[&GROUP].begin(clock).is_none()
     });
-    // Its lease is over, but it does not know yet that it has lost its leadership.
+    // Node 1 is isolated and its lease has expired, but it still considers itself the leader.
     let condition = world.submit(1, GROUP, Request::PutIf { key: 1, expected: u64::MAX, value: 9 });
     world.run(50 * MS);
     assert_eq!(world.history.result(condition), None, "no answer without a quorum");

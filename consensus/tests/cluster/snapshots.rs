@@ -12,7 +12,7 @@ fn small() -> Config {
     Config { truncate_entries: 8, cache_bytes_max: 64, ..Config::default() }
 }
 
-/// Node 3 is down while the log is truncated beyond its last entry.
+/// Creates a cluster in which node 3 is down, and the other nodes have truncated entries that it needs.
 fn lagging_follower(seed: u64) -> World {
     lagging_follower_with(seed, small())
 }
@@ -128,7 +128,7 @@ fn a_crash_during_the_installation_of_a_snapshot_loses_nothing() {
     }
 }
 
-/// Node 3 has accepted a snapshot but not installed it.
+/// Creates a cluster in which node 3 has accepted a snapshot but not installed it.
 fn about_to_install(seed: u64) -> World {
     let mut world = lagging_follower(seed);
     world.boot(3);
@@ -154,7 +154,8 @@ fn a_replica_whose_snapshot_is_missing_at_start_gets_another() {
     }
 }
 
-/// A replica that may not campaign has no other way to wake the leader.
+/// A replica without data may not campaign, so it must wake the sleeping leader with pre-vote requests to get a
+/// snapshot.
 #[test]
 fn a_replica_with_an_empty_engine_wakes_a_sleeping_leader() {
     let mut world = lagging_follower(100);
@@ -183,7 +184,7 @@ fn a_replica_that_cannot_install_its_snapshot_gets_another() {
     assert_eq!(world.counts.snapshots, 2);
 }
 
-/// The snapshot was installed, and later entries were applied.
+/// The replica loses its snapshot after it has installed it and applied later entries.
 #[test]
 fn a_replica_that_lost_a_snapshot_it_had_installed_gets_another() {
     let mut world = lagging_follower(81);
@@ -270,7 +271,8 @@ fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit()
     heal_and_check(&mut world);
 }
 
-/// Usually, a replica requests a snapshot once its log contains an entry of the leader's term. A full log does not get that far.
+/// raft-rs requests a snapshot only once the log has an entry of the leader's term. A full log cannot accept that
+/// entry, but the request must still be sent.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let mut world = World::with_group(3, 84, small());
@@ -316,7 +318,7 @@ fn a_full_log_that_is_longer_than_the_leaders_gets_a_snapshot() {
     heal_and_check(&mut world);
 }
 
-/// Its log is as long as the others', so only its request for a snapshot shows that it has no data.
+/// Node 3's log is as long as the leader's, so only its snapshot request shows that it has no data.
 #[test]
 fn a_replica_that_requests_a_snapshot_is_not_a_transfer_target() {
     let config = Config { snapshot_ticks: 20, ..small() };
@@ -430,7 +432,7 @@ fn a_lagging_applier_makes_its_group_refuse_entries() {
     let config = Config { apply_backlog_bytes_max: 2000, apply_bytes_max: 1000, ..small() };
     let mut world = World::with_group(3, 7, config);
     put_and_wait(&mut world, 1);
-    // A heartbeat sends the commit index.
+    // Wait for a heartbeat to bring the commit index to node 3, before its applier is blocked.
     world.run(SECOND);
     world.node(3).applier_busy = true;
     for value in 2..=80 {

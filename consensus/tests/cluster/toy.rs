@@ -21,7 +21,7 @@ pub(crate) enum Request {
         expected: u64,
         value: u64,
     },
-    /// A write with `len` bytes, which are part of its weight.
+    /// A write padded with `len` bytes, which its size estimate (`weight`) includes.
     Big {
         key: u8,
         value: u64,
@@ -37,13 +37,13 @@ pub(crate) enum Request {
     OutcomeOnly {
         len: usize,
     },
-    /// A write that is much larger than its weight.
+    /// A write of about `len` bytes, far more than its size estimate (`weight`).
     Underestimated {
         key: u8,
         value: u64,
         len: usize,
     },
-    /// Replaces the data while it is read.
+    /// Simulates that the replica's data is replaced while this request is evaluated.
     ReplaceData,
     /// Fails as if the engine could not be read at the moment.
     Unreadable,
@@ -97,7 +97,7 @@ impl Engine {
         self.data.applied.0
     }
 
-    /// Keeps the first `kept` batches since the last flush.
+    /// Simulates a crash in which only the first `kept` unflushed batches survive.
     pub(crate) fn crash(&mut self, kept: usize) {
         self.unflushed.truncate(kept);
         self.data = self.unflushed.last().unwrap_or(&self.flushed).clone();
@@ -146,7 +146,7 @@ impl Engine {
 pub(crate) struct ToyEvaluator {
     engine: SharedEngine,
     view: Arc<ReplicaView>,
-    /// The images of each key, oldest first, with the index of the entry that writes them.
+    /// The unapplied writes of each key as `(entry index, value)`, oldest first.
     overlay: BTreeMap<u8, Vec<(u64, u64)>>,
     leads: bool,
     padding: usize,

@@ -82,7 +82,7 @@ fn a_leader_that_cannot_apply_its_entries_transfers_its_leadership() {
     put_and_wait(&mut world, 1);
     await_lease(&mut world, 1);
     world.run(200 * MS);
-    // From now on, its engine applies nothing.
+    // Block the leader's applier, so that the next write is committed but not applied there.
     world.node(1).applier_busy = true;
     let stuck = put(&mut world, 1, 2);
     world.run(SECOND);

@@ -13,13 +13,13 @@ use crate::snapshots::install::{InstallRun, Progress};
 /// A snapshot that is being installed, and the work that waits for it.
 pub(super) struct Installation {
     pub(super) run: InstallRun,
-    /// Called at the end, if the replica's start waits for the snapshot.
+    /// Called when the installation ends. Set if the replica waits for this snapshot in order to start.
     restored: Option<Restored>,
     /// Jobs that arrived during the installation. The host limits their bytes.
     pub(super) waiting: VecDeque<ApplyJob>,
 }
 
-/// The work that remains after an installation.
+/// The state needed to report a finished snapshot installation and to requeue the jobs that waited for it.
 pub struct InstallationEnd {
     group: GroupId,
     mark: (u64, u64),
@@ -86,8 +86,8 @@ impl ApplyLoop {
         self.links.begin_installation(group, replica, mark, header, restored);
     }
 
-    /// Does one step of the most advanced installation. Returns false if nothing is being installed. Snapshots are installed one after another, because a replica
-    /// that finishes early needs fewer of the entries that follow, and the logs are limited.
+    /// Does one step of the most advanced snapshot installation, or returns false if there is none. Installing one at a
+    /// time lets replicas finish sooner, so fewer entries pile up in the log.
     pub(super) fn install_some(&mut self) -> bool {
         let installing = self.replicas.iter().filter_map(|(group, replica)| match &replica.phase {
             Phase::Installing(installation) => Some((installation.run.reached(), *group)),
@@ -132,7 +132,7 @@ impl ApplyLoop {
                 self.links.losses.recovered(group);
                 self.end_installation(end);
             }
-            // The replica starts anyway, and requests the snapshot that it needs.
+            // The log was reset to a newer snapshot. Let the replica start without data; it then requests a snapshot.
             Ok(false) => end.restored.into_iter().for_each(|restored| restored(None)),
             Err(error) if is_engine_failure(&error) => {
                 self.queue.push_front(ApplyEvent::InstallationEnded(Box::new(end)));
@@ -145,7 +145,8 @@ impl ApplyLoop {
     pub(super) fn end_installation(&mut self, end: InstallationEnd) {
         let InstallationEnd { group, mark, applied, restored, waiting } = end;
         let Some(replica) = self.replicas.get_mut(&group) else { return };
-        // If jobs are waiting, `failing` stays set until the first one is applied: the engine may fail at it each time, and lose the snapshot again.
+        // Keep `failing` set until the first waiting job is applied. That job may fail the engine every time, and
+        // reinstalling the snapshot must not reset the failure timer.
         if waiting.is_empty() && matches!(replica.phase, Phase::Serving) {
             replica.failing = None;
         }

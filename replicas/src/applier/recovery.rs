@@ -3,16 +3,17 @@
 //! All replicas share the engine, so each of them may have lost data. The log contains every entry that the engine has not flushed, and snapshot files are kept
 //! until the engine has flushed their data. A replica serves no reads until it has caught up.
 //!
-//! If the disk is full, the engine stays open and readable until there is enough free space. Replicas can be added and removed meanwhile. Perhaps only merges of the
-//! engine's files can free that space, so the engine is also reopened from time to time if there is just enough space for that.
+//! If the disk is full, the engine stays open and readable until there is enough free space. Replicas can be added and
+//! removed meanwhile. A compaction may be the only way to free space, so the engine is also reopened periodically if
+//! the space allows it.
 //!
 //! If the engine fails again although there is free space, it may have a damaged file that every compaction reads. Reopening does not help then. If other nodes have
 //! the data, the node stops, and its next start copies the data from them. A node without peers refuses writes and continues with reads. Damage can also prevent the
 //! replay, for example with sled, which reads a page before it changes it. Then the node stops, too.
 //!
-//! The node also stops if the engine keeps failing for another reason, or if the log cannot be read. No data is lost, because the log has everything, and other
-//! nodes lead meanwhile. The time limit applies to each replica, until it has passed the point of the failure: an engine may work otherwise, but always fail at the
-//! same chunk of a snapshot.
+//! The node also stops if the engine keeps failing for another reason, or if the log cannot be read. No data is lost:
+//! the log has everything, and other nodes lead meanwhile. Each replica has its own failure timer, which runs until the
+//! replica gets past the point of failure, because an engine may fail only at one chunk of a snapshot.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -40,7 +41,8 @@ const REPLAY_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failing {
     since_ns: u64,
-    /// The furthest point at which an installation failed, or the maximum if something else failed.
+    /// The furthest point at which a snapshot installation failed. `Reached::ALL` if the failure was outside an
+    /// installation.
     at: Reached,
 }
 
@@ -69,7 +71,7 @@ enum Stage {
     Space {
         merge_ns: Option<u64>,
     },
-    /// Stops the reads of all replicas at this time.
+    /// Waits until `due_ns`, and then suspends reads on all replicas.
     Suspend {
         due_ns: u64,
     },
@@ -81,11 +83,12 @@ enum Stage {
 }
 
 impl ApplyLoop {
-    /// Starts the recovery after a failure, perhaps during the work on a replica. The failed work is still in the queue, or in the replica's installation.
+    /// Starts to recover a failed engine. `group` is the replica that was being written, if any; the failed work stays
+    /// pending and is retried.
     pub(super) fn begin_recovery(&mut self, group: Option<GroupId>, failure: Error) {
         tracing::error!(error = %failure, "the engine failed: reopening it");
         self.links.recorder.engine_failed();
-        // The last measurement of the free space is outdated.
+        // Measure the free space again, because a full disk may have caused the failure.
         self.links.disk_space.look_again();
         let replica = group.and_then(|group| self.replicas.get(&group));
         let former = replica.and_then(|replica| replica.failing);
@@ -131,15 +134,16 @@ impl ApplyLoop {
         if due_ns.is_some() {
             self.recovery = Some(recovery);
         } else {
-            // The node is stopping, and the log has everything. Without replicas, all pending work is dropped.
+            // The node is stopping. Forget the replicas, so that their queued jobs are dropped; the entries are still
+            // in the log.
             self.replicas.clear();
             self.alone = 0;
         }
         due_ns
     }
 
-    /// An engine that failed on a full disk can be read until it is closed. So if there is no space to apply the pending entries, the engine stays open until
-    /// `min-free` is free again, or until it is time to reopen it to merge files.
+    /// On a full disk, delays reopening the failed engine, which still serves reads, until `min-free` bytes are free or
+    /// a compaction is due. Returns the time of the next step, or `None` if the node is stopping.
     fn await_space(&mut self, recovery: &mut Recovery, merge_ns: Option<u64>) -> Option<u64> {
         let disk_space = &self.links.disk_space;
         let merges = merge_ns.is_some_and(|at| self.now_ns >= at) && disk_space.has_room_to_open();
@@ -234,7 +238,8 @@ impl ApplyLinks {
     fn has_failed_too_long(&self, recovery: &mut Recovery, now_ns: u64) -> bool {
         let is_full =
             matches!(recovery.failure, Error::Full(_)) || self.disk_space.was_short_lately();
-        // A node without peers keeps its damaged engine, because no other node has the data.
+        // Restart the failure timer on a full disk or with known damage. A node without peers keeps running on its
+        // damaged engine, because no other node has the data.
         if is_full || self.disk_space.is_engine_damaged() {
             recovery.failing_since_ns = None;
         }
@@ -273,8 +278,8 @@ impl ApplyLinks {
 }
 
 impl Applying {
-    /// Applies the lost entries again from the log, and then allows reads. Returns false if the replica's data is unusable, because the log was reset to a snapshot
-    /// that the host will have installed.
+    /// Reapplies from the log the entries that the engine lost, and then allows reads. Returns false if the log was
+    /// reset to a newer snapshot, which must be installed first.
     pub(super) fn replay(&mut self, group: GroupId, log: &Log) -> Result<bool> {
         match self.catch_up(group, log) {
             Err(error) if is_engine_failure(&error) => return Err(error),

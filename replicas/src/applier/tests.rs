@@ -31,11 +31,11 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// How the next write fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fails {
-    /// The write has no effect.
+    /// The write fails without changing the engine.
     Before,
-    /// The write takes effect.
+    /// The write changes the engine, but still returns an error.
     After,
-    /// The write has no effect, and takes longer than an engine may keep failing.
+    /// The write blocks for `ENGINE_PATIENCE`, and then fails without changing the engine.
     Late,
 }
 
@@ -43,8 +43,9 @@ enum Fails {
 #[derive(Default)]
 struct Fickle {
     next: Mutex<Option<Fails>>,
-    /// Which write fails before the first reopening, after the first one, and so on. 0 means none. The last number also applies to all later reopenings. A failed
-    /// write loses everything that was not flushed. Except for the last number, it also takes longer than an engine may keep failing.
+    /// Element `n` is the number of the write that fails after `n` reopenings (0 for none); the last element repeats.
+    /// Each failure loses all unflushed data. Failures from earlier elements than the last also block for
+    /// `ENGINE_PATIENCE`.
     each: Mutex<Vec<usize>>,
     written: AtomicUsize,
     /// How many changes each write had.
@@ -55,7 +56,7 @@ struct Fickle {
     comes_back: bool,
     /// The damage that a check of the files finds.
     damage: Mutex<Option<Damage>>,
-    /// Runs once, after the first write after a reopening.
+    /// A callback that runs once, when the reopened engine has handled its first write.
     then: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
@@ -341,8 +342,8 @@ fn jobs_share_a_batch_and_survive_its_failure() {
             assert_eq!(fixture.engine.script.written.load(Ordering::SeqCst), written + 1);
         }
     }
-    // An entry that requests checksums is applied alone, after the staged entries are written: first an item with its replica's
-    // record, then the other replica's record.
+    // An entry that requests checksums gets its own batch. So expect two writes: the first group's item and applied
+    // record, then the other group's applied record.
     let asks = EntryHeader { term: TERM, asks_for_sums: true, ..EntryHeader::default() };
     let asks = Committed { index: 14, term: TERM, data: seal(Vec::new(), &asks, 0) };
     fixture.mailbox.apply(
@@ -372,7 +373,7 @@ fn a_stopping_applier_does_not_wait_for_a_failed_engine() {
     assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
 }
 
-/// No entries arrive, as with a log that stays full until the engine is flushed.
+/// A reported flush failure must reopen the engine even if no more entries arrive, as happens when the log is full.
 #[test]
 fn an_engine_is_reopened_without_data_loss_after_a_failed_flush() {
     let mut fixture = Fixture::start(true);
@@ -387,7 +388,8 @@ fn an_engine_is_reopened_without_data_loss_after_a_failed_flush() {
         |reopened| fixture.mailbox.0.push(ApplyEvent::EngineFailed { reopened: Some(reopened) });
     report(0);
     eventually("it is reopened", || fixture.reopened() == 1);
-    // The first report is from before the reopening. The second one is outdated, because the engine works again.
+    // Neither report may reopen the engine again: the first predates the reopening, and the second finds a working
+    // engine.
     report(0);
     report(1);
     let (sender, reported) = std::sync::mpsc::channel();

@@ -2,7 +2,7 @@
 //!
 //! - `sending`: sends the existing items, and then each change.
 //! - `tombstones`: tracks the initial sync of regions, and removes tombstones that no region needs.
-//! - [`FeedProgress`]: how far each receiver is.
+//! - [`FeedProgress`]: the replication progress of each receiver.
 //!
 //! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it is merged ([`Merge`]).
 
@@ -20,7 +20,7 @@ use stator_storage::partition::{Delivery, Follower, Merge, Merged, PartitionSpec
 pub use self::progress::{FeedProgress, Receiver, ReplicationState};
 use crate::Replica;
 
-/// A partition that receives the writes.
+/// A partition of a global index or of another region, to which a feed sends writes.
 pub struct Target {
     pub group: u64,
     pub hashes: RangeInclusive<u64>,

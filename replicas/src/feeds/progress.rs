@@ -1,4 +1,4 @@
-//! Tracks how far global indexes and other regions have received the partitions that this node leads.
+//! Tracks the replication progress from the partitions that this node leads to global indexes and other regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -16,12 +16,13 @@ use crate::Replicas;
 pub struct FeedProgress {
     /// The progress of the feeds from partitions that this node leads.
     pub(super) progress: Mutex<FeedStatuses>,
-    /// Held while a feed copies items to an index: one feed copies at a time, so that clients hardly notice it.
+    /// Held during an index backfill step. Only one feed backfills at a time, to limit the impact on clients.
     pub(super) copying: tokio::sync::Mutex<()>,
     /// The replication states of the partitions that this node leads.
     pub(super) states: Mutex<BTreeMap<GroupId, ReplicationState>>,
-    /// The partitions that refuse writes until their indexes have caught up, and how many there are.
+    /// The partitions that refuse writes until their indexes have caught up.
     paused_writes: Mutex<BTreeSet<GroupId>>,
+    /// The size of `paused_writes`, readable without the lock.
     paused_writes_count: AtomicUsize,
 }
 
@@ -49,11 +50,11 @@ type FeedStatuses = BTreeMap<(GroupId, Receiver), BTreeMap<u64, FeedStatus>>;
 pub(crate) struct FeedStatus {
     /// The epoch of the region or index that the feed is for.
     pub(crate) epoch: u64,
-    /// The receiver has all changes of the entries before this one.
+    /// The receiver has all changes from log entries before this index.
     pub(crate) next_entry: u64,
-    /// Everything that the feed will still send was written later than this; 0 if that is not known.
+    /// A time watermark: all writes that the feed has yet to send are newer. 0 if unknown.
     pub(crate) heard_until: u64,
-    /// When the oldest change was made that the receiver lacks, by this node's wall clock at that time.
+    /// The wall clock time of the oldest change that the receiver lacks.
     pub(crate) oldest_ms: Option<u64>,
     /// Whether the last read found nothing more to send.
     pub(crate) is_all: bool,
@@ -64,13 +65,13 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl FeedProgress {
-    /// How far another region has received a partition, which is the least that any of its partitions has. Unknown before all of them have
-    /// answered.
+    /// Returns the progress of replicating `group` to another region: the minimum over the receiving partitions.
+    /// Returns the default until all of them have answered.
     pub(crate) fn region_progress(&self, group: GroupId, other: &OtherRegion) -> FeedStatus {
         self.progress_of(group, Receiver::Region(other.name), other.epoch)
     }
 
-    /// How far a global index has received a partition.
+    /// Returns the progress of sending the writes of `group` to a global index.
     pub(crate) fn index_progress(&self, group: GroupId, index: &TableIndex) -> FeedStatus {
         self.progress_of(group, Receiver::Index(index.index.name.clone()), index.epoch)
     }
@@ -105,7 +106,8 @@ impl FeedProgress {
         of_group.map(lag).collect()
     }
 
-    /// Returns the largest lag of each receiver behind the partitions of each table.
+    /// Returns the replication lag in milliseconds for each table and receiver: the maximum over the table's
+    /// partitions.
     pub fn lags(&self, replicas: &Replicas, now_ms: u64) -> BTreeMap<(String, Receiver), u64> {
         let mut lags = BTreeMap::new();
         for replica in replicas.all() {
@@ -117,7 +119,7 @@ impl FeedProgress {
         lags
     }
 
-    /// Starts or ends refusing writes to a partition because its indexes lag.
+    /// Pauses writes to a partition whose indexes lag, or resumes them.
     pub(crate) fn set_write_paused(&self, group: GroupId, is_write_paused: bool) {
         let mut paused_writes = lock(&self.paused_writes);
         if is_write_paused {
@@ -133,7 +135,7 @@ impl FeedProgress {
         self.paused_writes_count.load(Relaxed) > 0
     }
 
-    /// Ends refusing writes to all partitions except these.
+    /// Resumes writes to each paused partition for which `is_still` returns false.
     pub(crate) fn retain_paused_writes(&self, is_still: impl Fn(GroupId) -> bool) {
         if self.has_paused_writes() {
             let mut paused_writes = lock(&self.paused_writes);

@@ -33,24 +33,30 @@ use super::{FeedProgress, FeedTransport, Target};
 use crate::runtime::{Instant, Runtime};
 use crate::{Replica, Resources};
 
-/// After one feed has copied items to an index, no other does for this many times as long: backfilling may use only a small part of a
-/// node's capacity.
+/// After an index backfill step, all backfills on the node pause for this multiple of the step's duration, to leave
+/// capacity for clients.
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(1);
-/// The longest time for which one feed may keep the others from copying.
+/// How long a feed holds the backfill permit while it waits for a delivery to finish.
 const COPY_TIME_MAX: Duration = Duration::from_secs(1);
-/// How often to check for new changes: soon after a change, more rarely while there are none.
+/// The interval between polls for new changes right after a delivery. It doubles while there are no changes.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// The longest interval between polls for new changes.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-/// How long to gather changes while they arrive continuously: each delivery costs the receiver an entry, and an index has many feeds.
+/// How long to batch changes for another region under continuous writes, because each delivery costs the receiver a log
+/// entry.
 const GATHER_REGION: Duration = Duration::from_millis(20);
+/// How long to batch changes for a global index. This is longer than for a region, because an index has many feeds.
 const GATHER_INDEX: Duration = Duration::from_millis(50);
-/// How long to wait after a failure, at first and at most.
+/// The minimum backoff after a feed fails.
 const FAILED_MIN: Duration = Duration::from_millis(100);
+/// The maximum backoff after a feed fails.
 const FAILED_MAX: Duration = Duration::from_secs(5);
-/// How long to delay a delivery that contains no items and only lets either side clean up: regions remove tombstones, and this side trims
-/// changes that an index does not need.
+/// How long to delay a delivery to a region that has no items and only reports progress, which allows tombstones to be
+/// removed.
 const CLEANUP_DELAY_REGION: Duration = Duration::from_secs(3);
+/// How long to delay a delivery to an index that has no items and only reports progress, which allows the change log to
+/// be trimmed.
 const CLEANUP_DELAY_INDEX: Duration = Duration::from_secs(30);
 
 /// Sends a partition's writes to one region or index.
@@ -60,18 +66,19 @@ struct Feeder {
     transport: Arc<dyn FeedTransport>,
     replica: Arc<Replica>,
     to: FeedSpec,
-    /// The changes last read for an index. All its partitions use them.
+    /// The changes last read for an index, cached so that the feeds to all partitions of the index share one read.
     shared: tokio::sync::Mutex<Option<Shared>>,
 }
 
-/// The right to copy items to an index. One feed of a node has it at a time.
+/// The permit to backfill an index. Only one feed of a node holds it at a time.
 struct CopyPermit<'a> {
     begun: Instant,
     held: tokio::sync::MutexGuard<'a, ()>,
 }
 
 impl<'a> CopyPermit<'a> {
-    /// Waits for the right to copy. Feeds to regions do not need it: they spend most of their time waiting for the network.
+    /// Waits for the backfill permit. Returns `None` for a feed to a region, which needs no permit because it mostly
+    /// waits for the network.
     async fn take(feeder: &'a Feeder) -> Option<Self> {
         if matches!(feeder.to.follower, Follower::Region(_)) {
             return None;
@@ -80,8 +87,8 @@ impl<'a> CopyPermit<'a> {
         Some(Self { begun: feeder.node.runtime.now(), held })
     }
 
-    /// Rests, then lets the next feed copy. The busier the nodes, the longer the rest. A feed that lags behind current writes does not
-    /// rest.
+    /// Pauses in proportion to how long the permit was held, and then releases it. Skips the pause if the feed `lags`
+    /// behind current writes.
     async fn end(self, runtime: &Runtime, lags: bool) {
         if !lags {
             runtime.sleep((REST_FACTOR * runtime.since(self.begun)).min(REST_MAX)).await;
@@ -106,15 +113,15 @@ impl Feeder {
         }
     }
 
-    /// Feeds all partitions of the region that share hashes with this one, or all of the index, until one of them fails. Returns without an
-    /// error if the region or index no longer follows this partition.
+    /// Sends this partition's writes to all target partitions concurrently, until one fails. Returns `Ok` if the region
+    /// or index was removed from the table.
     async fn feed(&self) -> Result<()> {
         let targets = self.transport.targets(&self.replica.spec, &self.to.follower).await?;
         let name = (self.replica.spec.group, self.to.name.clone());
         {
             let mut feeds = lock(&self.feeds.progress);
             let feed = feeds.entry(name).or_default();
-            // Keep the lag until the partitions answer.
+            // Reset each target's status, but keep reporting the previous lag until the target answers.
             let oldest_ms = feed.values().filter_map(|status| status.oldest_ms).min();
             let unknown = targets.iter().map(|to| (to.group, self.status(None, oldest_ms)));
             *feed = unknown.collect();
@@ -124,14 +131,15 @@ impl Feeder {
             .map(|_| ())
     }
 
-    /// Sends a partition everything from its position on.
+    /// Asks the target partition for its feed position, and then keeps sending it all later writes.
     async fn feed_partition(&self, mut target: Target) -> Result<()> {
         let runtime = &self.node.runtime;
-        // No delivery has this number, so the receiver takes nothing and returns its position.
+        // Query the receiver's position by sending an empty delivery with an impossible sequence number.
         let question = Source { epoch: self.to.epoch, deliveries: u64::MAX, ..Source::default() };
         let mut known = self.deliver(&mut target, question, Vec::new()).await?.0;
         let mut place = position_of(&known);
-        // `progress` is a delivery without items that can wait. `seen` is the applied index when everything had last been read.
+        // `progress` is a deferred position update without items. `seen` is the applied index at which the feed last
+        // caught up, or 0 while it is behind.
         let (mut progress, mut seen): (Option<Source>, _) = (None, 0);
         let (mut delivered_at, mut pause) = (runtime.now(), PAUSE_MIN);
         let (patience, gathered) = match &self.to.follower {
@@ -150,14 +158,14 @@ impl Feeder {
                 Some(source) => (Vec::new(), source.clone(), source.is_whole),
                 None if applied == seen => {
                     if pause == PAUSE_MAX {
-                        // Free the memory while nothing changes.
+                        // The partition is idle, so drop the cached changes.
                         self.shared.lock().await.take();
                     }
                     runtime.sleep(pause).await;
                     pause = (2 * pause).min(PAUSE_MAX);
                     continue;
                 }
-                // The last read found everything, and a moment later there is more: let changes gather.
+                // New writes arrived right after the feed caught up. Wait a moment to batch more of them.
                 None if seen != 0 && runtime.since(read_at) < gathered => {
                     runtime.sleep(gathered.saturating_sub(runtime.since(read_at))).await;
                     continue;
@@ -176,7 +184,8 @@ impl Feeder {
                     seen = if is_all { applied } else { 0 };
                     let is_begun = known.deliveries > 0;
                     if is_begun && versions.is_empty() && source.is_whole == known.is_whole {
-                        // Continue reading there. The receiver need not know this position at once.
+                        // There is nothing to send. Advance the read position locally, and report it to the receiver
+                        // later.
                         place = FeedPlace::decode(source.place.clone());
                         let is_progress = has_passed
                             || progress.is_some()
@@ -189,13 +198,14 @@ impl Feeder {
                 }
             };
             let next = source.place.clone();
-            // If there is nothing to copy, no other feed has to wait.
+            // Release the backfill permit at once if the delivery is empty.
             turn = turn.filter(|_| !versions.is_empty());
             known = {
                 let mut delivered = pin!(self.deliver_all(&mut target, &known, source, versions));
                 match runtime.timeout(COPY_TIME_MAX, &mut delivered).await {
                     Some(known) => known?,
-                    // A partition that does not answer must not block the other feeds, either.
+                    // The receiver is slow. Release the backfill permit before waiting further, so that other feeds can
+                    // continue.
                     None => {
                         turn = None;
                         delivered.await?
@@ -203,7 +213,8 @@ impl Feeder {
                 }
             };
             place = position_of(&known);
-            // Another leader may have fed the partition meanwhile, so its position may be anywhere.
+            // The feed has caught up only if the receiver is at the position just sent; another leader may have moved
+            // it meanwhile.
             let is_all = is_all && known.place == next;
             self.update_status(&target, &known, None, is_all);
             seen = if is_all { seen } else { 0 };
@@ -226,7 +237,7 @@ impl Feeder {
         }
         loop {
             let (now, taken) = self.deliver(target, source.clone(), versions.clone()).await?;
-            // An index counts each part of a delivery that it takes.
+            // Take the next sequence number from the receiver: an index also counts a partly accepted delivery.
             source.deliveries = now.deliveries.saturating_add(1);
             versions.drain(..taken.min(versions.len()));
             if versions.is_empty() || taken == 0 {
@@ -235,7 +246,7 @@ impl Feeder {
         }
     }
 
-    /// Returns the next delivery. `None` if the region or index no longer follows this partition.
+    /// Returns the next batch of writes for `target`, or `None` if the region or index was removed from the table.
     async fn next(&self, target: &Target, place: Option<FeedPlace>) -> Result<Option<Delivery>> {
         let is_index = matches!(self.to.follower, Follower::Index(_));
         let goes_on = place.clone().filter(|_| is_index);
@@ -248,7 +259,7 @@ impl Feeder {
         let (first, copied) = (place.next, place.copying.clone());
         let Some(delivery) = self.read(0..=u64::MAX, Some(place)).await? else { return Ok(None) };
         let next = FeedPlace::decode(delivery.source.place.clone());
-        // If copying starts again, each partition has to start it by itself.
+        // Do not share a read that restarts the backfill: the feed to each index partition must restart on its own.
         let begins = |next: &FeedPlace| next.copying.as_ref().is_some_and(Bytes::is_empty);
         let next = next.filter(|next| !begins(next)).map(|next| next.next);
         let copied = copied.filter(|_| next.is_some());
@@ -274,7 +285,8 @@ impl Feeder {
         self.transport.read(&self.replica, Arc::new(read)).await
     }
 
-    /// Sends versions to a partition. Returns its new state, and how many versions it took.
+    /// Sends item versions to `target`. Returns the receiver's new feed position, and the number of versions that it
+    /// accepted.
     async fn deliver(
         &self,
         target: &mut Target,
@@ -283,7 +295,7 @@ impl Feeder {
     ) -> Result<(Source, usize)> {
         let (spec, to) = (&self.replica.spec, &self.to.follower);
         if matches!(to, Follower::Index(_)) {
-            // An index entry has the same region wherever its item was written.
+            // Stamp all index entries with the fixed region name `ENTRIES`, whichever region wrote the item.
             let region = Region::new(ENTRIES).unwrap_or_default();
             versions.iter_mut().for_each(|version| version.stamp.region = region);
         }
@@ -298,7 +310,7 @@ impl Feeder {
     }
 }
 
-/// Returns the position from which the partition continues. `None` before its first delivery.
+/// Decodes the feed position that a receiver has stored. Returns `None` before the first delivery.
 fn position_of(known: &Source) -> Option<FeedPlace> {
     FeedPlace::decode(known.place.clone()).filter(|_| known.deliveries > 0)
 }

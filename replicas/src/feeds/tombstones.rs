@@ -20,7 +20,7 @@ use crate::Replica;
 use crate::upkeep::Upkeep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How many entries one pass writes for a partition.
+/// Maximum number of log entries that one pass writes to remove a partition's tombstones.
 const ENTRIES_PER_PASS: usize = 20;
 
 /// The state of a partition after the last pass.
@@ -29,7 +29,7 @@ struct Progress {
     applied: u64,
     /// All tombstones up to this time were removed.
     until: u64,
-    /// Where the next pass continues, and up to which time it removes tombstones.
+    /// For an unfinished tombstone scan: the key to resume after, and the cutoff time of that scan.
     rest: Option<(Bytes, u64)>,
 }
 
@@ -83,7 +83,8 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
     }
 }
 
-/// Removes some tombstones. Returns whether there may be more.
+/// Removes one batch of tombstones up to time `until`, or continues an unfinished scan. Returns whether there may be
+/// more.
 async fn remove_tombstones(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,

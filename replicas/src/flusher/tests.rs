@@ -21,7 +21,7 @@ use crate::snapshots::tests::{GROUP, applier, spec};
 
 const OTHER: GroupId = GroupId(9);
 
-/// Flushes fail while the test says so.
+/// An engine script whose flushes fail while `fail` is true.
 #[derive(Default)]
 struct Flushes {
     fail: Mutex<bool>,

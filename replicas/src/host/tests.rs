@@ -44,7 +44,7 @@ fn a_large_turn_is_split_into_batches_without_losing_records() {
 
 const GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
 
-/// One turn with four readies of each group. Each has entries, and a hard state that commits them and contains a vote.
+/// Builds the log records of one turn: for each group, four rounds of three entries and a hard state that commits them.
 fn turn() -> Vec<Record> {
     let ready = |group: GroupId, number: u64| {
         let first = 11 + 3 * number;
@@ -164,7 +164,7 @@ fn host_on(disk: &CrashDisk, options: &LogOptions) -> (HostLoop, Inbox<HostEvent
     (HostLoop::new(links), inbox)
 }
 
-/// A log with the fewest segments.
+/// Options for a log with the minimum number of segments.
 fn smallest() -> LogOptions {
     LogOptions {
         segment_bytes: 64 << 10,
@@ -174,7 +174,7 @@ fn smallest() -> LogOptions {
     }
 }
 
-/// Tries again, as the thread does, until the log has accepted everything or is full. Returns whether it is full.
+/// Calls `write_log` until the log has accepted all queued turns or is full. Returns whether it is full.
 fn write(host: &mut HostLoop) -> bool {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
@@ -216,7 +216,7 @@ fn a_full_log_is_reported_until_it_is_truncated() {
     assert_eq!(host.accepted(), AcceptedEntries::All);
 }
 
-/// No turn waits and no event arrives, so the host must poll the log.
+/// With no queued writes and no events, the host must poll the log to notice that the disk has space again.
 #[test]
 fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
     let disk = CrashDisk::new();
@@ -240,7 +240,7 @@ fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
     assert_eq!(host.accepted(), AcceptedEntries::All);
 }
 
-/// A group without data keeps the log full until its snapshot arrives. The reset to the snapshot waits behind the records of other groups.
+/// Only a reset to a snapshot can free this full log, so the reset must overtake another group's queued records.
 #[test]
 fn a_full_log_accepts_a_snapshot_and_turns_are_reported_in_order() {
     let (mut host, mut inbox) = host(&smallest());

@@ -12,7 +12,7 @@ use stator_storage::partition::{PartitionSpec, initialise_all};
 use super::{Lifecycle, report_engine_failure};
 
 impl Lifecycle {
-    /// Describes the replica of a partition on this node.
+    /// Builds the `PartitionSpec` for this node's replica of a partition.
     ///
     /// # Errors
     /// The partition has no replica on this node.
@@ -38,7 +38,8 @@ impl Lifecycle {
     /// Creates and starts the replicas that do not exist, with one flush for all of them.
     ///
     /// # Errors
-    /// Why a replica cannot be created. The others are created nevertheless.
+    /// At least one replica cannot be created or started. A refused replica does not prevent the creation of the
+    /// others.
     pub async fn create_replicas(
         &self,
         specs: Vec<PartitionSpec>,
@@ -51,7 +52,8 @@ impl Lifecycle {
             let known = self.rebuild.recovered(spec.group);
             match self.is_missing(spec.group, known.is_some()) {
                 Ok(true) => {
-                    // If the log knows the replica, its votes and entries count (R8), and its group is not new.
+                    // A replica that is already in the log keeps its vote and entries (R8), so it must not start as
+                    // part of a new group.
                     let is_new_group = is_new_group && known.is_none();
                     let recovered = known.unwrap_or_else(Recovered::fresh);
                     let has_whole_log = recovered.applied == FIRST_MARK;
@@ -92,7 +94,8 @@ impl Lifecycle {
                     continue;
                 }
                 let Some(spec) = table.replica_on(partition, self.node.own) else { continue };
-                // Only the first replica of a new group starts an election at once.
+                // Only the groups of a `CREATING` table count as new, which lets their first-ranked replica campaign at
+                // once.
                 let is_new_group = table.status == TableStatus::Creating;
                 if let Err(why) = self.create_replicas(vec![spec], is_new_group).await {
                     let group = group.0;
@@ -106,11 +109,11 @@ impl Lifecycle {
         }
     }
 
-    /// Whether this node must create a replica. Returns false if the replica runs already. `is_rebuilt` says that the node rebuilds its engine, so the replica
-    /// continues with its log.
+    /// Whether the replica must be created; false if it is already running. With `is_rebuilt`, an existing log is
+    /// allowed, because the engine is being rebuilt.
     ///
     /// # Errors
-    /// The reason why the replica must not be created.
+    /// The replica was removed from this node, or it existed here and its data is damaged or lost.
     fn is_missing(&self, group: GroupId, is_rebuilt: bool) -> Result<bool, String> {
         if self.node.replicas.get(group).is_some() {
             return Ok(false);
@@ -145,7 +148,7 @@ pub fn create(
     engine.flush()
 }
 
-/// The last applied entry of a new partition's replicas: the artificial first one (R14).
+/// Returns the initial applied position of a new replica: the artificial snapshot that every log starts from (R14).
 #[must_use]
 pub fn first_mark(spec: &PartitionSpec) -> AppliedMark {
     let (index, term) = FIRST_MARK;

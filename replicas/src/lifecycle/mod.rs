@@ -43,7 +43,7 @@ pub struct Lifecycle {
 }
 
 impl Lifecycle {
-    /// `on_removal` is called before a running replica is removed.
+    /// Creates the lifecycle manager. It calls `on_removal` before it removes a running replica.
     pub fn new(
         node: Arc<Resources>,
         loops: &LoopHandles,
@@ -70,7 +70,8 @@ impl Lifecycle {
     }
 }
 
-/// Has the applier reopen a failed engine. Otherwise the failure might not be noticed for a long time.
+/// Asks the applier to reopen the engine if `error` is an engine failure. An idle applier would not notice the failure
+/// by itself.
 fn report_engine_failure(applier: &ApplyMailbox, error: &stator_storage::Error) {
     if is_engine_failure(error) {
         applier.0.push(ApplyEvent::EngineFailed { reopened: None });

@@ -15,9 +15,9 @@
 //!   continues the rebuild.
 //!
 //! # Caveats
-//! For entries that are missing in a replica's log and were committed with this node's vote, a majority of the other replicas must have its data.
-//! For a group of two, that is the other one. Raft checks that their logs are complete: a replica without data votes for no replica whose log is
-//! shorter than its own.
+//! If this node helped to commit entries that its log has since truncated, a majority of the other replicas must still
+//! have their data. In a group of two, that is the other replica. A replica without data still refuses to vote for one
+//! with a shorter log.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -31,15 +31,16 @@ use stator_storage::log::GroupRecovery;
 use super::Lifecycle;
 use crate::inventory::recovered_without_data;
 
-/// How often to check whether all replicas have their data, and how often to log how many do not.
+/// The interval between checks whether all replicas have their data again.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval between log messages about the progress of a rebuild.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state of a rebuild.
 #[derive(Default)]
 pub(super) struct Rebuild {
     is_active: AtomicBool,
-    /// The replicas that the log knows and the engine does not have yet.
+    /// The replicas that are in the log but not yet recreated in the engine.
     lost: Mutex<BTreeMap<GroupId, GroupRecovery>>,
 }
 
@@ -54,7 +55,7 @@ impl Rebuild {
         self.lost().get(&group).map(recovered_without_data)
     }
 
-    /// Records that the engine has a replica, with or without its data.
+    /// Records that a lost replica was recreated in the engine. It may still be waiting for its data.
     pub(super) fn remove_lost(&self, group: GroupId) {
         self.lost().remove(&group);
     }

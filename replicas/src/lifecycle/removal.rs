@@ -12,11 +12,13 @@ use tokio::sync::oneshot;
 use super::{Lifecycle, report_engine_failure};
 use crate::{ApplyEvent, FatalOnPanic};
 
-/// How long a removal waits for entries that are being applied, and then for the log. The catalog's controller tries it again.
+/// How long a removal waits for the applier to release the replica. After a timeout, the catalog's controller retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a removal waits for the log to sync the replica's tombstone.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after each step of a deletion, and after an error.
+/// The pause between two batches when a removed replica's data is deleted.
 const STEP_PAUSE: Duration = Duration::from_millis(10);
+/// The pause before a failed deletion batch is retried.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// A removal in progress.
@@ -29,8 +31,8 @@ struct Removal {
 }
 
 impl Lifecycle {
-    /// Removes replicas for good, whether they run, have failed or never existed. After this returns, a crash does not restore them. If it
-    /// fails, the next call continues.
+    /// Permanently removes replicas, whether they run, have failed or never existed. On success, the removal survives a
+    /// crash. After an error, call this again to continue.
     pub async fn remove_replicas(&self, mut groups: Vec<GroupId>) -> Result<(), String> {
         let lock = self.change_lock.clone().lock_owned().await;
         groups.retain(|group| !self.node.replicas.is_gone(*group));
@@ -108,7 +110,7 @@ impl Lifecycle {
                     Err(error) => {
                         tracing::error!(group = deletion.group().0, %error, "cannot delete the data of a removed replica");
                         report_engine_failure(&applier, &error);
-                        // Other deletions can continue meanwhile.
+                        // Release the lock during the pause, so that other deletions can continue.
                         drop(guard);
                         node.runtime.sleep(ERROR_PAUSE).await;
                         guard = lock.lock().await;

@@ -24,7 +24,8 @@ impl Lifecycle {
         for group in inventory.removed {
             self.node.replicas.note_gone(group);
         }
-        // The log has recorded their removal.
+        // Resume interrupted deletions. This is safe, because the log has already recorded the removal of these
+        // replicas.
         let mut deletions = inventory.delete;
         free_at_once(self.node.engine.as_ref(), &mut deletions);
         for deletion in deletions {
@@ -56,7 +57,7 @@ impl Lifecycle {
     /// entries that its log knows to be committed.
     ///
     /// # Errors
-    /// Why it cannot start.
+    /// The engine fails, the replica is being deleted, or its stored record is missing, damaged or of another generation.
     pub fn start_replica(
         &self,
         spec: PartitionSpec,

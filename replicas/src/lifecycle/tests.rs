@@ -120,12 +120,12 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
     lifecycle.create_replica(&table, &partition, true).await
 }
 
-/// The groups of another table.
+/// Returns the group id of partition `number` of the test table `films`.
 pub(super) const fn group(number: u64) -> GroupId {
     GroupId(9 << 32 | number)
 }
 
-/// A replica of one of that table's partitions.
+/// Describes the only replica of partition `number` of the test table `films`.
 pub(super) fn spec(number: u64) -> PartitionSpec {
     let id = KeyAttribute { name: "id".to_owned(), key_type: KeyType::S };
     PartitionSpec {
@@ -242,7 +242,7 @@ async fn data_is_kept_until_the_tombstone_is_synced() {
     let lifecycle = TestNode::start();
     ensure(&lifecycle).await.expect("made");
     settled(&lifecycle).await;
-    // The tombstone cannot reach the log from here on.
+    // Close the host's mailbox, so that the tombstone never reaches the log.
     lifecycle.host.close();
     let why =
         lifecycle.remove_replicas(vec![GROUP]).await.expect_err("the tombstone is not synced");

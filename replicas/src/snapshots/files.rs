@@ -54,7 +54,7 @@ impl Rejected {
 #[derive(Clone, Debug)]
 pub struct Announced {
     pub name: Name,
-    /// The local replica.
+    /// The local replica that receives the snapshot.
     pub spec: Arc<PartitionSpec>,
     /// The index and term of the last entry that the sender had applied when it started the snapshot.
     pub mark: (u64, u64),
@@ -127,8 +127,8 @@ impl SnapshotFiles {
         self.discard_if(|name, _| name.group == group);
     }
 
-    /// Call this after the engine was flushed, with the last flushed entry of each replica. Deletes the snapshots that end there or earlier. Also deletes old files
-    /// that are incomplete, or that the host has not accepted. `accepted` returns the entry after which a group's log starts.
+    /// Deletes the snapshot files that the flushed indexes in `applied` cover, and old files that are incomplete or
+    /// were never accepted by the host. `accepted` returns the index after which a group's log starts.
     pub fn flushed(&self, applied: &[(GroupId, u64)], accepted: impl Fn(GroupId) -> Option<u64>) {
         let applied: BTreeMap<GroupId, u64> = applied.iter().copied().collect();
         let now_ns = self.clock.monotonic_ns();
@@ -176,7 +176,8 @@ impl SnapshotFiles {
         self.held().len()
     }
 
-    /// Starts to receive a snapshot, or continues after an interruption. From now on, only this stream may send it. Blocks on the disk.
+    /// Starts or resumes receiving a snapshot, and invalidates earlier streams for the same snapshot. Blocks on disk
+    /// IO.
     ///
     /// # Errors
     /// There is not enough space, the disk fails, or the existing frames belong to another snapshot.
@@ -280,7 +281,7 @@ impl SnapshotFiles {
     }
 }
 
-/// Reads what a file contains. Returns `None` if it is not a valid snapshot.
+/// Identifies a file found at startup as a partial or complete snapshot. Returns `None` if it is neither.
 fn found(disk: &dyn Disk, file_name: &str, now_ns: u64) -> io::Result<Option<(Name, Held)>> {
     if let Some(name) = file_name.strip_suffix(PART).and_then(Name::parse) {
         let held = Held::Part { part: Arc::default(), touched_ns: now_ns };

@@ -15,14 +15,14 @@ use super::files::{Announced, PART, Rejected, SnapshotFiles, WHOLE};
 /// A snapshot that is not complete yet.
 #[derive(Default)]
 pub(super) struct Part {
-    /// `None` until the file is opened.
+    /// The snapshot's `.part` file. `None` until it is opened.
     file: Option<Arc<dyn DiskFile>>,
     chain: Chain,
     /// How many frames the file has.
     frames: u64,
     /// Checks the frames. `None` until the header arrives.
     pub(super) reader: Option<SnapshotReader>,
-    /// The stream that may write. Older streams are refused.
+    /// The number of the only stream that may write to the file. Older streams are refused.
     pub(super) stream: u64,
 }
 
@@ -35,7 +35,8 @@ pub struct Incoming {
 }
 
 impl Part {
-    /// Opens the file and reads the frames that it already has, up to the first one that is incomplete or not the next one.
+    /// Opens or creates the `.part` file, and finds where to resume: before the first frame that is damaged or out of
+    /// order.
     pub(super) fn open(&mut self, disk: &dyn Disk, name: Name) -> io::Result<()> {
         if self.file.is_some() {
             return Ok(());
@@ -153,7 +154,8 @@ impl Incoming {
         });
         let name = self.announced.name;
         whole.map_err(|why| self.files.give_up(name, why))?;
-        // Do this before the lock is released. Otherwise another stream would take the snapshot for one without any frames.
+        // Mark the snapshot complete before releasing the lock. Otherwise another stream would see it as a partial
+        // snapshot without frames.
         self.files.is_whole(name, self.announced.mark);
         drop(part);
         Ok(())

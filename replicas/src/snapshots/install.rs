@@ -17,7 +17,7 @@ use super::files::{SnapshotFiles, WholeFile};
 
 /// How many keys of the old data are deleted in one step.
 const CLEAR_STEP: usize = 2000;
-/// After this many attempts, any error that is not an engine failure deletes the file.
+/// Maximum attempts to install a snapshot before its file is deleted. An engine failure never deletes the file.
 const ATTEMPTS_MAX: u32 = 3;
 /// Maximum length of a footer. A longer frame is a chunk.
 const FOOTER_BYTES_MAX: usize = 64;
@@ -40,8 +40,8 @@ enum Stage {
     Load,
 }
 
-/// The progress of an installation. The stage counts first: a second attempt may clear more than the first one, because the first one had
-/// loaded data, but that is not more progress.
+/// The progress of an installation: its stage, and the steps done in that stage. Compared by stage first, because a
+/// retry may need more steps to clear old data without getting any further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reached(Stage, u64);
 
@@ -57,12 +57,13 @@ pub enum Progress {
     More,
     /// The replica contains the snapshot.
     Installed(AppliedMark),
-    /// The snapshot cannot be installed, for this reason, and its file was deleted.
+    /// The snapshot cannot be installed, and its file was deleted. Contains the reason.
     Lost(String),
 }
 
 impl InstallRun {
-    /// Finds the complete snapshot of a group at this mark. If the header is known, the id must match, too.
+    /// Prepares to install the group's complete snapshot that ends at `mark` (index, term) and has the id in `header`,
+    /// if given. Returns `None` if there is no such file.
     pub fn new(
         files: &Arc<SnapshotFiles>,
         group: GroupId,
@@ -124,7 +125,8 @@ impl InstallRun {
                 Ok(progress)
             }
             Err(error) if crate::applier::is_engine_failure(&error) => Err(error),
-            // Try again first: the engine may have lost a step when it was reopened after a failure at another replica.
+            // Give up only after several attempts: the error may come from writes that the engine lost when it was
+            // reopened for another replica.
             Err(error) if self.attempts >= ATTEMPTS_MAX => Ok(self.lose(error.to_string())),
             Err(error) => {
                 tracing::warn!(name = %self.file.name, %error, "restarting the installation of a snapshot");
@@ -161,7 +163,8 @@ impl InstallRun {
             return Ok(Progress::More);
         };
         let mark = applier.finish_install(&frame)?;
-        // The chunks were read at different entries, so reads have to wait until this one is applied (R18).
+        // The sender kept applying entries while it read the chunks, so block reads until `footer.end_index` is applied
+        // (R18).
         view.replace_data(footer.end_index);
         view.data_restored();
         Ok(Progress::Installed(mark))

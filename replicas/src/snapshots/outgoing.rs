@@ -16,22 +16,24 @@ use super::source::Source;
 use crate::runtime::OwnedTask;
 use crate::{ApplyMailbox, Resources, SnapshotStep};
 
-/// How long the host may take to announce a snapshot that is prepared. Raft offers it with its next heartbeat.
+/// How long a transfer waits for the Raft message that announces its prepared snapshot. Raft normally produces it with
+/// the next heartbeat.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often to report to the host that a transfer continues, in frames.
+/// The number of frames sent between two progress reports to the host.
 pub const FRAMES_PER_REPORT: u64 = 8;
 
-/// An order of a host. Each host has at most one snapshot in progress for each group, which limits the queue.
+/// A command from a host to the task that sends snapshots. Few can queue up, because each group sends at most one
+/// snapshot at a time.
 pub enum Order {
     /// A follower needs a snapshot.
     Wanted { group: GroupId, to: ReplicaId },
-    /// Send the snapshot with this message.
+    /// Raft has produced the message that announces the prepared snapshot: send both to `node`.
     Announced { node: NodeId, message: PeerMessage },
     /// Cancel the transfer.
     Over { group: GroupId },
 }
 
-/// The queue of orders.
+/// The channel on which hosts send commands to the task that sends snapshots.
 pub type Orders = mpsc::UnboundedSender<Order>;
 
 /// Moves snapshots to other nodes.
@@ -43,7 +45,8 @@ pub trait SnapshotTransport: Send + Sync + 'static {
 /// The receiving node, and the Raft message that announces the snapshot.
 type Announcement = (NodeId, PeerMessage);
 
-/// Controls a transfer. Dropping it cancels the transfer without a report, because the host would assign the report to the next transfer.
+/// The handle of a running transfer. Dropping it cancels the transfer without notifying the host, which would mistake
+/// the report for the next transfer's result.
 struct TransferHandle {
     to: ReplicaId,
     announce: Option<oneshot::Sender<Announcement>>,
@@ -81,7 +84,8 @@ pub async fn run(
                 let (group, to) = (message.group, message.to);
                 let waiting = transfers.get_mut(&group).filter(|transfer| transfer.to == to);
                 let announce = waiting.and_then(|transfer| transfer.announce.take());
-                // The transfer has ended, so the follower must not wait for it.
+                // If the transfer has already ended, report a failure, so that Raft does not keep waiting for this
+                // snapshot.
                 if announce.is_none_or(|announce| announce.send((to_node, message)).is_err()) {
                     node.replicas
                         .send_to_host(group, Event::SnapshotSent { group, to, arrived: false });

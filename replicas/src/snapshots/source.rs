@@ -14,17 +14,17 @@ use stator_storage::partition::{
 use crate::runtime::{Instant, Runtime};
 use crate::{ApplyMailbox, Resources};
 
-/// How long a view of the engine is used, because the engine keeps all data that the view can see.
+/// Maximum age of the engine view that chunks are read from. An open view keeps the engine from freeing old data.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// The frames of one snapshot, from any number on.
+/// Reads the frames of an outgoing snapshot by frame number, so that a transfer can resume at an earlier frame.
 pub struct Source {
     runtime: Runtime,
     chunk_bytes: usize,
     applier: ApplyMailbox,
     group: GroupId,
     pub header: SnapshotHeader,
-    /// Reads the next chunk. `None` after a cancelled read.
+    /// The writer that produces the next chunk, and when its engine view was opened. `None` if it must be reopened.
     writer: Option<(SnapshotWriter, Instant)>,
     /// Where each chunk begins.
     positions: Vec<SnapshotPosition>,
@@ -32,9 +32,9 @@ pub struct Source {
 
 /// The next part of a snapshot.
 pub enum Next {
-    /// A frame.
+    /// An encoded frame: the snapshot's header or a chunk of data.
     Frame(Bytes),
-    /// There are no more frames. This is the applied index after the last one.
+    /// There are no more frames. Contains the sender's applied index after it read the last chunk.
     End(u64),
 }
 
@@ -101,7 +101,7 @@ impl Source {
         footer.map(|footer| Next::End(footer.end_index)).map_err(|error| error.to_string())
     }
 
-    /// Closes the view of the engine during a pause.
+    /// Releases the engine view while the transfer is paused. The next read of a chunk opens a new one.
     pub fn close_view(&mut self) {
         self.writer = None;
     }

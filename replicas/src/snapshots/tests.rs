@@ -42,7 +42,7 @@ pub(crate) use self::installation::reset_log;
 
 pub(crate) const GROUP: GroupId = GroupId(7);
 pub(crate) const TERM: u64 = 5;
-/// How many entries the sender applies after the artificial first one, before the snapshot starts.
+/// The number of entries that the sender applies before it takes the snapshot.
 const ENTRIES: u64 = 40;
 pub(crate) const S: u64 = 10 + ENTRIES;
 
@@ -204,7 +204,7 @@ fn a_record_is_valid_only_after_its_original_predecessor() {
     let too_long = vec![0; super::FRAME_BYTES_MAX + 1];
     assert!(chain.append(file.as_ref(), &too_long).is_err());
 
-    // The same length as the frame that it overwrites, so that an old, complete record follows.
+    // Overwrite the second frame with one of the same length, so that the old third record stays intact after it.
     behind_first.append(file.as_ref(), b"SECOND").expect("written");
     let mut read = Chain::default();
     assert_eq!(read.next(file.as_ref()).expect("reads").as_deref(), Some(&b"first"[..]));

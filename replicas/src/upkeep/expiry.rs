@@ -3,8 +3,8 @@
 //! Each partition has a queue of its items by the time at which they expire, see [`expiry`]. The leader regularly deletes items
 //! whose time has passed. If expiry is enabled for a partition that already has items, the leader reads all of them once and adds them to the queue.
 //!
-//! Each partition gets a limited number of steps before the next one. After each step the node rests for as long as the step took, so that clients have at least half
-//! of the partition's capacity.
+//! The node does a limited number of steps for one partition, and then moves on to the next. After each step it pauses
+//! for as long as the step took, so that clients keep at least half of the partition's capacity.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,36 +20,38 @@ use stator_storage::partition::{Expiry, PartitionRequest, PartitionSpec, Setting
 use crate::Replica;
 use crate::upkeep::Upkeep;
 
-/// How often to check for expired items, if none are left.
+/// The pause before the next check once all expired items are deleted.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How many entries a partition gets before the next one.
+/// Maximum number of batches written for one partition before the task moves on to the next partition.
 const STEPS_PER_TURN: u32 = 16;
-/// By how many seconds the next check overlaps the last one, because items may be added to the queue late.
+/// Each scan of the expiry queue starts this many seconds before the end of the last scan, to find items that were
+/// queued late.
 const OVERLAP: u64 = 60;
-/// After how many seconds the whole queue is checked, in case an item was added even later.
+/// Seconds between scans of the whole expiry queue, which find items that were queued more than `OVERLAP` seconds late.
 const FULL_CHECK_EVERY: u64 = 600;
 
-/// The progress of the leader in one partition.
+/// The progress of item expiry in one partition.
 #[derive(Clone, Debug, Default)]
 struct Progress {
-    /// The time up to which the queue was checked, and when the whole queue was last checked, in seconds.
+    /// The expiry time up to which the queue was scanned, in seconds.
     checked: u64,
+    /// When the whole expiry queue was last scanned, in seconds.
     fully_checked: u64,
-    /// The version of the settings for which existing items are being queued, and the last queued item.
+    /// While existing items are added to the expiry queue: the settings version, and the key of the last item added.
     queueing: Option<(u64, Bytes)>,
 }
 
-/// Runs until it is cancelled.
+/// Deletes expired items in the partitions that this node leads, until the task is cancelled.
 pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     let node = &upkeep.node;
     let mut partitions: BTreeMap<GroupId, Progress> = BTreeMap::new();
-    // Read the clocks of the other nodes first.
+    // Wait before the first pass, so that the node has time to compare its clock with the other nodes' clocks.
     node.runtime.sleep(INTERVAL).await;
     loop {
         let mut is_done = true;
         let mut led = BTreeMap::new();
         for replica in node.leaders() {
-            // A new leader starts from the beginning.
+            // A partition that this node has just begun to lead has no saved progress, so its whole queue is scanned.
             let mut progress = partitions.remove(&replica.spec.group).unwrap_or_default();
             is_done &= expire_partition(&upkeep, &replica, &mut progress).await;
             led.insert(replica.spec.group, progress);
@@ -61,7 +63,8 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     }
 }
 
-/// Does some steps for a partition. Returns whether nothing is left to do.
+/// Queues and deletes a limited number of a partition's expiring items. Returns true if there is nothing more to do for
+/// now.
 async fn expire_partition(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,
@@ -83,7 +86,7 @@ async fn expire_partition(
         Some(Expiry { is_queued: false, .. }) => {
             queue_items(upkeep, replica, settings.version, progress).await
         }
-        // If expiry is disabled, the queue still has to be emptied.
+        // No items need queueing. Continue even if expiry is disabled, because old queue entries must still be removed.
         _ => true,
     };
     all_queued & delete_expired(upkeep, replica, progress).await
@@ -92,7 +95,7 @@ async fn expire_partition(
 /// Deletes some expired items. Returns whether none are left, or none can be deleted now.
 async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut Progress) -> bool {
     let node = &upkeep.node;
-    // The clock of a single node is not enough to delete items.
+    // Delete items only while the nodes agree on the time: a single wrong clock must not expire items early.
     let Some(now) = upkeep.service.agreed_ms().map(|now_ms| now_ms / 1000) else { return true };
     let is_whole = now.abs_diff(progress.fully_checked) >= FULL_CHECK_EVERY;
     let mut from = if is_whole { 0 } else { progress.checked.saturating_sub(OVERLAP) };
@@ -115,7 +118,7 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
             progress.fully_checked = if is_whole { now } else { progress.fully_checked };
             return true;
         };
-        // Skip the deleted entries of the queue in the next step.
+        // Move the scan's start forward, so that the next step skips the queue entries that are already deleted.
         from = from.max(first.at.saturating_sub(OVERLAP));
         progress.checked = first.at;
         progress.fully_checked = if is_whole { now } else { progress.fully_checked };
@@ -128,7 +131,8 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
     false
 }
 
-/// Adds some existing items to the queue. Returns whether all are in it, or none can be added now.
+/// Adds up to `STEPS_PER_TURN` batches of existing items to the expiry queue. Returns true if all are queued, or if
+/// they cannot be read now.
 async fn queue_items(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,
@@ -175,13 +179,13 @@ async fn write_and_rest(upkeep: &Upkeep, replica: &Replica, request: PartitionRe
     let node = &upkeep.node;
     let begun = node.runtime.now();
     let is_done = upkeep.service.write(replica, request).await;
-    // Refusals are immediate, so wait longer after them.
+    // A refused write returns at once, so wait at least `INTERVAL` to avoid a busy loop.
     let least = if is_done { Duration::ZERO } else { INTERVAL };
     node.runtime.sleep(node.runtime.since(begun).max(least)).await;
     is_done
 }
 
-/// Reads the engine keys of a partition's next items.
+/// Reads the engine keys of up to `batch` items of a partition, starting after the key `after`.
 fn next_items(
     engine: &dyn Engine,
     spec: &PartitionSpec,

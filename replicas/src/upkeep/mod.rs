@@ -17,11 +17,13 @@ use crate::{Replica, Resources};
 
 /// The services of a node that background work needs.
 pub trait UpkeepService: Send + Sync + 'static {
-    /// Submits a request to a replica on this node. Returns whether it is known to be applied within a few seconds.
+    /// Submits a request to a replica on this node, and waits a few seconds. Returns true if the request is known to be
+    /// applied.
     fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool>;
     /// The wall time that the nodes agree on, in milliseconds. `None` while their clocks differ.
     fn agreed_ms(&self) -> Option<u64>;
-    /// A wall time that is at least `age` ago, even if the clocks have jumped since. `None` while they differ.
+    /// Returns a wall time that is at least `age` ago, even if the clocks have jumped. `None` while the nodes' clocks
+    /// disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
 }
 

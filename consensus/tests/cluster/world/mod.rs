@@ -105,7 +105,7 @@ pub(crate) struct World {
     /// The leader of each term, as reported by the nodes.
     leaders: BTreeMap<(GroupId, u64), u64>,
     trace: DefaultHasher,
-    /// Messages to a node for which this returns true are lost.
+    /// Called with each message and its destination node. The message is dropped if this returns true.
     pub(crate) filter: Option<fn(&PeerMessage, u64) -> bool>,
     /// Whether to record all messages that arrive, with their receivers.
     pub(crate) records_messages: bool,
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    // Time.
+    // Scheduling of actions in virtual time.
 
     fn at(&mut self, delay: u64, action: Action) {
         self.sequence += 1;
@@ -382,12 +382,12 @@ impl World {
         }
     }
 
-    /// A hash of the run: the same for the same events.
+    /// Returns a hash of the run's effects so far, to check that a seed replays exactly.
     pub(crate) fn trace(&self) -> u64 {
         self.trace.finish()
     }
 
-    // The network.
+    // The simulated network: message loss, delivery and partitions.
 
     pub(crate) fn is_lost(&mut self, from: u64, to: u64) -> bool {
         let lost = self.conditions.lost;
@@ -452,7 +452,7 @@ impl World {
         self.cut.clear();
     }
 
-    // The disk and the applier.
+    // The simulated applier, engine flushes, and node starts and crashes.
 
     fn start_applier(&mut self, id: u64, incarnation: u64) {
         let node = self.node(id);

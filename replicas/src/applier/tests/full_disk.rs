@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The free space may have to come from the engine's own merges, which need an open engine.
+/// A failed engine must be reopened below `min_free`, because only its own compactions may be able to free space.
 #[test]
 fn an_engine_on_a_nearly_full_disk_is_reopened_to_merge_files() {
     let free = Arc::new(AtomicUsize::new(0));
@@ -27,7 +27,7 @@ fn an_engine_on_a_nearly_full_disk_is_reopened_to_merge_files() {
 #[test]
 fn a_replica_is_removed_while_the_engine_waits_for_room() {
     let dir = tempfile::tempdir().expect("a directory");
-    // More than any disk has.
+    // Require more free space than any disk has, so that the disk counts as full.
     let (dir, min_free) = (dir.path().to_owned(), u64::MAX / 2);
     let room = Arc::new(DiskSpace::new(Some(dir), min_free, Arc::new(RealClock)));
     let fixture = Fixture::start_in(room.clone(), true, None);

@@ -5,12 +5,12 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use stator_storage::partition::{ChangePosition, Delivery, FeedPlace};
 
-/// Changes that were read once for all partitions of an index, and items while these are copied. Each partition gets its own entries.
+/// One read of the change log, plus items during a backfill, shared by the feeds to all partitions of an index.
 ///
-/// A partition can use them if the next change that it needs is among them. Earlier changes have no effect when they are applied again, and
-/// changes that were made after the reading follow later.
+/// A feed can use this read if it contains the next change that the feed needs. Sending the earlier changes again is
+/// harmless.
 pub(super) struct Shared {
-    /// The key after which items were copied, if this read copied any.
+    /// The key after which this read continued the backfill. `None` outside a backfill.
     pub(super) copied: Option<Bytes>,
     /// The first change that was read.
     pub(super) first: ChangePosition,
@@ -22,17 +22,18 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Whether a feed at this place can use these changes.
+    /// Whether a feed at position `place` can use this cached read.
     pub(super) fn follows(&self, place: &FeedPlace) -> bool {
         self.copied == place.copying
             && match &self.copied {
-                // The read may contain copied items only.
+                // A backfill read may contain items but no changes (`first == next`), so the range includes its end.
                 Some(_) => (self.first..=self.next).contains(&place.next),
                 None => (self.first..self.next).contains(&place.next),
             }
     }
 
-    /// Returns the part for these hashes. If more than at the time of the read is applied now, there is more to read.
+    /// Returns the part of the delivery whose keys hash into `hashes`. Clears `is_all` if the applied index has
+    /// advanced since the read.
     pub(super) fn part(&self, hashes: &RangeInclusive<u64>, applied: u64) -> Delivery {
         let Delivery { versions, source, is_all, lags, has_passed, oldest_ms } = &self.delivery;
         let versions = versions.iter().filter(|version| hashes.contains(&version.key.hash()));

@@ -17,13 +17,13 @@ impl Feeder {
         }
     }
 
-    /// Records when the oldest change was made that the receiver lacks, after its feed has failed.
+    /// Updates the lag after a feed fails, by recording the time of the oldest change that the receiver lacks.
     pub(super) fn record_failure(&self) {
         let (engine, group) = (self.node.engine.as_ref(), self.replica.spec.group);
         let mut feeds = lock(&self.feeds.progress);
         let feed = feeds.entry((group, self.to.name.clone())).or_default();
         if feed.is_empty() {
-            // No partition of the receiver could be reached.
+            // No receiving partition is known yet. Add a placeholder, so that the lag is still reported.
             feed.insert(0, self.status(None, None));
         }
         for status in feed.values_mut().filter(|status| status.oldest_ms.is_none()) {
@@ -41,7 +41,8 @@ impl Feeder {
         }
     }
 
-    /// Notes how far a partition has been updated. The time of its oldest missing change is kept until no change is missing.
+    /// Records the feed position of `target`. Keeps the time of the oldest undelivered change until the target has
+    /// caught up.
     pub(super) fn update_status(
         &self,
         target: &Target,

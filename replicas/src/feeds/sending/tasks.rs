@@ -26,7 +26,7 @@ pub(crate) async fn run(
     transport: Arc<dyn FeedTransport>,
 ) {
     let mut tasks: BTreeMap<(GroupId, Receiver, u64), OwnedTask> = BTreeMap::new();
-    // The followers of each partition, and its applied index when they were read.
+    // Caches each partition's list of feeds, with the applied index at which the list was read.
     let mut known: BTreeMap<GroupId, (u64, Vec<FeedSpec>)> = BTreeMap::new();
     loop {
         node.runtime.sleep(POLL_INTERVAL).await;
@@ -39,7 +39,7 @@ pub(crate) async fn run(
             }
             let listed = match known.remove(&group).filter(|(at, _)| *at == applied) {
                 Some((_, listed)) => listed,
-                // If the settings cannot be read, writes report the error.
+                // Treat unreadable settings as having no feeds. Writes to the partition report the error.
                 None => feeds_in(&Settings::read(node.engine.as_ref(), group).unwrap_or_default()),
             };
             for feed in &listed {
@@ -69,7 +69,7 @@ pub(super) struct FeedSpec {
     pub(super) name: Receiver,
     pub(super) epoch: u64,
     pub(super) follower: Follower,
-    /// The sender's name for the receiver: the name of this region, or [`ITEMS`] if an index receives.
+    /// The name by which the receiver knows the sender: this region's name, or [`ITEMS`] if the receiver is an index.
     pub(super) own: Region,
 }
 
