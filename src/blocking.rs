@@ -48,7 +48,7 @@ pub struct Database {
 /// ```
 ///
 /// # Errors
-/// The errors of [`crate::open`], and if the runtime's threads cannot be started.
+/// If [`crate::open`] fails, or the runtime's threads cannot be started.
 pub fn open(path: impl AsRef<Path>) -> Result<Database, OpenError> {
     start(crate::embedded::open(path))
 }
@@ -56,7 +56,7 @@ pub fn open(path: impl AsRef<Path>) -> Result<Database, OpenError> {
 /// Opens an empty database in memory, see [`crate::in_memory`].
 ///
 /// # Errors
-/// The errors of [`crate::in_memory`], and if the runtime's threads cannot be started.
+/// If [`crate::in_memory`] fails, or the runtime's threads cannot be started.
 pub fn in_memory() -> Result<Database, OpenError> {
     start(crate::embedded::in_memory())
 }

@@ -189,8 +189,8 @@ fn engine_of(name: &str, built: &[EngineKind]) -> Result<EngineKind, OpenError> 
     }
 }
 
-/// An open database. It closes when it is dropped, or with [`Database::close`], which makes the next start faster. No acknowledged write is lost
-/// either way.
+/// An open database. Dropping it closes it, but calling [`Database::close`] makes the next start faster. No
+/// acknowledged write is lost either way.
 pub struct Database {
     client: Client,
     node: Arc<Node>,

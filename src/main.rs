@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// Each request allocates many small objects in one thread and frees them in another. With the system's allocator,
-/// this takes a tenth of the CPU time.
+/// Use mimalloc, because requests allocate many small objects in one thread and free them in another. The system
+/// allocator spends a tenth of the CPU time on that.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -75,11 +75,11 @@ pub enum Output {
     Old(Option<Content>),
     /// The current value.
     Now(Option<Content>),
-    /// The condition failed on this value.
+    /// The write's condition failed. Holds the item's value at that moment.
     Failed(Option<Content>),
 }
 
-/// One call.
+/// One operation on the item, with its result and its start and end times.
 #[derive(Clone, Debug)]
 struct Call {
     input: Input,
@@ -148,8 +148,8 @@ impl ItemHistory {
         }
     }
 
-    /// Converts the calls for the checker. Each call is a separate process, because one with an unknown result overlaps its caller's later
-    /// calls.
+    /// Converts the calls to the checker's events, in time order. Each call gets its own process id, because a call
+    /// with an unknown result overlaps its client's later calls.
     fn actions(&self) -> Vec<(usize, Action<Observed>)> {
         let mut timed = Vec::new();
         for (process, call) in self.calls.iter().filter(|call| !call.aborted).enumerate() {

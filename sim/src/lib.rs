@@ -53,9 +53,9 @@ use world::trace::Trace;
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Its seed.
+    /// The seed that reproduces the run.
     pub seed: u64,
-    /// The hash of its whole trace.
+    /// A hash of the times of all traced events, for checking that a replay is identical.
     pub hash: u64,
     /// How many events the trace has.
     pub events: u64,
@@ -69,7 +69,7 @@ pub struct Outcome {
 #[must_use]
 pub fn run(seed: u64, sink: Option<Sink>) -> Outcome {
     let mut world = World::new(seed, Trace::new(sink));
-    // Hosts catch the panics of their groups. This catches all others.
+    // Report a panic as a failure of the run. Panics inside a Raft group do not get here, because its host catches them.
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run())) {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Plants a bug for all runs of this process.
+/// Enables the deliberate bug (mutation) called `name` for all runs on this thread.
 #[cfg(feature = "mutations")]
 fn plant(name: &str) -> Result<(), String> {
     use stator_sim::mutation::{Mutation, plant};
@@ -35,7 +35,7 @@ struct Arguments {
     trace: bool,
     count: u64,
     from: u64,
-    /// Defaults to the number of cores.
+    /// The number of seeds to run in parallel. Defaults to the number of cores.
     threads: Option<usize>,
     /// Whether to stop at the first failure.
     first: bool,
@@ -111,7 +111,7 @@ impl Arguments {
             println!("  cargo run -p stator-sim -- --seed {seed} --trace");
             !self.first
         };
-        // A bug is planted in one thread only.
+        // Use one thread with `--mutation`, because the planted bug is thread-local.
         let threads = if self.planted { 1 } else { self.threads.unwrap_or_else(all_cores) };
         run_many(self.from..self.from.saturating_add(self.count), threads, each);
         println!("{coverage}");

@@ -35,7 +35,7 @@ impl Rng {
         result
     }
 
-    /// A number below `bound`; zero if that is zero.
+    /// Returns a random number below `bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         // The bias is at most `bound` in 2^64.
         self.next().checked_rem(bound).unwrap_or(0)
@@ -46,7 +46,7 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
-    /// True `per_mille` times in a thousand.
+    /// Returns true with a probability of `per_mille` / 1000.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }

@@ -2,10 +2,9 @@
 //! processes.
 //!
 //! # Disk writes
-//! Stator nodes report their writes as metrics: those of the log, in whole pages, of the engine's journal, and of the
-//! sorted files that flushes and compaction write. For other processes, this module uses the operating system's
-//! counters. These can be far too high, because every changed page of the page cache counts as a whole, and Linux has
-//! pages of 1 MiB for files that were written in such pieces.
+//! Stator nodes report the bytes written to the log (in whole pages), to the engine's journal and to its sorted files
+//! as metrics. For other processes, this module uses the operating system's counters. These can be far too high: Linux
+//! counts each changed page of the page cache in full, and a file written in 1 MiB pieces can have 1 MiB pages.
 
 use std::time::Duration;
 
@@ -19,8 +18,9 @@ use crate::cli::output::Failure;
 #[cfg(test)]
 mod tests;
 
-/// The timeout for requesting a node's metrics, and the maximum length of the page.
+/// The timeout for requesting a node's metrics.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum bytes to read from a node's metrics response.
 const PAGE_BYTES_MAX: u64 = 4 << 20;
 
 /// The processes to measure.
@@ -42,7 +42,7 @@ pub(super) struct WrittenBytes {
 }
 
 impl WrittenBytes {
-    /// Combines the fields of both with `combine`.
+    /// Applies `combine` to each field of `self` and the matching field of `other`.
     fn with(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
             log_bytes: combine(self.log_bytes, other.log_bytes),
@@ -56,9 +56,9 @@ impl WrittenBytes {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ResourceUsage {
     pub(super) own_cpu: Duration,
-    /// The usage of each measured process, in the order of their ids.
+    /// The id and the usage of each measured process, in the order of `MeasuredProcesses::pids`.
     pub(super) processes: Vec<(u32, ProcessUsage)>,
-    /// `None` unless all nodes report it.
+    /// The written bytes by kind, summed over the nodes. `None` if any node's metrics are unavailable.
     pub(super) parts: Option<WrittenBytes>,
 }
 
@@ -109,7 +109,7 @@ impl ResourceUsage {
     }
 }
 
-/// Requests the bytes that a node has written from its metrics.
+/// Fetches a node's metrics from its admin port, and returns its counters of written bytes.
 async fn parts(admin: &str) -> Option<WrittenBytes> {
     let address = admin.strip_prefix("http://").unwrap_or(admin);
     let page = async {

@@ -21,8 +21,9 @@ mod tests;
 
 /// The constant of the Zipf distribution.
 const THETA: f64 = 0.99;
-/// The number of scattered ranks, and the sum of 1 / i^0.99 over them, as in YCSB.
+/// The number of ranks in the zipfian distribution, as in YCSB.
 const SCATTERED_RANKS: u64 = 10_000_000_000;
+/// The precomputed sum of 1 / i^0.99 for i from 1 to `SCATTERED_RANKS`.
 const SCATTERED_ZETA: f64 = 26.469_028_201_783_02;
 
 /// The name of a distribution.
@@ -96,7 +97,7 @@ impl Zipf {
         zipf
     }
 
-    /// Creates a distribution with this number of ranks and their known zeta.
+    /// Creates a distribution with `items` ranks, given the precomputed normalization constant `zeta`.
     fn known(items: u64, zeta: f64) -> Self {
         let zeta_2 = 1.0 + 0.5_f64.powf(THETA);
         let eta = (1.0 - (2.0 / items as f64).powf(1.0 - THETA)) / (1.0 - zeta_2 / zeta);

@@ -88,7 +88,7 @@ async fn put_batches(
     shared: Arc<Shared>,
     number: u64,
 ) -> Result<(), OperationError> {
-    // A seed that the clients of the measurement do not use.
+    // Invert the seed, so that loading and measuring use different random numbers.
     let mut rng = Rng::new(!shared.seed, number);
     loop {
         let first = shared.started.fetch_add(shared.batch_records, Ordering::Relaxed);

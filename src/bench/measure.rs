@@ -31,7 +31,7 @@ impl Window {
     }
 }
 
-/// The counts of one or more clients.
+/// The operation counts, errors and latencies of one or more clients.
 #[derive(Debug)]
 pub(super) struct Tally {
     window: Window,
@@ -39,7 +39,7 @@ pub(super) struct Tally {
     pub(super) done: u64,
     /// Operations that failed and ended in the window.
     pub(super) errors: u64,
-    /// For each kind of error: the number, and the text of one of them.
+    /// For each kind of error: its count and one example message.
     pub(super) error_kinds: BTreeMap<String, (u64, String)>,
     /// The number of values that the successful operations have written.
     pub(super) values_written: u64,
@@ -94,8 +94,8 @@ impl Tally {
         }
     }
 
-    /// Counts an operation that was due, but never started. Its latency is unknown, but at least the time until the
-    /// end.
+    /// Counts an operation that was due, but never started. Records the time from `due` to the end of the window as a
+    /// lower bound of its latency.
     pub(super) fn never_started(&mut self, due: Instant) {
         if self.window.contains(due) {
             self.backlog += 1;
@@ -141,7 +141,7 @@ fn add_error(kinds: &mut BTreeMap<String, (u64, String)>, kind: String, count: u
 /// A histogram of latencies with three significant digits, or fewer.
 #[derive(Clone, Debug)]
 pub(super) struct Latencies {
-    /// In nanoseconds. Created with the first latency.
+    /// The latencies in nanoseconds. `None` until the first one is recorded.
     histogram: Option<Histogram<u64>>,
     digits: u8,
 }
@@ -165,7 +165,7 @@ impl Latencies {
     pub(super) fn add(&mut self, latency: Duration) {
         let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         if self.histogram.is_none() {
-            // The number of digits is always valid.
+            // `Histogram::new` cannot fail with 2 or 3 significant digits.
             self.histogram = Histogram::new(self.digits).ok();
         }
         if let Some(histogram) = &mut self.histogram {
@@ -177,7 +177,7 @@ impl Latencies {
     pub(super) fn merge(&mut self, other: &Self) {
         match (&mut self.histogram, &other.histogram) {
             (Some(histogram), Some(other)) => {
-                // This only fails for a histogram that cannot be resized.
+                // Ignore the result: `add` cannot fail, because the histogram resizes itself.
                 let _ = histogram.add(other);
             }
             (None, Some(other)) => self.histogram = Some(other.clone()),
@@ -189,27 +189,26 @@ impl Latencies {
         self.histogram.as_ref().map_or(0, Histogram::len)
     }
 
-    /// The latency that this share of the operations does not exceed, in milliseconds. 0 without operations.
+    /// Returns the latency at quantile `share` (0.99 for p99) in milliseconds, or 0 if the histogram is empty.
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
         self.histogram.as_ref().map_or(0.0, |all| ms(all.value_at_quantile(share) as f64))
     }
 
-    /// The distribution as points: a share of the operations, and the latency in milliseconds that it does not
-    /// exceed. The shares approach 1, with ten points for each additional nine, as far as the number of operations
-    /// allows.
+    /// Returns pairs of quantile and latency in milliseconds, for plotting. There are ten points from 0 to 0.9, ten
+    /// more up to 0.99, and so on.
     pub(super) fn distribution(&self) -> Vec<(f64, f64)> {
         let left = (0..).map(|number| 10_f64.powf(f64::from(number) / -10.0));
-        // The last point corresponds to a single operation.
+        // Stop when less than one operation would lie above the quantile.
         let tails = left.take_while(|left| left * self.count() as f64 >= 1.0);
         tails.map(|left| (1.0 - left, self.quantile_ms(1.0 - left))).collect()
     }
 
-    /// The maximum, in milliseconds.
+    /// The highest latency, in milliseconds.
     pub(super) fn max_ms(&self) -> f64 {
         self.histogram.as_ref().map_or(0.0, |all| ms(all.max() as f64))
     }
 
-    /// The mean, in milliseconds.
+    /// The mean latency, in milliseconds.
     pub(super) fn mean_ms(&self) -> f64 {
         self.histogram.as_ref().map_or(0.0, |all| ms(all.mean()))
     }

@@ -285,7 +285,7 @@ impl Bench {
             let text = format!("--cluster: there is no cluster in {}", dir.display());
             return Err(Failure::usage(text));
         }
-        // The record of a cluster that is not running has no processes.
+        // Ignore a stopped cluster, which has no processes to measure.
         Ok(record.filter(|record| record.supervisor.is_some()))
     }
 }
@@ -295,7 +295,7 @@ fn running(cluster: &Option<Record>) -> Vec<u32> {
     cluster.iter().flat_map(|cluster| &cluster.pids).flatten().copied().collect()
 }
 
-/// Refuses a file in a directory that does not exist, before the run and not after it.
+/// Checks that the directory of an output file exists, so that a wrong path fails before the benchmark runs.
 fn writable(flag: &str, file: Option<&Path>) -> Result<(), Failure> {
     let parent = file.and_then(Path::parent).filter(|parent| !parent.as_os_str().is_empty());
     match parent {

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 #[cfg(test)]
 mod tests;
 
-/// The thread sleeps at most this long, and ends within this time after its run was dropped.
+/// The longest sleep of the pacing thread, so that it exits promptly when the run is cancelled.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
 
 /// The times at which operations are due, at a fixed rate.
@@ -40,7 +40,7 @@ impl Schedule {
     /// Returns the number of operations that are due by this time.
     pub(super) fn due_by(&self, now: Instant) -> u64 {
         let Some(elapsed) = now.checked_duration_since(self.start) else { return 0 };
-        // The first one is due at once. Rounding errors can change the result by one.
+        // Add 1 for operation 0, which is due at the start. The loops below correct floating-point rounding.
         let mut count = (elapsed.as_secs_f64() * self.per_second) as u64 + 1;
         while count > 0 && self.due(count - 1) > now {
             count -= 1;
@@ -55,9 +55,9 @@ impl Schedule {
 /// Says when a client starts its next operation.
 #[derive(Clone, Debug)]
 pub(super) enum Pace {
-    /// Immediately, until the end.
+    /// Each client starts its next operation as soon as its previous one finishes, until `end`.
     Closed { end: Instant },
-    /// At a fixed rate.
+    /// Operations become due at a fixed rate, whether or not earlier ones have finished.
     Open(Arc<Open>),
 }
 
@@ -82,7 +82,7 @@ impl Pace {
         }
     }
 
-    /// Returns when the operations of the backlog were due. Call this after the end.
+    /// Returns the due times of the operations that no client started. Call this after the run has ended.
     pub(super) fn backlog(&self) -> Vec<Instant> {
         match self {
             Self::Closed { .. } => Vec::new(),
@@ -91,7 +91,7 @@ impl Pace {
     }
 }
 
-/// The state that the clients share at a fixed rate.
+/// The state that all clients share in a fixed-rate (open-loop) run.
 #[derive(Debug)]
 pub(super) struct Open {
     schedule: Schedule,
@@ -120,15 +120,15 @@ impl Open {
         open
     }
 
-    /// Releases the operations that have become due since the `released` ones. Returns the time until the next one,
-    /// or `None` at the end.
+    /// Adds a permit for each newly due operation, and updates the running total `released`. Returns how long to sleep,
+    /// or `None` if the run has ended.
     fn release_due(&self, released: &mut u64, now: Instant) -> Option<Duration> {
         if now >= self.end {
             self.due.close();
             return None;
         }
         let count = self.schedule.due_by(now);
-        // A semaphore has a maximum number of permits. Operations beyond that are part of the backlog anyway.
+        // Stay within the semaphore's permit limit. Operations that get no permit count as backlog.
         let capacity = Semaphore::MAX_PERMITS - self.due.available_permits();
         self.due.add_permits(usize::try_from(count - *released).unwrap_or(capacity).min(capacity));
         *released = count;

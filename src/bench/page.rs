@@ -57,7 +57,7 @@ pub(super) fn html(report: &Report<'_>) -> String {
     out
 }
 
-/// Adds the most important figures.
+/// Appends the summary tiles: throughput, latency percentiles and error count.
 fn tiles(out: &mut String, report: &Report<'_>) {
     let all = report.run.tally.all();
     let ms = |share: f64| format!("{} <small>ms</small>", figure(all.quantile_ms(share)));
@@ -75,7 +75,7 @@ fn tiles(out: &mut String, report: &Report<'_>) {
     *out += "</dl>\n";
 }
 
-/// Returns the middle of each slice, in seconds after the start of the window, and a figure of the slice.
+/// Returns one chart point per time slice: x is the slice's midpoint in seconds, and y is `of(slice)`.
 fn over_time(report: &Report<'_>, of: impl Fn(&super::timeline::Slice) -> f64) -> Vec<(f64, f64)> {
     let width = report.run.slice_width.as_secs_f64();
     let slices = report.run.slices.iter().enumerate();

@@ -79,13 +79,13 @@ impl Values {
     }
 }
 
-/// The number of records while clients insert more.
+/// Assigns record numbers to concurrent inserts, and tracks the number below which all inserts have finished.
 #[derive(Debug)]
 pub(super) struct Frontier {
     next: AtomicU64,
     /// All inserts below this number have ended.
     settled: AtomicU64,
-    /// Inserts that ended before one with a lower number. There are at most as many as clients.
+    /// The record numbers of inserts that finished while an insert with a lower number is still in flight.
     early: Mutex<BTreeSet<u64>>,
 }
 

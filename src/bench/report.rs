@@ -50,8 +50,8 @@ impl Report<'_> {
         used.as_secs_f64() * 1e6 / self.run.tally.done.max(1) as f64
     }
 
-    /// The bytes that the measured processes wrote for each byte of the written values. `None` if they do not report
-    /// it, or if nothing was written.
+    /// Returns the write amplification: bytes written to disk per byte of value. `None` if the disk writes are unknown,
+    /// or the run wrote no values.
     pub(super) fn written(&self) -> Option<Written> {
         let Run { tally, cost, .. } = &self.run;
         let given = tally.values_written * u64::from(self.settings.value_bytes);
@@ -194,11 +194,11 @@ impl Report<'_> {
     }
 }
 
-/// The bytes that the measured processes wrote for each byte of the written values.
+/// Write amplification: the bytes that the measured processes wrote to disk per byte of value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub(super) all: f64,
-    /// The bytes of the log, of the engine's journal, and of its sorted files.
+    /// The write amplification of the log, the engine's journal and its sorted files, in that order.
     pub(super) parts: Option<[f64; 3]>,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Run {
     pub(super) tally: Tally,
     /// The resources that were used in the window.
     pub(super) cost: ResourceUsage,
-    /// The slices of the window, in order. They have this width.
+    /// The results for consecutive time slices of the measurement, each `slice_width` long.
     pub(super) slices: Vec<Slice>,
     pub(super) slice_width: Duration,
 }
@@ -106,7 +106,7 @@ async fn watch(
     Ok(after.since(&before))
 }
 
-/// A client.
+/// One benchmark client, which generates operations and runs them one at a time.
 struct Worker {
     caller: Caller,
     generator: Generator,

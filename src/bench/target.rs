@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of a successful operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Success {
-    /// Every success except for a read without a record.
+    /// A write succeeded, or a read found a record.
     Done,
     /// A read that found no record.
     NotFound,
@@ -80,8 +80,8 @@ impl Target {
         }
     }
 
-    /// The processes whose resources are measured. Only the target knows the process of a server that it started
-    /// itself.
+    /// Returns the processes whose resource usage is measured: the child process for the echo server, and the
+    /// configured processes for other targets.
     pub(super) fn measured(&self, settings: &Settings) -> MeasuredProcesses {
         match self {
             Self::Stator(_) | Self::Dynamodb(_) | Self::Etcd(_) => settings.measured.clone(),
@@ -147,8 +147,7 @@ impl Caller {
     }
 }
 
-/// Opens `per_endpoint` connections to each endpoint: first one to each, then the second ones, and so on. Clients use
-/// them in rotation.
+/// Opens `per_endpoint` connections to each endpoint. The result interleaves the endpoints, so that consecutive clients use different ones.
 async fn connect(endpoints: &[String], per_endpoint: usize) -> Result<Vec<Channel>, Failure> {
     let address = |given: &String| {
         let endpoint = Endpoint::from_shared(given.clone());

@@ -12,12 +12,12 @@ use super::measure::{Latencies, Window};
 #[cfg(test)]
 mod tests;
 
-/// The minimum length of a slice, and the maximum number of slices. A chart cannot show more, and this limits the
-/// memory.
+/// The minimum duration of a time slice.
 const SLICE_MIN: Duration = Duration::from_millis(500);
+/// The maximum number of time slices. Long runs get wider slices, to bound memory use and keep charts readable.
 const SLICES_MAX: u32 = 240;
 
-/// The counts of a slice.
+/// The counts and latencies of the operations that ended in one time slice.
 #[derive(Clone, Debug)]
 pub(super) struct Slice {
     pub(super) done: u64,
@@ -37,7 +37,7 @@ impl Slice {
     }
 }
 
-/// The slices of a window.
+/// The measurement window, divided into time slices that all clients add their results to.
 #[derive(Clone, Debug)]
 pub(super) struct Timeline {
     window: Window,
@@ -74,7 +74,7 @@ impl Timeline {
 #[derive(Debug)]
 pub(super) struct SliceRecorder {
     timeline: Timeline,
-    /// The current slice. The operations of a client end in order.
+    /// The index of the time slice that is being counted. It only increases, because a client runs one operation at a time.
     at: usize,
     slice: Slice,
 }

@@ -91,7 +91,7 @@ impl Kind {
         }
     }
 
-    /// Whether it writes a value.
+    /// Whether this kind of operation writes a value. Deletes do not.
     pub(super) const fn writes(self) -> bool {
         !matches!(self, Self::Read | Self::Range | Self::Delete)
     }
@@ -213,7 +213,7 @@ impl Generator {
         Self { rng: Rng::new(seed, caller), ..self.clone() }
     }
 
-    /// Returns the next operation. After an insert, the caller must report its end to the frontier.
+    /// Returns the next operation. When an insert finishes, the caller must call `Frontier::end`.
     pub(super) fn next(&mut self) -> Operation {
         match self.kind() {
             Kind::Read => Operation::Read { record: self.record() },
@@ -245,7 +245,7 @@ impl Generator {
                 None => return *kind,
             }
         }
-        // The shares add up to 100.
+        // Unreachable, because the percentages of each workload add up to 100.
         Kind::Read
     }
 

@@ -1,4 +1,4 @@
-//! `stator admin`: checks that an operator starts.
+//! `stator admin`: consistency checks of replicas and indexes.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, print};
 use super::verify_index::VerifyIndex;
 
-/// The partition of the catalog, which is not in a table that clients can name.
+/// The Raft group id of the catalog. Clients cannot look it up by table name.
 const CATALOG_GROUP: u64 = 0;
 /// How many partitions are compared at the same time.
 const CONCURRENCY: usize = 4;
-/// The timeout for one partition: all of its items are read.
+/// The timeout for verifying one partition. It is long, because each replica reads all of its items.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Check that replicas and indexes are correct
@@ -121,7 +121,7 @@ async fn partitions_of(
     let found = connection.client.describe_table().table_name(table).send().await?.table;
     let mut groups = transport.partitions(table).await?;
     for index in found.global_indexes.iter().filter(|it| it.status != IndexStatus::Deleting) {
-        // The entries of an index are in a table with this name.
+        // A global index stores its entries in an internal table named `TABLE:INDEX`.
         let entries = transport.partitions(&format!("{table}:{}", index.index.name)).await;
         match entries.map_err(stator_client::Error::from) {
             Err(error) if error.is_resource_not_found() => {}
@@ -199,7 +199,7 @@ fn text(partition: &VerifyPartitionResponse) -> String {
         let node = replica.node_id;
         line += &match replica.sum {
             None => {
-                // Some reasons name the node already.
+                // Strip the `node N: ` prefix if the reason has it, so that it is not printed twice.
                 let name = format!("node {node}: ");
                 format!(
                     "; {name}{}",

@@ -11,7 +11,7 @@ pub(super) fn list_tables(endpoint: &str, has_keys: bool) -> String {
     format!("{credentials}aws dynamodb list-tables --endpoint-url {endpoint}")
 }
 
-/// Whether the variables give access keys to the nodes that a process starts.
+/// Whether these environment variables configure access keys for a node.
 pub(super) fn has_keys(variables: impl IntoIterator<Item = (String, String)>) -> bool {
     let keys = ["STATOR_ACCESS_KEYS", "STATOR_ACCESS_KEY_ID"];
     let is_key = |name: &str| keys.iter().any(|key| key.eq_ignore_ascii_case(name));

@@ -13,7 +13,7 @@ use super::output::{Failure, Format, Output, note, print};
 use super::table::describe;
 use super::values::Dialect;
 
-/// How long a table is quiet before the command says that it waits.
+/// How long to wait for a change before printing "Waiting for changes".
 const NOTE_AFTER: Duration = Duration::from_secs(1);
 
 /// Print the changes of a table's items as they happen

@@ -1,4 +1,4 @@
-//! Reports the copies of tables, and how to restore missing copies. The server counts them.
+//! Prints how many copies (replicas) each table has, as counted by the server, and how to restore missing ones.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use stator_proto::v1::{ClusterCopies, TableCopies};
 use super::endpoints::Connection;
 use super::output::{Failure, note, print, print_columns};
 
-/// The fields with the numbers of a table.
+/// The JSON field names for a table's replica counts.
 pub(super) const FIELDS: [&str; 3] = ["copies", "copies_wanted", "losses_survived"];
 
 const OLD_NODE: &str = "the number of copies is unknown: the answering node runs an older version. Upgrade it, or name an upgraded node in --endpoints";
 const NO_TABLES: &str =
     "the copies of the tables are unknown: the catalog did not answer in time. Try again";
 
-/// Adds the numbers of a table to a JSON object. Unknown numbers are null.
+/// Adds a table's replica counts to a JSON object. They are null if `table` is `None`.
 pub(super) fn with_numbers(mut object: Value, table: Option<&TableCopies>) -> Value {
     let numbers = table.map(|it| [it.copies, it.copies_wanted, it.losses_survived]);
     for (position, name) in FIELDS.into_iter().enumerate() {
@@ -32,7 +32,7 @@ pub(super) fn to_json(table: &TableCopies) -> Value {
     with_numbers(object, Some(table))
 }
 
-/// Reads the copies of one table. If they are unknown, prints the reason as a note.
+/// Fetches a table's replica counts. If the cluster cannot report them, prints the reason and returns `None`.
 pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<TableCopies> {
     let transport =
         GrpcTransport::builder().endpoints(connection.endpoints.clone()).build().ok()?;
@@ -44,7 +44,7 @@ pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<Table
     copies.tables.iter().find(|table| table.table_id == table_id).cloned()
 }
 
-/// Returns the copies if those of all tables are known.
+/// Returns the cluster's replica counts. Fails if the node is too old to report them, or could not list the tables.
 pub(super) fn require_complete(copies: Option<&ClusterCopies>) -> Result<&ClusterCopies, Failure> {
     let copies = copies.ok_or_else(|| Failure::refused(OLD_NODE))?;
     if copies.tables_known { Ok(copies) } else { Err(Failure::unavailable(NO_TABLES)) }

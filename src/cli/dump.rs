@@ -15,9 +15,8 @@
 //! - `progress`: what both save and report.
 //!
 //! # Resuming
-//! While a file *F* is written, *F*`.dump.progress` contains the progress of the dump. While it is loaded into a table *T*,
-//! *F*`.load-`*T*`.progress` contains the progress of the load: the number of items. `--resume` continues from there. The end of a run removes
-//! its file.
+//! A dump to `FILE` saves its progress in `FILE.dump.progress`, and a load into `TABLE` in `FILE.load-TABLE.progress`.
+//! `--resume` continues from that progress file, and a successful run deletes it.
 //!
 //! # Caveats
 //! A dump is not a snapshot of one moment: each item is read on its own, so a write during the dump may or may not be in it.

@@ -39,7 +39,8 @@ pub(crate) struct Endpoints {
     timeout: u16,
 }
 
-/// The endpoints to use, given those of the flag or the variable, and where they come from.
+/// Returns the endpoints to use, and their source for error messages. Prefers `given`, then the local cluster's
+/// endpoints, then the default.
 pub(crate) fn known(given: &[String]) -> Result<(Vec<String>, &'static str), Failure> {
     let given = given.iter().map(|endpoint| endpoint.trim().to_owned());
     let given: Vec<String> = given.filter(|endpoint| !endpoint.is_empty()).collect();
@@ -68,7 +69,7 @@ impl Endpoints {
         self.connect_with(RetryPolicy::default())
     }
 
-    /// Creates a client with another retry policy.
+    /// Creates a client with the given retry policy.
     pub(crate) fn connect_with(&self, retry: RetryPolicy) -> Result<Connection, Failure> {
         let (endpoints, source) = known(&self.endpoints)?;
         let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build();
@@ -81,7 +82,7 @@ impl Endpoints {
 }
 
 impl Connection {
-    /// Names the table in error messages that need it.
+    /// Sets the table name to use in error messages.
     pub(crate) fn about(self, table: &str) -> Self {
         Self { table: Some(table.to_owned()), ..self }
     }

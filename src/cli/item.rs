@@ -168,7 +168,8 @@ pub(crate) async fn run(item: ItemCommand) -> Result<(), Failure> {
     }
 }
 
-/// Sends a write: what put, update and delete have in common. `$given` is the flag with the item or the key, and its value.
+/// Applies the shared flags to a put, update or delete, sends it, and prints the result. `$given` is the name and value
+/// of `--item` or `--key`, for error messages.
 macro_rules! send_write {
     ($write:expr, $return:expr, $connection:ident, $table:expr, $given:expr, $request:expr) => {{
         let write = $write;

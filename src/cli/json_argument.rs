@@ -10,13 +10,13 @@ use stator_server::text;
 
 use super::output::Failure;
 
-/// The maximum length. The largest item is shorter, however it is written.
+/// The maximum size of JSON read from a file or standard input. It leaves ample space for the largest item.
 const BYTES_MAX: u64 = 32 << 20;
 
 /// Reads an argument: JSON itself, `@file`, or `-` for standard input.
 ///
 /// # Errors
-/// A usage error that starts with the name of the flag.
+/// If the input is unreadable, too long or not JSON. The message starts with `flag`.
 pub(super) fn read(flag: &str, argument: &str) -> Result<Value, Failure> {
     let bytes = match argument.strip_prefix('@') {
         None if argument == "-" => {
@@ -59,7 +59,7 @@ fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
 fn cause(text: &str, flag: Option<&str>) -> Option<String> {
     let error = serde_json::from_str::<Value>(text).err()?;
     let text_of_line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
-    // The parser counts bytes from 1, and may stop in the middle of a character.
+    // Find the character at the error. serde_json's column counts bytes from 1, and may point inside a UTF-8 sequence.
     let at = (0..error.column().min(text_of_line.len()))
         .rev()
         .find(|at| text_of_line.is_char_boundary(*at));

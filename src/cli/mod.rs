@@ -44,7 +44,7 @@ use self::output::{Failure, print_error};
 #[cfg(test)]
 mod tests;
 
-/// The first steps of a new user.
+/// The quick start and the exit codes, shown at the end of `--help`.
 const AFTER_HELP: &str = "\
 Start with a cluster on this machine, and a table:
   stator cluster &
@@ -57,7 +57,7 @@ setting is invalid, 3 no node can be reached, or none can serve,
 4 a write may have been applied or not, 5 `status --check` found too few copies,
 130 stopped by Ctrl-C.";
 
-/// The version. A build for tests can simulate faults, so the version says that it is one.
+/// The text of `--version`. It marks test builds, because they can inject faults.
 const VERSION: &str = if stator_server::MADE_FOR_TESTS {
     concat!(env!("VERSION_AND_COMMIT"), ", made for tests")
 } else {
@@ -116,7 +116,7 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// The parser. A negative number is a value, not a flag, so that the flag's own message says what is allowed.
+/// Builds the argument parser. It treats `-1` as a value and not as an unknown flag, so that the error shows the allowed range.
 fn command() -> clap::Command {
     fn with_numbers(command: clap::Command) -> clap::Command {
         let command = command.mut_args(|arg| {
@@ -129,7 +129,7 @@ fn command() -> clap::Command {
 }
 
 fn run(command: Command) -> Result<(), Failure> {
-    // With a misspelt STATOR_ENDPOINTS, the command would use another database.
+    // Reject misspelt environment variables: ignoring a typo in `STATOR_ENDPOINTS` would send the command to another database.
     stator_server::config::check_variables(serve::variables()).map_err(Failure::usage)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime =
@@ -153,12 +153,12 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Completions(completions) => completions.run(),
         }
     });
-    // Blocking threads may still wait for input that is not needed.
+    // Do not wait for blocking threads, which may be stuck reading input that is no longer needed.
     runtime.shutdown_background();
     result
 }
 
-/// Reports why there is no command to run: an invalid command line, or one that asks for help.
+/// Prints clap's help, version or usage error, and returns the exit code.
 fn not_run(error: &clap::Error) -> ExitCode {
     match error.kind() {
         // Ignore a failure to print, because it could not be reported either.

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Parses a number in this range. Any other value is refused with the range.
+/// Returns a clap value parser for numbers in `allowed`. Its error message states the range.
 pub(crate) fn from<T>(
     allowed: RangeInclusive<T>,
 ) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static

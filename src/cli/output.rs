@@ -14,7 +14,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// The database or the machine refused.
+    /// Creates a failure with exit code 1: the database or the operating system refused the operation.
     pub(crate) fn refused(text: impl fmt::Display) -> Self {
         Self { code: 1, text: text.to_string() }
     }
@@ -94,24 +94,24 @@ impl Output {
     }
 }
 
-/// A question before something is deleted.
+/// A yes/no confirmation prompt before a destructive action.
 pub(crate) struct Question {
-    /// The question.
+    /// The text of the prompt, without the `[y/N]` suffix.
     pub(crate) text: String,
-    /// The action, as in "to delete the table".
+    /// The action to confirm, such as "to delete the table". Used in the error if there is no terminal.
     pub(crate) what: &'static str,
     /// The message after the answer "no".
     pub(crate) declined: &'static str,
 }
 
 impl Question {
-    /// Asks at the terminal.
+    /// Prompts at the terminal, and fails unless the user answers yes.
     pub(crate) fn ask(&self) -> Result<(), Failure> {
         let stdin = io::stdin();
         self.put(stdin.is_terminal(), &mut stdin.lock(), &mut io::stderr())
     }
 
-    /// Asks, if there is a terminal.
+    /// Writes the prompt to `questions`, and reads a line from `answers`. Fails if there is no terminal, or the answer is not yes.
     pub(crate) fn put(
         &self,
         is_terminal: bool,
@@ -131,7 +131,7 @@ impl Question {
         if matches!(answer.trim(), "y" | "Y" | "yes") {
             return Ok(());
         }
-        // "No" is not an error, so nothing more is printed.
+        // The user declined. Fail with an empty message, so that the exit code is 1 but no `error:` line is printed.
         let _ = writeln!(questions, "{}", self.declined);
         Err(Failure::refused(""))
     }
@@ -148,7 +148,7 @@ pub(crate) fn note(text: impl fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// Prints a line of a long-running process, which must not end if its output is closed.
+/// Prints a line to standard output and ignores errors, so that a closed output does not stop a long-running process.
 pub(crate) fn print_status(text: impl fmt::Display) {
     let mut stdout = io::stdout().lock();
     let _ = writeln!(stdout, "{text}").and_then(|()| stdout.flush());
@@ -167,7 +167,7 @@ pub(crate) fn print_fields(fields: &Value) -> Result<(), Failure> {
     let Some(fields) = fields.as_object() else { return print(fields) };
     let width = fields.keys().map(|name| name.chars().count()).max().unwrap_or(0);
     for (name, value) in fields {
-        // Text without quotes, unless it would look like several lines.
+        // Print strings without quotes, unless they contain control characters such as newlines.
         match value.as_str().filter(|text| !text.chars().any(char::is_control)) {
             Some(text) => print(format_args!("{name:width$}  {text}"))?,
             None => print(format_args!("{name:width$}  {value}"))?,

@@ -121,7 +121,7 @@ async fn shared(connection: &Connection, region: &str) -> Result<Vec<String>, Fa
     Ok(shared)
 }
 
-/// Asks whether to remove a region, and to lose the writes that only it has.
+/// Builds the confirmation prompt for removing a lost region, which warns that its unreplicated writes are lost.
 fn question(region: &str, tables: &[String]) -> Question {
     let tables = tables.join(", ");
     Question {

@@ -58,7 +58,7 @@ pub(crate) struct ReadyLine {
     pub(crate) endpoint: String,
     /// The address of the admin port, if it has one.
     pub(crate) admin: Option<String>,
-    /// The address that serves DynamoDB's API alone, if it has one.
+    /// The address of the separate listener for DynamoDB's API, if the node has one.
     pub(crate) http: Option<String>,
     /// The id of this process.
     pub(crate) pid: u32,
@@ -122,7 +122,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     }
     stop.no_later_than(STOP_TIMEOUT);
     if matches!(ended, Ok(StopSource::Supervisor)) {
-        // The other nodes stop as well.
+        // The whole cluster is stopping, so do not transfer leaderships to other nodes.
         node.shutdown_with_cluster().await;
         if let Some(dir) = serve.temporary {
             super::cluster::remove_temporary(&dir);
@@ -133,7 +133,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     ended.map(drop)
 }
 
-/// Reads the environment variables. One that is not UTF-8 is not a setting.
+/// Returns the environment variables, skipping any whose name or value is not UTF-8.
 pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -155,11 +155,11 @@ fn ready_line(node: &Node) -> ReadyLine {
 async fn report_ready(node: &Node, line: &ReadyLine, json: bool) -> Infallible {
     while let Err(reasons) = node.wait_ready(UNREADY_EVERY).await {
         tracing::warn!("not ready yet: {}", reasons.join("; "));
-        // `wait_ready` returns at once for a node that has failed, which `run` reports.
+        // Sleep to avoid a busy loop: `wait_ready` returns at once if the node has failed.
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     if json {
-        // Numbers and texts can always be written as JSON.
+        // Serialization cannot fail, because `ReadyLine` has only plain fields.
         print_status(serde_json::to_string(line).unwrap_or_default());
     } else {
         print_status("ready");

@@ -1,4 +1,4 @@
-//! `stator status`: the state of the cluster, as one of its nodes knows it. If no node knows it, lists which nodes are running.
+//! `stator status`: prints the cluster's state as reported by one node. If no node can report it, lists which nodes are running.
 //!
 //! If the catalog has no leader, no request can be served. The exit code is 3 then, whatever else is printed.
 
@@ -13,8 +13,8 @@ use super::copies;
 use super::endpoints::Endpoints;
 use super::output::{Failure, Format, Output, note, print, print_columns};
 
-/// The lag from which a replica is listed, in log entries. Replicas lag a little whenever there are writes, because they learn with the next
-/// message that an entry is committed.
+/// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal, because followers learn of
+/// a commit only with the next message.
 const LAG_MIN: u64 = 100;
 
 /// Show the nodes of the cluster, the copies of each table, and partitions with problems
@@ -39,7 +39,7 @@ struct EndpointAnswer {
 }
 
 impl EndpointAnswer {
-    /// Describes the answer. A node that is down differs from one that runs without knowing the cluster.
+    /// Describes the endpoint's state: its node id, unreachable, or running but unable to describe the cluster.
     fn state(&self) -> String {
         match &self.answer {
             Ok(answer) => format!("node {}", answer.answering_node_id),
@@ -67,7 +67,7 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     let polled = join_all(polled).await;
     let polled_json: Vec<_> = polled.iter().map(EndpointAnswer::json).collect();
     let answers = || polled.iter().filter_map(|polled| polled.answer.as_ref().ok());
-    // During an upgrade, only some nodes count copies.
+    // With `--check`, prefer an answer that has replica counts. During an upgrade, older nodes do not report them.
     let counted =
         answers().find(|it| status.check && copies::require_complete(it.copies.as_ref()).is_ok());
     if let Some(cluster) = counted.or_else(|| answers().next()) {
@@ -80,7 +80,7 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
-        // A closed output ends a command with 0, which must not hide a failed check.
+        // With `--check`, a health error takes priority over a print error, because a broken pipe would exit with 0.
         return if status.check { health.and(printed) } else { printed.and(health) };
     }
     let reached =
@@ -103,7 +103,7 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     }
 }
 
-/// Asks the node at an endpoint.
+/// Requests the cluster's description from one endpoint.
 async fn poll_endpoint(endpoint: String) -> EndpointAnswer {
     let answer = match GrpcTransport::builder().endpoint(&endpoint).build() {
         Ok(transport) => transport.describe_cluster().await,
@@ -214,7 +214,7 @@ fn problem_of(partition: &PartitionDescription) -> Option<[String; 4]> {
     })
 }
 
-/// Lists the nodes that do not report the state of their replicas, and how many they have.
+/// Counts, for each node, the replicas whose state it has not reported.
 fn silent(partitions: &[PartitionDescription]) -> BTreeMap<u64, usize> {
     let mut silent = BTreeMap::new();
     let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
@@ -288,7 +288,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     copies::print_all(cluster.copies.as_ref())?;
     clocks(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
-    // Without a leader of the catalog, the answer has no tables.
+    // Skip the partition summary: without a catalog leader, the answer lists no tables.
     if cluster.catalog_leader_node_id.is_none() {
         return Ok(());
     }

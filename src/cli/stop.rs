@@ -24,7 +24,7 @@ pub(crate) enum StopSource {
 }
 
 impl StopSource {
-    /// The exit code of a command that was stopped before its end: the one that shells show for a signal.
+    /// The exit code of an interrupted command. For a signal, it is 128 plus the signal number, as in shells.
     pub(crate) const fn exit_code(self) -> i32 {
         match self {
             Self::Interrupt => 130,
@@ -52,8 +52,8 @@ pub(crate) struct Stop {
 }
 
 impl Stop {
-    /// Starts to listen. With `parent_pipe`, the end of standard input is a request as well: the process that started this one holds the
-    /// other end, and the kernel closes it however that process ends.
+    /// Listens for SIGINT and SIGTERM. With `parent_pipe`, EOF on standard input also requests a stop, which detects
+    /// the parent's exit even if it is killed.
     pub(crate) fn listen(parent_pipe: bool) -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -78,11 +78,11 @@ impl Stop {
         }
     }
 
-    /// Limits a graceful stop: the process ends at once after `limit`, or when it is asked again.
+    /// Forces the process to exit if the graceful shutdown takes longer than `limit`, or another signal arrives.
     pub(crate) fn no_later_than(self, limit: Duration) {
         drop(self);
         tokio::spawn(async {
-            // Some programs signal a process and then its whole group, as `timeout` does.
+            // Ignore an immediate second signal: programs such as `timeout` signal the process and then its whole group.
             tokio::time::sleep(SIGNAL_DEBOUNCE).await;
             let Ok(mut again) = Self::listen(false) else { return };
             let source = again.requested().await;
@@ -98,7 +98,8 @@ impl Stop {
     }
 }
 
-/// Reads in a thread of its own: a blocked thread of the runtime would keep the runtime from stopping.
+/// Returns a receiver that resolves when standard input closes. Reads on a dedicated thread, so that the read cannot
+/// block the runtime's shutdown.
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (ended, end) = oneshot::channel();
     std::thread::Builder::new().name("parent-pipe".to_owned()).spawn(move || {

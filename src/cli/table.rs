@@ -324,7 +324,7 @@ pub(crate) async fn describe(
     Ok(described.map_err(|error| connection.failure(error))?.table)
 }
 
-/// Says what a table waits for while it is added to a region or removed from one.
+/// Prints the regions that a pending table deletion or region change is waiting for.
 fn note_regions(table: &TableDescription) {
     let is_deleted = table.status == TableStatus::Deleting;
     let waits =

@@ -47,7 +47,7 @@ impl Dialect {
         item.map_err(|error| error.message().to_owned())
     }
 
-    /// Warns if plain JSON does not show all of an item that another program reads.
+    /// Warns if the item has sets or binaries, whose types plain JSON loses. Only warns when the output is piped or redirected.
     pub(crate) fn note_loss(self, item: &Item) {
         if !self.ddb_json && !item.values().all(is_plain) && !io::stdout().is_terminal() {
             note(
@@ -101,10 +101,10 @@ impl Substitutions {
         Self { names, values: None }
     }
 
-    /// Reads the names.
+    /// Parses `--names`. Returns an empty map if the flag is absent.
     ///
     /// # Errors
-    /// If they are not JSON with a text for each name.
+    /// If `--names` is unreadable, or not a JSON object with string values.
     pub(crate) fn names(&self) -> Result<std::collections::BTreeMap<String, String>, Failure> {
         let Some(argument) = &self.names else { return Ok(Default::default()) };
         serde_json::from_value(json_argument::read("--names", argument)?).map_err(|error| {
@@ -114,10 +114,10 @@ impl Substitutions {
         })
     }
 
-    /// Reads the values.
+    /// Parses `--values`. Returns an empty map if the flag is absent.
     ///
     /// # Errors
-    /// If they are not JSON.
+    /// If `--values` is unreadable, or not a valid item in the given JSON dialect.
     pub(crate) fn values(&self, dialect: Dialect) -> Result<Item, Failure> {
         self.values
             .as_ref()

@@ -1,7 +1,7 @@
 //! `stator admin verify-index`: compares a global index with its table.
 //!
-//! Each entry is compared with its item. An item has at most one correct entry, so the index is complete if all entries are correct and there
-//! are as many as items with the index's keys. The memory use does not depend on the size of the table.
+//! Each index entry is compared with its item, in constant memory. If all entries match, and their count equals the
+//! number of items that have the index's key attributes, no entry is missing.
 //!
 //! An index lags a little behind its table, so the comparison may fail while there are writes. It is repeated a few times then.
 
@@ -16,8 +16,9 @@ use stator_model::schema::KeySchema;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, print};
 
-/// How often to compare everything, and the pause in between.
+/// The maximum number of full comparisons before a mismatch is reported.
 const ATTEMPTS: u32 = 5;
+/// The pause between two comparisons, which lets the index catch up.
 const PAUSE: Duration = Duration::from_secs(2);
 /// How many items are read at the same time.
 const AT_ONCE: usize = 32;
@@ -46,10 +47,10 @@ pub(super) struct VerifyIndex {
 /// The result of one comparison.
 #[derive(Clone, Copy, Debug, Default)]
 struct Comparison {
-    /// The number of items with the keys of the index.
+    /// The number of table items that have valid index keys, and so should have an entry.
     items: u64,
     entries: u64,
-    /// The number of entries that do not match their item, or have none.
+    /// The number of index entries whose item differs or does not exist.
     wrong: u64,
 }
 
@@ -100,7 +101,7 @@ impl VerifyIndex {
         ))
     }
 
-    /// Compares until the index matches, up to a few times.
+    /// Compares the index with its table until they match, at most `ATTEMPTS` times. Returns the last result.
     async fn compare(
         &self,
         connection: &Connection,
@@ -171,7 +172,7 @@ impl VerifyIndex {
             scan = scan.expression_attribute_names(format!("#{number}"), &key.name);
             scan = scan.expression_attribute_values(format!(":{number}"), key_type);
         }
-        // Items that are older than the index can have a key that is empty or too long. They have no entry.
+        // Do not count items whose index key is empty or too long. They were written before the index existed, and have no entry.
         let is_in = |item: &Item| {
             let key = Key::of_item(schema, item)?;
             index.key_of(&key, &EncodedItem::encode(item)).map(|entry| entry.is_some())

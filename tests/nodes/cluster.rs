@@ -14,27 +14,28 @@ use crate::machine::{Host, World, lock};
 use crate::storage::NodeStorage;
 
 pub(crate) const NODES: u8 = 3;
-/// A cluster with a single node is the other region.
+/// The name of the second region, which is a single-node cluster.
 pub(crate) const OTHER_REGION: &str = "us";
 pub(crate) const NODE_OF_OTHER_REGION: u8 = 4;
-/// The time between two events of the plan.
+/// The minimum and maximum time from a fault to its repair, and from a repair to the next fault.
 const EVENT_EVERY_MS: (u64, u64) = (300, 2_000);
 const HOUR_MS: i64 = 3_600_000;
 
-/// The host of the clients.
+/// The number of the simulated machine that runs the clients.
 pub(crate) const CLIENTS: u8 = 100;
 
 pub(crate) fn address(node: u8) -> String {
     format!("10.0.0.{node}:7400")
 }
 
-/// The reports of all processes.
+/// The failures, coverage counts and rebuild state that node processes report to the test.
 #[derive(Default)]
 struct Reports {
     /// Why a node has failed.
     failure: Option<String>,
     coverage: Coverage,
-    /// Whether a node waits for the others to agree to its rebuild. It gives up if they have faults for long.
+    /// Whether a node is waiting for its peers to approve its engine rebuild. No faults are injected meanwhile, because
+    /// they could make it give up.
     awaits_agreement: bool,
 }
 
@@ -54,11 +55,11 @@ struct SimulatedNode {
     config: NodeConfig,
     storage: Arc<NodeStorage>,
     wall_offset_ms: i64,
-    /// `None` while the node is down.
+    /// The simulated machine that runs the node's process. `None` while the node is down.
     host: Option<Host>,
 }
 
-/// A fault that lasts until the next event. There is one at a time, so a majority of the nodes always works.
+/// An injected fault. Only one is active at a time, so a majority of the three-node cluster always works.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Killed(usize),
@@ -117,12 +118,12 @@ impl Cluster {
         self.nodes.iter_mut().filter_map(|node| node.host.as_mut())
     }
 
-    /// Why a node has failed. No fault may cause that.
+    /// Returns the first fatal error of any node. It fails the test, because nodes must survive all injected faults.
     pub(crate) fn failure(&self) -> Option<String> {
         lock(&self.reports).failure.clone()
     }
 
-    /// Causes the next fault, or repairs the last one, if it is time. Nothing new breaks once the plan `is_over`.
+    /// Repairs the active fault or injects a new one, when the next step is due. With `is_over`, repairs at once and injects nothing.
     pub(crate) fn inject_faults(&mut self, ms: u64, is_over: bool) {
         if (ms < self.next_ms || lock(&self.reports).awaits_agreement) && !is_over {
             return;
@@ -137,7 +138,7 @@ impl Cluster {
             }
         }
         if is_over {
-            // Items expire by the time that the nodes agree on.
+            // Correct all clocks, because items expire only while a majority of the nodes agrees on the time.
             return self.nodes.iter_mut().for_each(|node| node.set_clock(0));
         }
         let at = self.world.below(self.nodes.len() as u64) as usize;
@@ -204,7 +205,7 @@ impl Cluster {
         }
     }
 
-    /// Kills all nodes, and returns what they have reached.
+    /// Kills all nodes, and returns their coverage counts.
     pub(crate) fn stop(self) -> Coverage {
         self.nodes.into_iter().filter_map(|node| node.host).for_each(Host::kill);
         std::mem::take(&mut lock(&self.reports).coverage)
@@ -249,7 +250,7 @@ impl Drop for CountOnExit<'_> {
     }
 }
 
-/// The process of a node.
+/// Runs a node, and records its startup error or fatal error in `reports`.
 async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, reports: SharedReports) {
     let fail = |why: String| {
         lock(&reports).failure.get_or_insert(format!("node {number}: {why}"));
@@ -264,7 +265,7 @@ async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, report
             let _counted = CountOnExit(&node, &reports);
             lock(&reports).awaits_agreement &= !is_rebuilt;
             fail(node.failed().await);
-            // Dropping the node would stop it, and add events to the trace.
+            // Keep the failed node alive: dropping it would add shutdown events to the trace.
             sleep(Duration::MAX).await;
         }
         Err(error) => fail(error.to_string()),

@@ -1,10 +1,10 @@
-//! Counts what seeds have reached. A simulation in which no node forwards or restarts would pass without showing anything.
+//! Counts events such as elections and restarts, to check that the simulation exercises them.
 
 use std::collections::BTreeMap;
 
 use stator_server::metrics::Metrics;
 
-/// The events that the seeds of one command have to reach together, each with the metric that counts it.
+/// The events that must occur at least once across all seeds, each with the metric that counts it.
 const EVENTS: [(&str, &str); 7] = [
     ("elections", "stator_raft_elections_total"),
     ("forwarded requests", "stator_forwarded_total"),
@@ -15,7 +15,7 @@ const EVENTS: [(&str, &str); 7] = [
     ("log truncations", "stator_raft_truncations_total"),
 ];
 
-/// How often each event has happened.
+/// The number of times that each event has occurred.
 #[derive(Debug, Default)]
 pub(crate) struct Coverage(BTreeMap<&'static str, u64>);
 

@@ -23,7 +23,7 @@ const TICK_NS: u64 = 1_000_000;
 /// The wall clock at the beginning.
 const BEGIN_MS: u64 = 1_700_000_000_000;
 
-/// What the hosts share.
+/// The virtual clock, random numbers, trace and network that all simulated machines share.
 pub(crate) struct World {
     now_ns: AtomicU64,
     rng: Mutex<Rng>,
@@ -31,7 +31,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
 }
 
-/// Everything that happened, as a hash. The lines are only kept for the commands `trace` and `replay`.
+/// A hash of all events of a run. Their text is kept only for the commands `trace` and `replay`.
 #[derive(Default)]
 struct Trace {
     hash: DefaultHasher,
@@ -78,7 +78,8 @@ impl World {
         }
     }
 
-    /// Leaves later events out of the trace, because their order is random. That is so once a [`tokio::sync::watch`] channel wakes several tasks.
+    /// Stops recording events. Call this before a [`tokio::sync::watch`] channel wakes several tasks, because it wakes
+    /// them in a nondeterministic order.
     pub(crate) fn end_trace(&self) {
         lock(&self.trace).is_over = true;
     }
@@ -110,15 +111,15 @@ struct HostMachine {
     number: u8,
     world: Arc<World>,
     rng: Mutex<Rng>,
-    /// The time by the world's clock and by that of the runtime, at one moment.
+    /// The host's start time on the world's clock and on its tokio clock, for converting between the two.
     begin: (u64, Instant),
-    /// The runtime has no clock of its own while it does not run.
+    /// Whether the host is running its tick. At other times its tokio clock is unavailable, so the world's clock is used.
     is_running: AtomicBool,
     wall_offset_ms: AtomicI64,
 }
 
 impl Host {
-    /// Starts a process, whose wall clock is wrong by this time.
+    /// Starts `process` on a new host whose wall clock is off by `wall_offset_ms`.
     pub(crate) fn start(
         world: &Arc<World>,
         number: u8,
@@ -151,7 +152,7 @@ impl Host {
         let entered = enter(self.machine.clone());
         self.runtime.block_on(async {
             if missed > 0 {
-                // All timers of that time are due at once.
+                // Jump over the pause, so that all timers that expired during it fire at once.
                 advance(TICK * missed).await;
             }
             sleep_until(until).await;
@@ -170,7 +171,7 @@ impl Host {
         self.machine.wall_offset_ms.store(offset_ms, Relaxed);
     }
 
-    /// Ends all tasks of the process wherever they are.
+    /// Simulates a crash: closes the host's connections and drops all of its tasks.
     pub(crate) fn kill(self) {
         self.machine.world.network.close_all(self.machine.number);
         let _entered = enter(self.machine);
@@ -197,7 +198,7 @@ impl Machine for HostMachine {
     }
 
     fn pause(&self) -> MachineFuture<()> {
-        // Most work is quick, and some of it slow.
+        // Simulate the duration of work: usually 0 or 1 ms, and 20 ms once in 64 times.
         let ms = match self.random() % 64 {
             0 => 20,
             draw => draw % 2,

@@ -44,15 +44,16 @@ use crate::coverage::Coverage;
 use crate::machine::{Host, World, lock};
 use crate::round::Progress;
 
-/// The seeds of `cargo test`, which also runs the next one twice.
+/// The seeds that `cargo test` runs. It also runs seed `SEEDS.end` twice to check determinism.
 const SEEDS: Range<u64> = 0..2;
-/// How long faults come, in virtual time.
+/// How long faults are injected, in virtual time.
 const FAULTS_MS: u64 = 12_000;
-/// The longest round, in virtual time.
+/// A seed fails if its run takes longer than this in virtual time.
 const ROUND_MS: u64 = 300_000;
 
 thread_local! {
-    /// The last panic on this thread. tokio catches the panics of tasks, so they would look like broken connections.
+    /// The last panic on this thread, recorded to fail the run. tokio catches task panics, so they would otherwise look
+    /// like broken connections.
     static PANIC: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -100,7 +101,7 @@ pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
     Outcome { result, hash, trace, ms, coverage }
 }
 
-/// Does something for each of these values, on as many threads as there are processors. Each thread has its own simulations.
+/// Calls `run` for each value in parallel, with one thread per processor.
 pub(crate) fn on_all_processors<T: Send>(
     values: impl Iterator<Item = T> + Send,
     run: impl Fn(T) + Sync,
@@ -136,7 +137,7 @@ fn check(seed: u64, total: &Mutex<Coverage>) -> bool {
     result.is_ok()
 }
 
-/// Runs seeds, and returns whether all passed and together reached every event.
+/// Runs the seeds. Returns whether all passed and each coverage event occurred at least once.
 fn run_seeds(seeds: Range<u64>) -> bool {
     let (failed, total) = (AtomicUsize::new(0), Mutex::default());
     on_all_processors(seeds.clone(), |seed| {
@@ -148,7 +149,7 @@ fn run_seeds(seeds: Range<u64>) -> bool {
     failed == 0 && has_reached_all
 }
 
-/// Checks that a seed passes, and always does the same.
+/// Runs a seed twice. Returns whether it passed and both traces are identical.
 fn replay(seed: u64) -> bool {
     let outcomes = Mutex::new(Vec::new());
     on_all_processors(0..2, |_| {
@@ -177,7 +178,7 @@ fn main() -> ExitCode {
         PANIC.set(Some(panic.to_string()));
         print(panic);
     }));
-    // `cargo test` passes options to all test programs.
+    // Ignore flags such as `--nocapture`, which `cargo test` passes to all test programs.
     let arguments: Vec<String> =
         std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -193,7 +194,7 @@ fn main() -> ExitCode {
             outcome.result.is_ok()
         }
         ["mutations"] => mutations::find_all(),
-        // The name of a test in another program.
+        // Treat other arguments as a name filter for another test program, and run nothing.
         _ => true,
     };
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -9,7 +9,7 @@ use crate::{SEEDS, on_all_processors, run};
 /// How many seeds are tried for a bug.
 const TRIES: u64 = 100;
 
-/// The seed at which the search begins. Update it if a later one is reported, to keep the test quick.
+/// Returns the first seed to try for `bug`. If only a later seed finds the bug, put that seed here to keep the test quick.
 const fn first_seed(bug: PlantedBug) -> u64 {
     match bug {
         PlantedBug::LostWriteSentAgain => 0,
@@ -31,7 +31,7 @@ fn find(bug: PlantedBug) -> bool {
         plant(Some(bug));
         let result = run(seed, false).result;
         plant(None);
-        // The seed must pass without the bug. `cargo test` checks that for its own seeds.
+        // A failure counts only if the seed passes without the bug. Skip that rerun for `SEEDS`, which `cargo test` already checks.
         if let Err(why) = result
             && (SEEDS.contains(&seed) || run(seed, false).result.is_ok())
         {

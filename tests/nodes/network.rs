@@ -1,4 +1,4 @@
-//! TCP between hosts. Bytes arrive in order, after a delay. A link that is cut keeps them until it works again, because TCP sends them again.
+//! Simulated TCP: bytes arrive in order, after a delay. A cut link holds them until it is repaired, which models retransmission.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -18,7 +18,7 @@ use crate::machine::{World, lock};
 
 /// How many bytes can be in flight in one direction of a connection.
 const CAPACITY: usize = 1 << 20;
-/// How long a connection can take to open. Then the client gives up.
+/// The timeout for connecting over a cut link.
 const CONNECT_MAX: Duration = Duration::from_secs(20);
 
 /// The number of the sending host, and that of the receiving one.
@@ -57,7 +57,7 @@ impl Network {
         of_link.for_each(|pipe| wake(&mut lock(&pipe.state).reader));
     }
 
-    /// Closes all connections of a host whose process ends, the oldest first. Its runtime drops them in another order every time.
+    /// Closes all connections of a killed host, oldest first. Leaving this to tokio would close them in a nondeterministic order.
     pub(crate) fn close_all(&self, host: u8) {
         let pipes = lock(&self.0).pipes.clone();
         for pipe in pipes.iter().filter_map(Weak::upgrade) {
@@ -74,7 +74,7 @@ impl Network {
         lock(&self.0).cut.contains(&link)
     }
 
-    /// Connects a host to an address. The last number of an address is that of its host.
+    /// Connects host `own` to `address`. The last octet of the IPv4 address is the number of the target host.
     pub(crate) async fn connect(
         world: Arc<World>,
         own: u8,
@@ -168,7 +168,7 @@ struct Pipe {
 
 #[derive(Default)]
 struct PipeState {
-    /// Bytes in flight, with the time of their arrival. An empty chunk is the end.
+    /// The bytes in flight, with their arrival times. An empty chunk marks the end of the stream.
     chunks: VecDeque<(u64, Bytes)>,
     bytes: usize,
     last_due_ns: u64,
@@ -212,7 +212,7 @@ impl Pipe {
 struct Socket {
     input: Arc<Pipe>,
     output: Arc<Pipe>,
-    /// Ends when the next bytes arrive.
+    /// The timer that wakes the reader when the next chunk arrives.
     arrival: Mutex<Option<Pin<Box<Sleep>>>>,
 }
 
@@ -263,7 +263,7 @@ impl SimulatedSocket for Socket {
             return Ok(read);
         }
         chunk.advance(read);
-        // The empty chunk that marks the end is never removed.
+        // Remove a fully read chunk, but keep the empty end-of-stream marker, so that later reads also return 0.
         if read > 0 && chunk.is_empty() {
             state.chunks.pop_front();
         }

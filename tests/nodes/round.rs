@@ -1,9 +1,9 @@
-//! A round: real clients use a cluster that has faults, and then everything is checked.
+//! The workload of one seed: real clients use the cluster while faults are injected. Afterwards, these properties are checked:
 //!
-//! - All items are linearizable, by what the callers of the chaos tests saw.
+//! - The history of each item is linearizable.
 //! - Every partition serves again soon after the last fault.
-//! - The global index has the same items as the table. So have the table in the other region, and a consumer of the changes.
-//! - Items have expired, and deleted tables are gone.
+//! - The global index, the other region and a stream consumer all have the same items as the table.
+//! - Expired items and deleted tables have been removed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -28,19 +28,19 @@ const PARTITIONS: u32 = 3;
 const EXPIRING: u64 = 20;
 const CALLERS_PAUSE: Duration = Duration::from_millis(60);
 
-/// What the clients have done, and whether the cluster still has faults.
+/// The state that coordinates the clients with the loop that injects faults.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// The clients have begun, so faults may come.
+    /// Whether the table is set up in both regions, so that fault injection can start.
     pub(crate) has_begun: bool,
     /// All faults are repaired.
     pub(crate) is_repaired: bool,
-    /// How many calls were answered, or what is wrong.
+    /// The number of answered calls, or the failure message. `None` until the clients finish.
     pub(crate) result: Option<Result<usize, String>>,
 }
 
 type Shared = Arc<Mutex<Progress>>;
-/// The items that a consumer has seen last, by key.
+/// The latest version of each item that the stream consumer has received, by key.
 type ConsumedItems = Arc<Mutex<BTreeMap<String, Item>>>;
 
 /// Runs the clients of a round.
@@ -80,7 +80,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
         let ends = stator_machine::wall_ms() / 1000 + 2;
         let client = if item % 2 == 0 { &client } else { &other_region };
         let put = client.put_item().table_name(TABLE).item("id", format!("ends-{item}"));
-        // Some of them fail, because faults have begun.
+        // Ignore errors: injected faults make some of these puts fail.
         _ = put.item("part", "x").item("last", item).item("ends", ends).send().await;
     }
     while !lock(progress).is_repaired {
@@ -105,7 +105,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     Ok(records.iter().filter(|record| record.returned_ns.is_some()).count())
 }
 
-/// Tries something again until it succeeds.
+/// Retries `attempt` until it succeeds. Fails after `PATIENCE`, with `what` in the message.
 async fn within<F: Future<Output = Result<(), String>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
@@ -158,7 +158,7 @@ async fn replicate(
     other_region.wait_until_active(TABLE).await.map_err(text)
 }
 
-/// Creates tables and deletes them, until this is over.
+/// Repeatedly creates a table, writes to it and deletes it, until `is_over` is set.
 async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), String> {
     let text = |error: stator::Error| error.to_string();
     for number in 0.. {
@@ -190,7 +190,7 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
     Ok(())
 }
 
-/// Compares the table with its copies, and looks for items that should have expired.
+/// Checks that all expiring items are deleted, and that the index, the other region and the stream consumer match the table.
 async fn compare(
     client: &Client,
     other_region: &Client,
@@ -229,7 +229,7 @@ async fn items(client: &Client, index: Option<&str>) -> Result<Vec<String>, Stri
     Ok(texts)
 }
 
-/// The first items of one list that are not in the other.
+/// Returns up to three of `items` that are not in `others`, for a failure message.
 fn differing<'a>(items: &'a [String], others: &[String]) -> Vec<&'a String> {
     items.iter().filter(|item| !others.contains(item)).take(3).collect()
 }

@@ -22,7 +22,7 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    /// Ends the process that uses the storage. With a `power_cut`, it loses a part of what was not synced.
+    /// Simulates a crash of the storage: the engine may lose unflushed writes. With `power_cut`, the disks may also lose unsynced pages.
     pub(crate) fn crash(&self, power_cut: bool, draw: u64) {
         let crash = if power_cut { Crash::Pages(draw) } else { Crash::KeepAll };
         for disk in lock(&self.disks).values_mut() {

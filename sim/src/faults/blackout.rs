@@ -17,7 +17,7 @@ const TRIGGER_COUNTERS: [(BlackoutTrigger, &str); 4] = [
 ];
 
 impl World {
-    /// Cuts all power if `node` has reached the pending trigger. Returns whether it did.
+    /// Cuts the power of all nodes if `node` is in the state that a pending blackout waits for. Returns whether the power was cut.
     pub(crate) fn black_out_if_triggered(&mut self, node: usize) -> bool {
         let is_triggered =
             self.blackout.is_some_and(|trigger| has_reached(&self.nodes[node], trigger));

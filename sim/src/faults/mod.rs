@@ -38,7 +38,7 @@ pub(crate) enum Fault {
     TornWrite {
         node: usize,
     },
-    /// All nodes lose power as soon as one of them reaches the trigger.
+    /// All nodes lose power as soon as one of them is in the state `at`.
     Blackout {
         at: BlackoutTrigger,
     },
@@ -69,7 +69,7 @@ pub(crate) enum Fault {
         node: usize,
         for_ns: Ns,
     },
-    /// The engine is slow for a while, so that its log fills with entries that it needs. Then its files are lost.
+    /// The engine is slow for `for_ns`, so that the log fills with entries that cannot be truncated yet. Then the engine's files are lost.
     EngineSlowThenLost {
         node: usize,
         for_ns: Ns,
@@ -137,11 +137,11 @@ pub(crate) enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlackoutTrigger {
     Any,
-    /// The log has an unsynced write.
+    /// The log has written data, and is about to sync it.
     Unsynced,
-    /// The unsynced write contains a truncation.
+    /// The log is about to sync a write that contains a truncation record.
     Truncation,
-    /// The unsynced write contains a replica's tombstone.
+    /// The log is about to sync a write that contains a replica's tombstone.
     Tombstone,
     /// A snapshot is partly installed.
     Installation,
@@ -190,7 +190,7 @@ impl World {
                     self.fill_logs(for_ns / 2, 0);
                 }
             }
-            // The engine of a node that is down does nothing that could fail.
+            // Skip the fault if the node is down.
             Fault::EngineFails { node } if self.nodes[node].process.is_none() => {}
             Fault::EngineFails { node } => {
                 let draw = self.rng.next();
@@ -258,8 +258,8 @@ impl World {
         }
     }
 
-    /// Leaders get writes that fill the log at least `min` times, and at most twice. Often all of them are for one group: then only this group can free
-    /// the log again.
+    /// Schedules large writes over the next `for_ns`, totalling between `min` and 2 times the log's budget. Half the
+    /// time they all go to one group, so that only truncating that group frees space.
     pub(crate) fn fill_logs(&mut self, for_ns: Ns, min: u64) {
         let fills_log = self.plan.log.budget_bytes / self.plan.fill_bytes() as u64;
         let only = self.rng.chance(500).then(|| self.rng.between(1, GROUPS));

@@ -68,7 +68,7 @@ impl World {
         }
         let full = Fault::DiskFull { node: rng.index(NODES), for_ns: rng.between(MS, 2 * SECOND) };
         if rng.chance(300) {
-            // Near the end, so that no later restart hides a node that does not recover by itself.
+            // Fill the disk near the end of the safety phase, so that no later restart hides a node that fails to recover by itself.
             self.queue.push(SAFETY_NS - 3 * SECOND, Action::Fault(full));
         } else {
             faults.push(full);

@@ -99,8 +99,8 @@ impl World {
         self.send_to_host(leader, Event::HandOver { group, to });
     }
 
-    /// Cuts off a node that has just renewed its lease on a group, if that is planned. The other nodes elect a leader as soon as they may, and the
-    /// lease must have ended by then.
+    /// Injects a pending `IsolateAfterRenewal` fault if the node has just renewed its lease. This tests that even a
+    /// fresh lease expires before the other nodes elect a new leader.
     pub(crate) fn isolate_after_renewal(&mut self, node: usize) {
         let state = &mut self.nodes[node];
         let Some(group) = state.isolate_after_renewal else { return };

@@ -22,7 +22,7 @@ fn valid_history() -> ItemHistory {
             Input::Get,
             Input::Get,
         ];
-        // All eight begin before any of them ends.
+        // Start all eight calls before answering any, so that they overlap.
         let calls: Vec<_> = inputs
             .iter()
             .map(|input| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::CheckResult;
 
-/// The ids of writes.
+/// The ids of committed and of aborted writes. No id may be in both sets.
 #[derive(Default)]
 pub(crate) struct Acknowledged {
     /// Writes in committed entries.

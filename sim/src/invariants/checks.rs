@@ -56,7 +56,8 @@ impl World {
         for group in self.led_groups(stepped_node) {
             let mut states =
                 [leases::LeaseState { node: 0, leads: None, leased: false, term: 0 }; NODES];
-            // A sole voter leads before its vote is synced, but this is not visible until it serves.
+            // Count a group's only voter as leader only once it serves requests. Before that, its vote may be unsynced,
+            // so a crash can repeat the term.
             let is_sole_voter = self.plan.layout.members(group).len() == 1;
             for (at, node) in self.nodes.iter().enumerate() {
                 states[at].node = at;

@@ -12,7 +12,7 @@ use crate::invariants::{CheckResult, changes, counters, expiry};
 use crate::node::observed::Observed;
 use crate::world::World;
 
-/// A replica's data at an index.
+/// A replica's checksum, applied record and local check results, all taken at one applied index.
 pub(crate) struct Sample {
     found: PartitionChecksum,
     record: AppliedRecord,
@@ -20,7 +20,7 @@ pub(crate) struct Sample {
     size_result: CheckResult,
 }
 
-/// Reads a replica's data. `None` if it is incomplete.
+/// Computes a replica's checksum, and checks its expiry queue and change log size. Returns `None` if its data is incomplete.
 pub(crate) fn sample(
     engine: &dyn Engine,
     spec: &PartitionSpec,

@@ -12,12 +12,12 @@ type State = BTreeMap<GroupId, GroupRecovery>;
 /// A model of the states that a log may recover to.
 #[derive(Clone, Default)]
 pub(crate) struct LogModel {
-    /// The state before the last completed write. Recovery must detect damage to it, because a later write follows. `None` until the first
-    /// write after recovery completes.
+    /// The log's state before its last completed write. Recovery must detect corruption of this part, and not treat it
+    /// as a torn tail. `None` until a write completes after recovery.
     confirmed: Option<State>,
     /// The state after the last completed write.
     completed: State,
-    /// Records staged after that, each with the number of its write.
+    /// The records whose log write has not completed yet, each with the number of that write.
     staged: VecDeque<(u64, Record)>,
     /// The records that are in `completed` but not in `confirmed`.
     unconfirmed: Vec<Record>,

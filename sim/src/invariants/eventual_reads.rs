@@ -16,7 +16,7 @@ use crate::world::layout::hash_bytes;
 pub(crate) struct EventualReads {
     /// The versions of each engine key: entry index and item hash. The hash is `None` for a deletion.
     states: BTreeMap<Bytes, Vec<(u64, Option<u64>)>>,
-    /// By node and group: the incarnation, and the highest index that its reads have reflected.
+    /// For each node and group: the process incarnation, and the highest log index that its reads have observed.
     newest: BTreeMap<(usize, GroupId), (u64, u64)>,
 }
 
@@ -24,12 +24,12 @@ impl EventualReads {
     /// Records a committed version of an item.
     pub(crate) fn committed(&mut self, index: u64, key: &Bytes, item: Option<&EncodedItem>) {
         let states = self.states.entry(key.clone()).or_default();
-        // Of several writes in one entry only the last is ever seen.
+        // If one log entry writes the item several times, keep only the last version: readers never see the others.
         states.pop_if(|(last, _)| *last == index);
         states.push((index, item.map(hash)));
     }
 
-    /// Returns the highest index that reads from this process have reflected.
+    /// Returns the highest log index of `group` that reads on this process have observed, or 0.
     pub(crate) fn newest(&self, group: GroupId, node: usize, incarnation: u64) -> u64 {
         let newest = self.newest.get(&(node, group));
         newest.filter(|(recorded, _)| *recorded == incarnation).map_or(0, |(_, index)| *index)

@@ -1,5 +1,5 @@
-//! Every expiring item is in the expiry queue, no later than its expiry time. An item that had already expired may be queued at the time of
-//! its write.
+//! Checks that each expiring item is queued for deletion at or before its expiry time. An item written after its expiry
+//! time may be queued for the time of the write instead.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -22,16 +22,16 @@ pub(crate) fn check_queued(engine: &dyn Engine, spec: &PartitionSpec, node: usiz
     })
 }
 
-/// An item that expires and is not queued.
+/// Returns the key of an expiring item that is missing from the expiry queue, or queued too late.
 fn missing(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Bytes>> {
     let settings = Settings::read(engine, spec.group)?;
     let Some(Expiry { attribute, is_queued: true }) = settings.expiry else { return Ok(None) };
     let mut first: BTreeMap<Bytes, u64> = BTreeMap::new();
     for due in expiry::due(engine, spec.group, 0, u64::MAX, usize::MAX)? {
-        // The queue is sorted by time, so this keeps the earliest.
+        // Keep each item's earliest deletion time, which comes first because the queue is sorted by time.
         first.entry(due.item_key(spec.table_id)).or_insert(due.at);
     }
-    // The highest stamp is an upper bound for the leaders' clocks at all writes.
+    // Use the partition's highest stamp as an upper bound for the time of any write.
     let stamp = AppliedRecord::read(engine, spec.group)?.map_or(0, |record| record.highest_stamp);
     let latest = (stamp >> WALL_SHIFT) / 1000;
     let mut missing = None;

@@ -8,9 +8,9 @@ use super::CheckResult;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaseState {
     pub(crate) node: usize,
-    /// The term led, if it leads.
+    /// The term in which the node leads the group, or `None` if it is not the leader.
     pub(crate) leads: Option<u64>,
-    /// Whether its lease is valid.
+    /// Whether the node's lease is valid by its own clock.
     pub(crate) leased: bool,
     pub(crate) term: u64,
 }

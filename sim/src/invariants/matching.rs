@@ -13,7 +13,7 @@ use crate::world::layout::hash_bytes;
 /// The previous entry's term, and this entry's kind and data hash.
 type Fingerprint = (u64, u8, u64);
 
-/// The first fingerprint of each entry, by group, index and term.
+/// The fingerprint of each entry when it was first seen in any log, by group, index and term.
 #[derive(Default)]
 pub(crate) struct Matching {
     entries: BTreeMap<(GroupId, u64, u64), Fingerprint>,
@@ -76,7 +76,7 @@ mod tests {
         Record::Entry { group: GROUP, entry: LogEntry { index, term, kind: 0, data: data.into() } }
     }
 
-    /// The terms of a log that has this many entries of term one.
+    /// Returns a term lookup for a log whose entries 1 to `last` all have term 1.
     fn ones(last: u64) -> impl Fn(GroupId, u64) -> Option<u64> {
         move |_, index| (index <= last).then_some(u64::from(index > 0))
     }

@@ -1,4 +1,4 @@
-//! The invariants of a run, one per file. `observed` in `node`, `checks` and `comparison` call most of them.
+//! The invariants of a run, one per file. Most are called from `node/observed.rs`, `checks.rs` and `comparison.rs`.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ pub struct Violation {
     /// The invariant's module, or `histories` (not linearizable), `liveness` (no recovery after the last fault) or `no_fault` (an error that
     /// no injected fault explains).
     pub invariant: &'static str,
-    /// When, in milliseconds of virtual time.
+    /// The time of the violation, in milliseconds of virtual time.
     pub at_ms: u64,
     /// A description of the violation.
     pub message: String,

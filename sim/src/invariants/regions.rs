@@ -1,7 +1,7 @@
 //! Two regions must converge. A partition of the callers' table replicates to and from a partition that represents a remote region.
 //!
-//! They use the real feeds and merges. Deliveries may be late, duplicated or reordered. The remote region writes only expiring items, so it
-//! does not affect the callers' histories.
+//! Both partitions run the production replication code, and deliveries may be late, duplicated or reordered. The remote
+//! region writes only separate, expiring items, so it does not affect the linearizability check.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -20,7 +20,7 @@ use crate::world::layout::{GROUPS, partition_spec};
 
 /// The replicated partition of the callers' table.
 const LOCAL_GROUP: GroupId = GroupId(1);
-/// Its counterpart in the remote region: the same hash range under another table id.
+/// The remote region's copy of `LOCAL_GROUP`: the same hash range under another table id.
 pub(crate) const REMOTE_GROUP: GroupId = GroupId(GROUPS + 1);
 
 /// Returns a group's counterpart in the other region, if it has one.

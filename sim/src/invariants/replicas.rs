@@ -11,7 +11,7 @@ use super::CheckResult;
 #[derive(Default)]
 pub(crate) struct Replicas {
     summaries: BTreeMap<(GroupId, u64), ReplicaSummary>,
-    /// The checksums that checksum entries requested.
+    /// The checksum and counters computed at each log entry that requests a checksum, by group and index.
     sums: BTreeMap<(GroupId, u64), (u64, Counters)>,
 }
 
@@ -25,7 +25,8 @@ struct ReplicaSummary {
 }
 
 impl Replicas {
-    /// Compares a replica with an earlier report for the same index. Returns whether there was one.
+    /// Checks that a replica matches the state recorded earlier for the same applied index. Returns false if there is
+    /// nothing to compare with yet.
     pub(crate) fn compare(
         &mut self,
         group: GroupId,
@@ -50,7 +51,8 @@ impl Replicas {
         }
     }
 
-    /// Compares a requested checksum with an earlier one for the same entry. Returns whether there was one.
+    /// Checks that a replica's checksum matches the one recorded earlier for the same log entry. Returns false if there
+    /// is nothing to compare with yet.
     pub(crate) fn compare_checksums(
         &mut self,
         group: GroupId,

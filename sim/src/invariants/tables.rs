@@ -65,7 +65,8 @@ impl World {
         for node in 0..self.nodes.len() {
             let engine = self.nodes[node].engine.as_ref();
             let mut stored = list_specs(engine).map_err(|error| error.to_string())?;
-            // An engine failure can lose the unflushed end of a deletion. The node's next start completes it.
+            // Ignore replicas in the state `Deleting`. An engine failure can lose the last writes of a deletion, which
+            // then completes only at the next start.
             stored.retain(|spec| {
                 let record = AppliedRecord::read(engine, spec.group);
                 !record.is_ok_and(|it| it.is_some_and(|it| it.state == ReplicaState::Deleting))

@@ -1,4 +1,4 @@
-//! Starts the process of a node with the code of a real one: recovers the log, connects the loops, and starts the replicas and the tasks.
+//! Starts a simulated node with the production code: recovers the log, connects the loops, and starts the replicas and the tasks.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -29,7 +29,7 @@ use crate::world::layout::{initial_groups, node_id, partition_spec};
 use crate::world::time::MS;
 use crate::world::{Action, Step, World};
 
-/// A path that cannot exist. So simulated nodes have no spare file, like nodes whose file system cannot reserve space.
+/// A directory that cannot exist, so that simulated nodes create no real file to reserve disk space.
 const NO_DIRECTORY: &str = "/dev/null/stator";
 const MIN_FREE_BYTES: u64 = 1 << 20;
 /// The size of the cache of written items. It is tiny, so that items collide in its slots.

@@ -36,7 +36,8 @@ impl Endpoint {
         }
     }
 
-    /// Creates missed replicas at random times, sometimes from a list of tables that is outdated by then.
+    /// At random intervals, creates the replicas that the catalog assigns to this node but that it lacks. A delay after
+    /// listing the tables tests this with stale lists.
     pub(crate) async fn create_missed_replicas(self: Arc<Self>) {
         loop {
             self.world.delay_between(20 * MS, 2 * SECOND).await;
@@ -120,7 +121,7 @@ impl CatalogTransport for &WorldHandle {
 
     fn query(&self, request: Query) -> BoxFuture<'_, Result<QueryAnswer>> {
         Box::pin(async move {
-            // Pages are small, so that the catalog can change between two of them.
+            // Limit pages to two items, so that the catalog can change in the middle of a listing.
             let query = Query { limit: Some(2), ..request }.prepare(&catalog_schema())?;
             let page = self.read_catalog(move |engine, spec| {
                 partition::query(engine, spec, &query, &mut || false)

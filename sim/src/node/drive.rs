@@ -1,7 +1,7 @@
 //! Runs the loops of the nodes. Each step is an event, so any other event can occur between two steps.
 //!
-//! A loop runs shortly after its mailbox signals a wake-up, or at its own deadline. As on a real node, a message without that signal does
-//! not wake it.
+//! A loop runs shortly after its mailbox signals a wake-up, or at its own deadline. As on a real node, a message queued
+//! without a wake-up signal waits for the loop's next step.
 
 use std::time::Duration;
 
@@ -139,7 +139,7 @@ impl World {
         match which {
             Loop::Host => self.run_host(node, now),
             Loop::Applier => self.run_applier(node, now),
-            // A slow engine takes long to flush.
+            // Simulate a slow flush by postponing it until the engine's slow period ends.
             Loop::Flusher if self.now < slow_until => self.run_at(node, which, slow_until),
             Loop::Flusher => {
                 let due_ns = process.loops.flusher.step(&mut Vec::new(), now);
@@ -172,7 +172,7 @@ impl World {
         if self.nodes[node].process.as_ref().is_some_and(is_idle) {
             self.run_at(node, Loop::LogWriter, self.now + US);
         }
-        // Leases change only with elections, renewals and time, so other turns need no check.
+        // Check leases only after an election, a lease renewal or a timer tick. Other steps of the host do not change them.
         let is_tick = last.has_turned && count == 0;
         if last.has_authority || is_tick {
             self.check_leases(node);
@@ -206,7 +206,7 @@ impl World {
         if let Some(process) = &mut self.nodes[node].process
             && std::mem::replace(&mut process.is_suspended, is_reopened)
         {
-            // Dropping the senders wakes the reads.
+            // Resume the reads that waited for the engine to reopen, by dropping their senders.
             process.interrupted_reads.clear();
         }
         if is_reopened {
@@ -248,7 +248,7 @@ impl World {
                 if number.is_some() && process.resources.log.stats().spares > spares {
                     self.coverage.increment("segments recycled");
                 }
-                // A real node does this on a separate thread.
+                // Preallocate log segments here. A real node does so on a separate thread.
                 if process.filler.step() {
                     self.coverage.increment("segments preallocated");
                 }

@@ -21,7 +21,7 @@ use crate::world::time::{MS, Ns, SECOND};
 
 /// How long a task waits for an answer.
 pub(crate) const CALL_TIMEOUT: Ns = 2 * SECOND;
-/// How often a call checks whether its group has a leader.
+/// The maximum attempts to find a group's leader before a call fails.
 const LEADER_POLLS: u32 = 10;
 
 /// The parts of a process that its tasks use.
@@ -80,7 +80,7 @@ pub(crate) struct ReadCall<'a> {
 }
 
 impl ReadCall<'_> {
-    /// Whether the read has not needed a majority so far.
+    /// Whether the read has relied only on the lease so far, without asking a majority to confirm leadership.
     pub(crate) fn is_leased(&self) -> bool {
         self.is_leased.load(Relaxed)
     }
@@ -197,7 +197,7 @@ pub(crate) fn answer_of<T>(answer: Option<Result<T, Refusal>>) -> stator_model::
 }
 
 impl World {
-    /// Returns `None` while the node is down.
+    /// Returns the endpoint of a node's process, or `None` while the node is down.
     pub(crate) fn endpoint(&self, node: usize) -> Option<Arc<Endpoint>> {
         self.nodes[node].process.as_ref().map(|process| process.endpoint.clone())
     }
@@ -212,7 +212,7 @@ impl World {
         }
     }
 
-    /// Picks a node that believes it leads a group. It may have been replaced.
+    /// Picks a random node that believes it leads `group`, which may be a stale leader.
     fn draw_leader(&mut self, group: GroupId) -> Option<usize> {
         let first = self.rng.index(NODES);
         (first..first + NODES)

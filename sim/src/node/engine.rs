@@ -23,7 +23,7 @@ impl InterruptedEngine {
         Self { engine, replicas, rng: Mutex::new(rng) }
     }
 
-    /// On a real node, the applier can reopen the engine between any two reads of other threads.
+    /// Once in 1000 calls, marks the replicas' data as replaced. This simulates another thread reopening the engine between two reads.
     fn interrupt(&self) {
         if !self.rng.lock().unwrap_or_else(PoisonError::into_inner).chance(1) {
             return;

@@ -60,7 +60,7 @@ pub(crate) struct Node {
     pub(crate) isolate_after_renewal: Option<GroupId>,
     /// The engine was lost, and is rebuilt from the other nodes.
     pub(crate) is_rebuilding: bool,
-    /// The groups whose snapshot or data a fault has deleted here. No other replica may lose its snapshot.
+    /// The groups whose snapshot or data an injected fault has deleted on this node. A lost snapshot of any other group fails the run.
     pub(crate) injected_losses: BTreeSet<GroupId>,
     /// How many more times the engine fails with a full disk after it is reopened.
     pub(crate) disk_full_repeats: u64,
@@ -90,9 +90,9 @@ pub(crate) struct Process {
     pub(crate) resources: Arc<Resources>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) observer: Arc<Observer>,
-    /// Why the process has to stop.
+    /// The fatal error that the process has reported, if any.
     pub(crate) fatal: Arc<OnceLock<String>>,
-    /// Strong reads that wait until the engine is being restored.
+    /// Strong reads that an injected engine failure holds until the engine is reopened. Dropping a sender resumes its read.
     pub(crate) interrupted_reads: Vec<oneshot::Sender<()>>,
     /// Whether the engine is about to be reopened.
     pub(crate) is_suspended: bool,

@@ -24,7 +24,7 @@ use crate::requests::last_write;
 use crate::world::time::MS;
 use crate::world::{Action, World};
 
-/// A replica is sampled when its applied index is a multiple of this.
+/// A replica is compared with the others when its applied index is a multiple of this number.
 const COMPARE_EVERY: u64 = 8;
 
 /// The terms of entries, by group and index.
@@ -45,10 +45,10 @@ pub(crate) enum Observed {
         write: u64,
         records: Vec<Record>,
         terms: Terms,
-        /// Whether other records waited for the log.
+        /// Whether the log was stalled, with other records waiting to be accepted.
         is_stalled: bool,
     },
-    /// A replica has applied entries. Some are sampled.
+    /// A replica has applied entries. `sample` holds its state if the last index is a multiple of `COMPARE_EVERY`.
     Applied {
         group: GroupId,
         entries: Vec<Committed>,
@@ -57,7 +57,7 @@ pub(crate) enum Observed {
     EngineFailed,
     Snapshot(SnapshotStep),
     SnapshotLost(GroupId, String),
-    /// A replica's checksum at a checksum entry.
+    /// The checksum that a replica computed because a log entry requested it.
     Checksum(GroupId, Result<Option<PartitionChecksum>, String>),
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct Observer {
     engine: Arc<MemoryEngine>,
     replicas: Arc<Replicas>,
     seen: Mutex<Vec<Observed>>,
-    /// The terms of the entries that precede the records last offered to the log.
+    /// The term of each new entry's predecessor, looked up before the batch is staged. The Log Matching check needs it.
     terms: Mutex<Terms>,
     backlog: Mutex<Backlog>,
     backlog_bytes_max: usize,
@@ -290,7 +290,7 @@ impl World {
     }
 }
 
-/// Checks an applied entry, and records its writes the first time. The error names the violated invariant.
+/// Checks an applied entry, and records its writes if no replica has applied it before. The error names the violated invariant.
 fn record_committed(
     invariants: &mut Invariants,
     group: GroupId,
@@ -323,11 +323,11 @@ fn record_committed(
             invariants.merged += 1;
             continue;
         }
-        // Index entries repeat the write ids and stamps of their items.
+        // Skip the stamp and write id checks for index entries, which copy both from their items.
         if group == INDEX_GROUP {
             continue;
         }
-        // A conflict record rewrites the existing version unchanged.
+        // Skip conflict records, which rewrite the existing version with its old stamp and write id.
         if matches!(write, Write::Logged(_, note) if note.is_conflict) {
             continue;
         }
@@ -335,7 +335,7 @@ fn record_committed(
             .stamps
             .check_stamp(group, stored.stamp.time)
             .map_err(|message| ("stamps", message))?;
-        // A silent write changes only the stamp, so its id is already recorded.
+        // Do not record a write id for catalog items, which have none, or for silent writes, which change only an item's stamp.
         let is_silent = matches!(write, Write::Logged(_, note) if note.is_silent);
         if is_catalog || is_silent {
             continue;

@@ -41,7 +41,7 @@ impl World {
 }
 
 impl Endpoint {
-    /// Restores the replicas that the run began with, which are not in the catalog, and waits for the end of the rebuild.
+    /// Recreates the node's initial replicas, which the catalog does not list, and waits until the rebuild finishes.
     pub(crate) async fn rebuild(self: Arc<Self>, layout: Layout) {
         let node = self.node;
         let specs: Vec<_> =

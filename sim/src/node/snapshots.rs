@@ -1,4 +1,5 @@
-//! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its receipt may be lost (R9, R18).
+//! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its acknowledgement may be
+//! lost (R9 and R18 in `docs/rules.md`).
 
 use std::sync::Arc;
 
@@ -38,7 +39,7 @@ impl SnapshotTransport for Endpoint {
                     Next::End(end_index) => break end_index,
                 }
                 transfer.frame_sent(number);
-                // After a broken stream, the rest comes from a newer view of the engine.
+                // Occasionally simulate a resumed transfer, which reads the remaining frames from a newer view of the engine.
                 if self.world.with(|world| world.rng.chance(20)).await {
                     source.close_view();
                     self.world.count("snapshots resumed");
@@ -54,7 +55,7 @@ impl SnapshotTransport for Endpoint {
 }
 
 impl Endpoint {
-    /// Waits until a snapshot or its receipt has arrived, or until the sender notices the loss.
+    /// Simulates the network delay of a snapshot or its acknowledgement. If the message is lost, fails after one second.
     async fn cross_link(&self, from: usize, to: usize) -> Result<(), String> {
         let length = self.world.with(move |world| {
             let arrival = world.network.draw_arrival(world.now, from, to).first?;

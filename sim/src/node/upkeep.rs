@@ -36,7 +36,7 @@ impl UpkeepService for Endpoint {
         })
     }
 
-    /// Each leader trusts its own clock, so partitions must tolerate time jumps.
+    /// Returns this node's wall clock instead of a time agreed between nodes, to test that partitions tolerate clock jumps.
     fn agreed_ms(&self) -> Option<u64> {
         Some(self.resources.runtime.clock.wall_ms())
     }
@@ -89,7 +89,7 @@ impl FeedTransport for Endpoint {
                 return MS;
             }
             if world.rng.chance(200) {
-                // The copy is in the network, so it survives a crash of its sender.
+                // Deliver a late duplicate. Its task belongs to no node, so it survives a crash of the sender.
                 let network = world.tasks.handle(None);
                 network.clone().start(async move {
                     network.delay_between(MS, 8 * SECOND).await;

@@ -19,9 +19,10 @@ use crate::world::layout::{ItemName, groups};
 use crate::world::plan::Plan;
 use crate::world::time::{MS, Ns};
 
-/// An item is replaced after this many calls.
+/// Clients switch to a new item after this many calls, so that each history stays short enough to check.
 const CALLS_MAX: usize = 500;
-/// An item is replaced after this many writes with an unknown result. Each one can double the checker's search space.
+/// Clients switch to a new item after this many writes with an unknown result. Each such write can double the
+/// linearizability checker's search space.
 const UNCERTAIN_MAX: usize = 6;
 
 /// A node's response to a caller.
@@ -42,7 +43,7 @@ pub(crate) struct Callers {
     pub(crate) items: Vec<TrackedItem>,
     pub(crate) callers: Vec<Option<u64>>,
     pub(crate) calls: BTreeMap<u64, Call>,
-    /// Maps the latest attempt of each call to the call.
+    /// Maps the id of each call's latest attempt to the call's id.
     pub(crate) attempts: BTreeMap<u64, u64>,
     last_id: u64,
     /// A logical clock that orders the events of all histories.
@@ -66,12 +67,12 @@ struct ItemSlot {
     generation: u64,
 }
 
-/// A current or replaced item, with its history.
+/// An item that clients use or have used, with the history of their calls to it.
 pub(crate) struct TrackedItem {
     pub(crate) name: ItemName,
     history: ItemHistory,
     uncertain: usize,
-    /// The id of its last write, as far as callers know.
+    /// The id of the item's last write, as far as clients know.
     last: Option<u64>,
 }
 
@@ -155,8 +156,8 @@ impl Callers {
         item
     }
 
-    /// Makes callers prefer the attempt's item until `until`. Returns false, without effect, if the call would time out around then or
-    /// earlier.
+    /// Makes clients prefer the item of `attempt` until `until`. Does nothing and returns false unless the call's
+    /// deadline is more than 50 ms after `until`.
     pub(crate) fn focus(&mut self, attempt: u64, until: Ns) -> bool {
         let call = self.attempts.get(&attempt).and_then(|call| self.calls.get(call));
         let Some(call) = call.filter(|call| call.until > until + 50 * MS) else { return false };

@@ -56,7 +56,7 @@ impl World {
         if let Some(at) = self.network.draw_rpc_arrival(self.now, perfect) {
             self.queue.push(at, Action::Request { node, attempt });
         }
-        // After a read, the next attempt picks a random node.
+        // Forget the leader after sending a read, so that the next request to this group goes to a random node.
         let is_read = self.callers.calls.get(&call).is_some_and(|call| call.request.is_none());
         if is_read {
             self.callers.leaders.remove(&group);
@@ -150,7 +150,7 @@ impl World {
         if self.now + pause >= pending.until {
             return self.finish(caller, call, &CallResult::Aborted);
         }
-        // No attempt is in flight until the retry.
+        // Mark the call as having no attempt in flight (id 0) until the retry.
         if let Some(pending) = self.callers.calls.get_mut(&call) {
             self.callers.attempts.remove(&pending.attempt);
             pending.attempt = 0;

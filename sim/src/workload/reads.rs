@@ -1,4 +1,5 @@
-//! Reads of items. Time passes before and after the engine is read, so that faults fall between the read and its checks (R23).
+//! Simulated reads of items. Each pauses before and after it reads the engine, so that faults can occur between the
+//! read and its validity checks (R23 in `docs/rules.md`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -48,7 +49,8 @@ impl Endpoint {
             }
             let found = self.get(&replica, item);
             match replica.data.note() {
-                // Wait until the data is probably complete again: then only its generation shows the gap.
+                // The read saw incomplete data. Wait until the data is probably restored, so that only the check of the
+                // data generation can reject the read.
                 None => self.world.delay_between(20 * MS, 200 * MS).await,
                 Some(_) => self.world.delay(World::strong_read_delay).await,
             }
@@ -94,9 +96,10 @@ impl Endpoint {
 }
 
 impl World {
-    /// Starts the faults that wait for a read under a lease. If the engine fails, the result resolves when the engine has lost data.
+    /// Injects any pending pause or engine failure into a read that has just checked its lease. For an engine failure,
+    /// returns a receiver that resolves after the engine is reopened.
     fn inject_read_faults(&mut self, node: usize, attempt: u64) -> Option<oneshot::Receiver<()>> {
-        // Meanwhile, other callers write the item.
+        // Pause the node, and direct other clients to the same item, so that the paused read becomes stale.
         if let Some(for_ns) = self.nodes[node].pauses_at_read
             && self.callers.focus(attempt, self.now + for_ns)
         {
@@ -122,7 +125,7 @@ impl World {
 
     fn eventual_read_delay(&mut self) -> Ns {
         match self.rng.below(100) {
-            // Long enough for the data to be replaced, or lost and applied again.
+            // Sometimes wait long enough for a snapshot or an engine recovery to replace the data during the read.
             0..=14 => self.rng.between(MS, 200 * MS),
             _ => self.rng.between(US, 50 * US),
         }
@@ -135,7 +138,7 @@ impl World {
         }
         self.queue.push(self.now + self.rng.between(2 * MS, 40 * MS), Action::EventualRead);
         let (node, item) = match self.last_eventual_read {
-            // A second read of the same item shows whether the replica goes back in time.
+            // Half the time, read the same item from the same node again, to check that reads are monotonic.
             Some(last) if self.rng.chance(500) => last,
             _ => (self.rng.index(NODES), self.callers.any_item(&mut self.rng)),
         };

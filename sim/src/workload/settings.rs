@@ -16,12 +16,13 @@ use crate::world::{Phase, World};
 
 /// The number of expiring items in each partition.
 const EXPIRING_ITEMS: u64 = 10;
-/// The attribute with the write id. Ids start above `WRITE_ID_BASE`, so they differ from those of callers.
+/// The attribute that holds the id of an item's last write.
 const LAST: &str = "last";
+/// This workload's write ids start above this value, so that they do not collide with those of other clients.
 const WRITE_ID_BASE: u64 = 1 << 50;
 const EXPIRY_ATTRIBUTE: &str = "ends";
 
-/// The state of this workload.
+/// The state of the workload that changes table settings and writes expiring items.
 #[derive(Default)]
 pub(crate) struct SettingsWorkload {
     /// The last settings of each partition.
@@ -37,7 +38,8 @@ impl World {
             if group == CATALOG_GROUP {
                 continue;
             }
-            // In the liveness phase, groups with feeds are left to converge once they are configured.
+            // In the liveness phase, stop changing configured groups that send or receive a feed, so that regions and
+            // the index can converge.
             let has_feed =
                 regions::counterpart(group).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&group);
             let is_converging = self.phase == Phase::Liveness && has_feed;
@@ -70,7 +72,7 @@ impl World {
         settings.is_ok_and(|settings| settings.regions.is_some() || !settings.indexes.is_empty())
     }
 
-    /// Writes an item that expires a while from now, and is larger by `pad` bytes.
+    /// Writes an item with `pad` bytes of padding that expires within 20 seconds.
     pub(crate) fn write_expiring(&mut self, node: usize, group: GroupId, pad: usize) {
         let now = self.nodes[node].clock.wall_ms(self.now) / 1000;
         let state = &self.nodes[node];

@@ -30,7 +30,7 @@ impl World {
 /// Creates and deletes tables of one name until the faults end.
 async fn run(world: WorldHandle, name: String, mut rng: Rng) {
     while world.with(|world| world.has_faults()).await {
-        // Faults make many of these fail.
+        // Ignore errors: injected faults make many creations and deletions fail.
         let _ = match rng.below(3) {
             0 => delete(&world, &name).await,
             _ => create(&world, &name, &mut rng).await,
@@ -78,7 +78,7 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
     Ok(())
 }
 
-/// Some tables begin with a stream.
+/// Draws the settings of a new table. Half of the tables get a stream.
 fn first_settings(rng: &mut Rng) -> SettingsRecord {
     let none = SettingsRecord::default();
     let view = StreamView::ALL.get(rng.index(2 * StreamView::ALL.len()));

@@ -74,7 +74,7 @@ pub const REQUIRED: &[&str] = &[
     "turns that waited for a full log",
 ];
 
-/// Counts by name.
+/// The number of times that each named event has occurred.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
 

@@ -20,7 +20,7 @@ use crate::requests::{self, Write};
 use crate::rng::Rng;
 
 const TABLE: &str = "items";
-/// Higher than any id that the catalog assigns in a run.
+/// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a run.
 const TABLE_ID: u32 = 1_000_000;
 
 /// The number of nodes.
@@ -40,8 +40,8 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Returns a group's nodes by rank. The order varies by run and group (R23). It is stable across restarts, because all nodes must agree
-    /// on it.
+    /// Returns the nodes that hold a group's replicas. Their order is shuffled by seed and group, but is the same on
+    /// every call, because all nodes must agree on it.
     pub(crate) fn members(self, group: GroupId) -> Vec<usize> {
         let count = match (self.small, group.0) {
             (true, GROUPS) => 1,
@@ -64,7 +64,7 @@ impl Layout {
     }
 }
 
-/// The table's groups.
+/// Returns the Raft groups of the simulated clients' table.
 pub(crate) fn groups() -> impl Iterator<Item = GroupId> {
     (1..=GROUPS).map(GroupId)
 }

@@ -61,7 +61,7 @@ pub(crate) enum Action {
     Fault(Fault),
     /// A fault ends.
     Heal(Fault),
-    /// The late replica starts, without data.
+    /// An empty replica joins a group that is already running.
     StartLateReplica { group: GroupId, node: usize },
     /// A node starts again.
     Restart { node: usize, incarnation: u64 },
@@ -72,11 +72,11 @@ pub(crate) enum Action {
 /// A step of a process.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// One of its loops runs.
+    /// One loop of the process runs one step.
     Run(Loop),
-    /// Its leaders get background requests: checksums, settings and expiring items.
+    /// The node's leaders get background requests: checksums, settings and expiring items.
     Upkeep,
-    /// The engine's disk is still full.
+    /// Makes the reopened engine's next write fail, as if its disk were still full.
     EngineFull,
 }
 
@@ -197,7 +197,7 @@ impl World {
                     self.wake_loops();
                 }
                 Some((at, action)) => {
-                    // This moves the event behind others with the same time, which is still deterministic.
+                    // Put the event back. It moves behind other events with the same time, but the order stays deterministic.
                     self.queue.push(at, action);
                     self.now = end;
                     return;

@@ -33,7 +33,7 @@ impl Link {
         fixed_delay: 0,
     };
 
-    /// A link in the liveness phase.
+    /// A link without loss, duplicates or extra delay, used after all faults have ended.
     pub(crate) const PERFECT: Self = Self {
         cut: false,
         lost_per_mille: 0,
@@ -49,11 +49,11 @@ impl Link {
 pub(crate) struct Arrival {
     pub(crate) first: Option<Ns>,
     pub(crate) duplicate: Option<Ns>,
-    /// Whether it arrives before an earlier message.
+    /// Whether the message arrives before one that was sent earlier on the same link.
     pub(crate) overtakes: bool,
 }
 
-/// All links.
+/// The directed links between all pairs of nodes.
 pub(crate) struct Network {
     links: [[Link; NODES]; NODES],
     latest: [[Ns; NODES]; NODES],
@@ -95,7 +95,7 @@ impl Network {
             1..=20 => self.rng.between(MS, 20 * MS),
             _ => self.rng.between(50 * US, 500 * US),
         };
-        // A perfect link has no latency spikes.
+        // Cap the latency at 1 ms on `Link::PERFECT`, the only link without duplicates.
         let usual = if link.duplicated_per_mille == 0 { usual.min(MS) } else { usual };
         usual + link.fixed_delay + self.rng.between(0, link.jitter)
     }

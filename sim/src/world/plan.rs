@@ -26,7 +26,7 @@ pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
 pub(crate) struct Plan {
     pub(crate) config: Config,
     pub(crate) log: LogOptions,
-    /// Whether the engine has snapshots (R23).
+    /// Whether the engine supports point-in-time snapshots for reads.
     pub(crate) engine_snapshots: bool,
     pub(crate) callers: usize,
     /// The number of contended items.
@@ -42,9 +42,9 @@ pub(crate) struct Plan {
     /// The interval between engine flushes.
     pub(crate) flush_every: Ns,
     pub(crate) layout: Layout,
-    /// The trigger of the blackout, if the run has one.
+    /// The node state that triggers a power cut of all nodes, if the run has that fault.
     pub(crate) blackout: BlackoutTrigger,
-    /// When the late replica starts.
+    /// When the empty replica joins its group, if `layout.late` is set.
     pub(crate) late_at: Ns,
     /// If set, this node's clock runs at the minimum rate and the others at the maximum. Otherwise the rates are random.
     pub(crate) slowest_clock: Option<usize>,
@@ -70,7 +70,7 @@ impl Plan {
             contended: rng.between(2, 6) as usize,
             uncontended: rng.between(30, 80) as usize,
             large_per_mille,
-            // Each entry has to fit into a small log.
+            // Keep batches small, so that each entry fits into the simulator's small log.
             batches: BatchSizes {
                 expired_items: 5,
                 trimmed_changes: 20,
@@ -102,7 +102,7 @@ impl Plan {
         }
     }
 
-    /// The size of the writes that fill a log.
+    /// The padding, in bytes, of each large write that faults use to fill the log.
     pub(crate) const fn fill_bytes(&self) -> usize {
         fill_bytes(&self.log)
     }
@@ -131,7 +131,7 @@ fn config(rng: &mut Rng) -> Config {
     }
 }
 
-/// Adapts the limits to the log, in the same proportions as `NodeConfig::consensus` for the smallest log.
+/// Scales the Raft size limits to the simulated log, in the proportions that `NodeConfig::consensus` uses for a real node's smallest log.
 fn within_log(config: Config, log: &LogOptions) -> Config {
     // An entry can exceed `entry_bytes_max`, because the size estimate of its last request omits old item images. Leave
     // space for a few large items.
@@ -145,8 +145,8 @@ const fn fill_bytes(log: &LogOptions) -> usize {
     (log.segment_bytes / 64) as usize
 }
 
-/// Small segments require small items. A record is at most a quarter of a segment, and must fit a full entry plus an item's old and new
-/// image.
+/// Draws the log's sizes. Set `small` only if the run has no large items: a quarter of a segment must fit a full entry
+/// plus an item's old and new image.
 fn log_options(rng: &mut Rng, small: bool) -> LogOptions {
     let sizes =
         if small { [64 << 10, 64 << 10, 128 << 10] } else { [144 << 10, 256 << 10, 512 << 10] };

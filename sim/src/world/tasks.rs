@@ -34,7 +34,7 @@ struct TaskWaker(u64, mpsc::Sender<Command>);
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
-        // The run may be over.
+        // Ignore a send error, which only means that the run has ended.
         let _ = self.1.send(Command::Wake(self.0));
     }
 }
@@ -75,7 +75,7 @@ pub(crate) struct WorldHandle {
 }
 
 impl WorldHandle {
-    /// Starts a task with the same owner.
+    /// Starts a task that pauses and crashes with this handle's process, if it has one.
     pub(crate) fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn(task.boxed());
     }
@@ -85,7 +85,7 @@ impl WorldHandle {
         let _ = self.sender.send(Command::Call(Box::new(act)));
     }
 
-    /// Like [`WorldHandle::update`], and returns the result.
+    /// Calls `act` on the world when the current task yields, and returns its result.
     pub(crate) async fn with<T: Send + 'static>(
         &self,
         act: impl FnOnce(&mut World) -> T + Send + 'static,
@@ -117,7 +117,7 @@ impl WorldHandle {
         self.update(move |world| world.coverage.increment(counter));
     }
 
-    /// Waits as long as it takes to pass work to another thread.
+    /// Waits for a random delay that simulates passing work to another thread.
     pub(crate) fn switch_threads(&self) -> BoxFuture<'static, ()> {
         self.delay(|world| match world.rng.below(10) {
             0 if world.has_faults() => world.rng.between(MS, 30 * MS),

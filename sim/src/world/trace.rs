@@ -7,7 +7,7 @@ use crate::world::time::{Ns, SECOND, US};
 /// Receives the lines of a trace.
 pub type Sink = Box<dyn FnMut(&str)>;
 
-/// The trace so far.
+/// The hash and count of the events so far, and an optional sink for their text.
 pub(crate) struct Trace {
     hash: u64,
     lines: u64,

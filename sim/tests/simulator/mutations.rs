@@ -20,9 +20,9 @@ fn stored_seed(name: &str) -> Option<u64> {
     pairs.find(|(stored, _)| *stored == name)?.1.parse().ok()
 }
 
-/// Replaces the bug's line in the file, or adds one.
+/// Stores `seed` for the bug `name` in `mutations.seeds`, replacing any earlier seed.
 fn store_seed(name: &str, seed: u64) {
-    // Tests run in parallel.
+    // Serialize updates of the file, because tests run in parallel.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().expect("no writer panicked");
     let text = fs::read_to_string(FILE).expect("the seeds are readable");

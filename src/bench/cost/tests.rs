@@ -15,7 +15,7 @@ fn a_node_reports_its_written_bytes() {
 #[tokio::test]
 async fn one_unknown_value_makes_the_sum_unknown() {
     let own = std::process::id();
-    // No server listens there.
+    // No server listens on port 1, so the request for metrics fails.
     let measured = MeasuredProcesses { pids: vec![own], admin: vec!["127.0.0.1:1".to_owned()] };
     let cost = ResourceUsage::until_now(&measured).await.unwrap();
     assert_eq!(cost.parts, None);

@@ -2,7 +2,7 @@ use super::*;
 
 const DRAWS: usize = 200_000;
 
-/// Returns the frequency of each of `records`, as a share.
+/// Draws `DRAWS` record numbers, and returns the fraction of the draws that each record received.
 fn shares(distribution: Distribution, records: u64) -> Vec<f64> {
     let mut chooser = Chooser::new(distribution, records);
     let mut rng = Rng::new(7, 0);
@@ -28,7 +28,7 @@ fn latest_follows_a_zipf_distribution_by_age() {
     let records = 1000;
     let shares = shares(Distribution::Latest, records);
     let zeta: f64 = (1..=records).map(|i| (i as f64).powf(-0.99)).sum();
-    // The method is exact for the first two ranks, and approximate for the others.
+    // Gray's Zipf generator is exact only for the first two ranks, so later ranks get a wider tolerance.
     for (rank, tolerance) in [(0, 0.03), (1, 0.05), (9, 0.3), (99, 0.5)] {
         let wanted = ((rank + 1) as f64).powf(-0.99) / zeta;
         let found = shares[records as usize - 1 - rank];

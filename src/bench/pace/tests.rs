@@ -41,7 +41,7 @@ fn late_clients_receive_the_due_times() {
     assert_eq!(open.release_due(&mut released, start), Some(Duration::from_millis(10)));
     assert_eq!(open.next().now_or_never(), Some(Some(start)));
     assert_eq!(open.next().now_or_never(), None, "nothing else is due");
-    // All clients are busy for some time. The operations of that time are late, not omitted.
+    // No client takes an operation for 65 ms. Operations that became due meanwhile must keep their original due times.
     assert_eq!(open.release_due(&mut released, after(65)), Some(Duration::from_millis(5)));
     for number in 1..6 {
         assert_eq!(open.next().now_or_never(), Some(Some(after(10 * number))));
@@ -53,7 +53,7 @@ fn late_clients_receive_the_due_times() {
     assert_eq!(backlog.len(), 15, "due at 60, 70 ... 200 ms");
 }
 
-/// So far in the future that no delay of the machine matters.
+/// A run length that a test never reaches, even on a slow machine.
 const FAR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]

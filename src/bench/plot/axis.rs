@@ -7,7 +7,7 @@ pub(in super::super) enum Scale {
     Linear,
     /// Logarithmic. Values must be positive.
     Log,
-    /// Shares from 0 to 1, logarithmic in the remainder: 90%, 99% and 99.9% have equal distances.
+    /// Quantiles from 0 to 1, scaled so that 90%, 99% and 99.9% are evenly spaced.
     Percentile,
 }
 
@@ -48,7 +48,7 @@ impl Span {
                 let step = step(high);
                 Self { scale, low: 0.0, high: (high / step - 1e-9).ceil() * step }
             }
-            // Add a margin, and cover at least half a decade.
+            // Add a margin, and widen the axis to at least half an order of magnitude.
             Scale::Log => {
                 let (low, high) = (low - 0.05, high + 0.05);
                 let missing = (0.5 - (high - low)).max(0.0) / 2.0;
@@ -58,7 +58,7 @@ impl Span {
         }
     }
 
-    /// Creates an axis from 0 to this value, which can be any number.
+    /// Creates a linear axis from 0 to `high`, without rounding `high` up to a tick.
     pub(super) fn up_to(high: f64) -> Self {
         Self { scale: Scale::Linear, low: 0.0, high: high.max(1e-9) }
     }
@@ -78,7 +78,7 @@ impl Span {
                 (0..=(self.high / step + 1e-9) as u32).map(|n| named(f64::from(n) * step)).collect()
             }
             Scale::Log => {
-                // With many decades, only powers of ten fit.
+                // Label fewer values per power of ten on a wider range, so that the labels do not overlap.
                 let of: &[f64] = match self.high - self.low {
                     long if long > 2.5 => &[1.0],
                     long if long > 1.2 => &[1.0, 3.0],

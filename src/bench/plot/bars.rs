@@ -13,14 +13,14 @@ const TOP: f64 = 34.0;
 const PITCH: f64 = 26.0;
 const THICK: f64 = 16.0;
 
-/// A bar.
+/// One labelled bar of a bar chart.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Bar {
     pub(in super::super) name: String,
     pub(in super::super) value: f64,
     /// The lowest and the highest measurement.
     pub(in super::super) spread: (f64, f64),
-    /// The series. All bars of a series have the same colour.
+    /// The index of the bar's series, which selects its colour.
     pub(in super::super) series: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Creates charts as self-contained SVG: line charts ([`Chart`]) and bar charts ([`Bars`]).
 //!
-//! The colours come from [`STYLE`], which a page contains once, and an SVG file contains itself. They have a light
-//! and a dark variant, which follow the reader's settings.
+//! The colours come from the CSS in [`STYLE`], which the enclosing HTML page or SVG file must include. They follow the
+//! reader's light or dark mode.
 //!
 //! `stator bench` uses this module for its pages, and the comparison in `benches/bars` for its plots. The comparison
 //! includes this directory as it is, so this module must not depend on other parts of the bench.
@@ -33,7 +33,7 @@ svg text{fill:var(--ink)}svg .soft{fill:var(--soft)}svg .head{font-weight:600;fo
 svg .rule{stroke:var(--rule);stroke-width:1}svg .line{fill:none;stroke-width:1.8;stroke-linejoin:round}\
 svg .dash{stroke-dasharray:5 4;stroke-width:1.3}svg .whisker{stroke:var(--ink);stroke-width:1.2}";
 
-/// Wraps the content of a chart, for a page that contains [`STYLE`].
+/// Wraps `inside` in an `svg` element, for embedding in a page that contains [`STYLE`].
 fn inline(height: f64, title: &str, inside: &str) -> String {
     let title = escaped(title);
     format!(

@@ -18,7 +18,7 @@ fn axes_label_round_values_and_contain_all_values() {
     for (span, value) in [(linear, 9_814.0), (log, 0.2), (log, 300.0), (shares, 0.9995)] {
         assert!(span.at(value).is_some_and(|at| (0.0..=1.0).contains(&at)), "{value}");
     }
-    // 90%, 99%, 99.9% and so on are evenly spaced, and not all of them fit.
+    // 90%, 99% and 99.9% are evenly spaced, so 100% has no position on the axis.
     let at = |share| shares.at(share).expect("a coordinate");
     assert!((at(0.99) - at(0.9) - (at(0.999) - at(0.99))).abs() < 1e-9);
     assert_eq!((shares.at(1.0), log.at(0.0), linear.at(f64::NAN)), (None, None, None));
@@ -44,7 +44,7 @@ fn lines_follow_the_values() {
         Line { name: "a <b>".to_owned(), points: vec![(0.0, 0.0), (5.0, 10.0), (10.0, f64::NAN)] };
     let (x, y) = (Axis::new("s", Scale::Linear), Axis::new("per s", Scale::Linear));
     let chart = Chart { title: "t".to_owned(), x, y, lines: vec![line], bound: None }.svg();
-    // From the corner to the middle of the top edge. NaN is omitted.
+    // The line runs from the origin to the middle of the top edge. The point with NaN is omitted.
     assert!(chart.contains("d=\"M64.0 236.0L402.0 44.0\""), "{chart}");
     assert!(chart.contains("a &lt;b&gt;") && !chart.contains("<b>"));
 }

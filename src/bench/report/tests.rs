@@ -21,7 +21,7 @@ pub(in crate::bench) fn settings(words: &[&str]) -> Settings {
     Line::try_parse_from(words).unwrap().bench.settings().unwrap()
 }
 
-/// A run of ten seconds with all kinds of results.
+/// Builds a sample report of a ten-second run with reads, updates and one error.
 pub(in crate::bench) fn report(settings: &Settings) -> Report<'_> {
     let loaded = Some(Loaded { records: 100, seconds: 2.0 });
     Report { settings, target_version: "stator 1".to_owned(), loaded, run: run() }

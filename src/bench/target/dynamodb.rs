@@ -1,6 +1,6 @@
 //! Any endpoint of DynamoDB's API, called as its SDKs do: over HTTP/1.1, with a connection for each client.
 //!
-//! Requests have the header of a signature, but no valid one, so the endpoint has to accept any credentials.
+//! Requests carry a dummy signature, so the endpoint must accept any credentials.
 
 use std::error::Error;
 use std::sync::Arc;

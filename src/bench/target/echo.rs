@@ -35,10 +35,11 @@ use crate::cli::number;
 use crate::cli::output::{Failure, print_status};
 use crate::cli::stop::Stop;
 
-/// The maximum number of concurrent requests per connection, and the sizes of the flow control windows. Nodes have
-/// the same settings.
+/// The maximum concurrent requests per connection, as on a node.
 const STREAMS_PER_CONNECTION: u32 = 512;
+/// The HTTP/2 flow control window of a stream in bytes, as on a node.
 const STREAM_WINDOW: u32 = 1 << 20;
+/// The HTTP/2 flow control window of a connection in bytes, as on a node.
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
 /// The process of the echo server.
@@ -86,7 +87,7 @@ impl Echo {
     }
 
     pub(super) fn pid(&self) -> u32 {
-        // The id is available until the process was waited for, which never happens.
+        // `id` returns `None` only after waiting for the child, and the benchmark never waits for it.
         self.process.id().unwrap_or_default()
     }
 
@@ -100,7 +101,7 @@ impl Echo {
     }
 }
 
-/// The handle of one client.
+/// One benchmark client's connection to the echo server.
 #[derive(Clone)]
 pub(in crate::bench) struct EchoCaller {
     client: StatorClient<Channel>,
@@ -163,7 +164,7 @@ pub(crate) async fn serve(echo: EchoServer) -> Result<(), Failure> {
     }
 }
 
-/// The measured part of Stator's gRPC service.
+/// A stub of Stator's gRPC service: GetItem returns a fixed item, and PutItem discards its input.
 #[derive(Clone)]
 struct EchoService {
     item: Bytes,

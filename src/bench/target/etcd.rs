@@ -34,7 +34,7 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// An etcd cluster.
 pub(in crate::bench) struct Etcd {
-    /// First one connection to each endpoint, then the second ones, and so on.
+    /// The connections, interleaved by endpoint so that consecutive clients use different members.
     channels: Vec<Channel>,
     prefix: String,
     layout: Layout,
@@ -73,7 +73,7 @@ impl Etcd {
     }
 }
 
-/// The handle of one client.
+/// One benchmark client's connection to etcd.
 #[derive(Clone)]
 pub(in crate::bench) struct EtcdCaller {
     grpc: Grpc<Channel>,
@@ -115,7 +115,7 @@ impl EtcdCaller {
 
     async fn range(&mut self, record: u64, items: u32) -> Result<Success, OperationError> {
         let start = self.layout.key(record);
-        // `0` is the character after `/`, with which all keys of the partition continue.
+        // `0` follows `/` in ASCII, so the range ends just after the last key that starts with `TABLE/PARTITION_KEY/`.
         let range_end = format!("{}{}0", self.prefix, start.partition).into();
         let key = self.key(&start);
         let limit = i64::from(items);

@@ -18,9 +18,11 @@ use crate::bench::rng::mix64;
 use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
-/// The attributes of an item: the partition key, the sort key and the value.
+/// The name of the partition key attribute.
 pub(super) const PARTITION_KEY: &str = "pk";
+/// The name of the sort key attribute.
 pub(super) const SORT_KEY: &str = "sk";
+/// The name of the attribute that holds a record's value.
 pub(super) const VALUE: &str = "field0";
 /// The attribute with the expiry time, if items expire.
 const EXPIRES: &str = "expires";
@@ -36,7 +38,7 @@ pub(in crate::bench) struct Stator {
     embedded: Option<Embedded>,
 }
 
-/// The fields are dropped in this order: the database before its directory.
+/// An embedded database and its temporary directory. The field order drops the database before the directory is deleted.
 struct Embedded {
     database: Database,
     _scratch: Option<TempDir>,
@@ -52,7 +54,7 @@ impl Stator {
             .build()
             .map_err(Failure::usage)?;
         let cluster = transport.describe_cluster().await.map_err(Failure::unavailable)?;
-        // There are several versions only during an upgrade.
+        // List all distinct versions, because nodes can differ during a rolling upgrade.
         let versions: BTreeSet<_> =
             cluster.nodes.iter().map(|node| node.version.as_str()).collect();
         let versions = versions.into_iter().collect::<Vec<_>>().join(" and ");
@@ -169,7 +171,7 @@ async fn enable_expiry(client: &Client, table: &str) -> stator::Result<()> {
     expire.send().await.map(|_| ())
 }
 
-/// The handle of one client.
+/// Runs the operations of one benchmark client against Stator.
 #[derive(Clone)]
 pub(in crate::bench) struct StatorCaller {
     client: Client,
@@ -295,7 +297,7 @@ pub(super) fn key_item(key: RecordKey) -> Item {
 }
 
 fn position_value(position: u64) -> AttributeValue {
-    // There are never this many records.
+    // The fallback is unreachable: record counts stay far below `i64::MAX`.
     i64::try_from(position).unwrap_or(i64::MAX).into()
 }
 

@@ -12,13 +12,13 @@ use tokio::process::{ChildStdin, ChildStdout, Command};
 use super::plan::NodePlan;
 use crate::cli::serve::ReadyLine;
 
-/// How long a node may take to stop: longer than its own limit.
+/// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of `stator serve`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
-/// Variables that cannot be valid for several nodes at once.
+/// Environment variables that nodes do not inherit, because one value cannot be valid for all nodes.
 const NOT_PASSED_ON: [&str; 4] =
     ["STATOR_CONFIG", "STATOR_ADVERTISE", "STATOR_JOIN", "STATOR_ZONE"];
 
-/// Variables with an address, which only one node can have.
+/// Environment variables that only the first node inherits, because two nodes cannot listen on the same address.
 pub(super) const SINGLE_NODE_VARIABLES: [&str; 1] = ["STATOR_HTTP_LISTEN"];
 
 /// Removes variables from a command's environment. Ignores the case of names, as nodes do.
@@ -32,10 +32,10 @@ pub(super) fn remove_variables(command: &mut Command, names: &[&str]) {
     }
 }
 
-/// The allocator reads its settings only from the environment. Freed memory stays with the process until the system needs it: nodes
-/// that write need it again all the time, and zeroed pages cost a tenth of a write.
+/// The environment setting that makes mimalloc keep freed memory until the system needs it. Otherwise, zeroing new
+/// pages accounts for a tenth of the cost of a write.
 const KEEP_FREED: (&str, &str) = ("MIMALLOC_PURGE_DECOMMITS", "0");
-/// Nodes with less memory return it to the system at once, because freed memory counts as used and could exceed their limit.
+/// Nodes with a memory limit below this return freed memory to the system at once. Keeping it could push them over their limit.
 const KEEP_FREED_MIN: ByteSize = ByteSize::mib(512);
 const RETURN_FREED: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
 
@@ -51,7 +51,7 @@ impl Child {
     /// Starts a node; with `rebuild`, it rebuilds its engine first.
     ///
     /// # Errors
-    /// The errors of the operating system.
+    /// If the log file cannot be opened, or the process cannot be spawned.
     pub(super) fn start(plan: &NodePlan, rebuild: bool) -> io::Result<Self> {
         if let Some(dir) = plan.log_file.parent() {
             fs::create_dir_all(dir)?;
@@ -117,12 +117,12 @@ impl Child {
 
     /// Waits until the process ends.
     pub(super) async fn ended(&mut self) -> io::Result<ExitStatus> {
-        // `wait` would close the standard input of the process, but `start` has already taken it.
+        // Waiting does not stop the node: `wait` cannot close its standard input, because `start` moved that into `self.pipe`.
         self.process.wait().await
     }
 
-    /// Stops the node together with the others, and kills it if that takes too long. Closing the pipe stops it without a handover of its
-    /// leaderships, which a signal would start.
+    /// Stops the node by closing its pipe, and kills it after `STOP_TIMEOUT`. Unlike a signal, this skips leadership
+    /// transfer, which is useless when all nodes stop.
     pub(super) async fn stop(mut self) -> io::Result<ExitStatus> {
         drop(self.pipe.take());
         match tokio::time::timeout(STOP_TIMEOUT, self.process.wait()).await {

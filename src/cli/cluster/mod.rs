@@ -122,7 +122,7 @@ fn size(text: &str) -> Result<ByteSize, String> {
 
 /// Runs a cluster until it is asked to end.
 pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
-    // Each node would refuse an invalid variable. It is better to refuse it once, before anything is created.
+    // Validate the environment variables once before creating anything, instead of letting each node fail on them.
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;
     let scratch = if cluster.temp {

@@ -1,4 +1,4 @@
-//! The end of a node's log, which says why the node ended.
+//! Reads the last lines of a node's `node.log` to explain why it exited.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -7,10 +7,11 @@ use std::path::Path;
 use super::plan::NodePlan;
 use super::rebuild;
 
-/// How much of a node's log is searched for the reason of its end.
+/// How many bytes at the end of `node.log` are searched for the reason why the node exited.
 const LOG_END_BYTES: u64 = 8192;
 
-/// Adds the last line that the node has logged since its start, and what to do if it asked to rebuild its engine.
+/// Appends to `why` the last line that the node logged after offset `log_start`. Also appends rebuild instructions if
+/// the log mentions `--rebuild-engine`.
 pub(super) fn with_last_line(why: String, node: &NodePlan, dir: &Path, log_start: u64) -> String {
     let Some(log) = log_end(&node.log_file, log_start) else { return why };
     // The last line most likely says why the node ended.

@@ -34,7 +34,7 @@ pub(super) struct Plan {
 /// One node of a cluster.
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
-    /// Its index in the cluster's lists. Its number, as people see it, is higher by one.
+    /// The node's zero-based index. Messages and directory names use `index + 1`.
     pub(super) index: usize,
     pub(super) data_dir: PathBuf,
     pub(super) log_file: PathBuf,
@@ -43,17 +43,18 @@ pub(super) struct NodePlan {
     pub(super) founders: Vec<String>,
     pub(super) engine: EngineKind,
     pub(super) memory: Option<ByteSize>,
-    /// The cluster's directory, if that is deleted at the end.
+    /// The cluster's directory if it is temporary (`--temp`), otherwise `None`.
     pub(super) temporary: Option<PathBuf>,
     /// Whether to rebuild the node's engine from the other nodes.
     pub(super) rebuild: bool,
 }
 
 impl Plan {
-    /// Combines the options with the directory.
+    /// Builds the plan from the options and any existing cluster in `dir`, and locks the directory.
     ///
     /// # Errors
-    /// Options that are invalid or differ from the existing cluster; a directory that contains something else.
+    /// If the options are invalid or conflict with the existing cluster, a new cluster's port is taken, or `dir` is
+    /// locked or holds unrelated files.
     pub(super) fn new(options: &Cluster, dir: PathBuf) -> Result<Self, Failure> {
         if let Some(memory) = options.memory {
             let config = NodeConfig { memory, ..NodeConfig::default() };
@@ -61,7 +62,7 @@ impl Plan {
         }
         refuse_foreign(&dir)?;
         let found = Record::read(&dir).map_err(Failure::refused)?;
-        // A first start that failed leaves a record, but no data.
+        // Ignore `cluster.json` if no node has data: it is left over from a failed first start.
         let found = found.filter(|record| holds_data(&dir, record));
         let is_new = found.is_none();
         let record = match found {
@@ -117,7 +118,7 @@ fn new_record(options: &Cluster) -> Result<Record, Failure> {
     };
     let ports = ports::from_base(base, nodes)
         .map_err(|why| Failure::usage(format!("invalid --base-port {base}: {why}")))?;
-    // Check this before anything is created, because a cluster never changes its ports.
+    // Check that the ports are free before creating anything, because a cluster cannot change its ports later.
     if let Some((node, why)) = ports::taken(&ports) {
         return Err(Failure::refused(format!(
             "node {node} cannot listen on {why}\nGive another --base-port, or --base-port 0 for free ports. If a cluster is running \
@@ -150,7 +151,7 @@ fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Reco
         return Err(disagrees("--engine", &requested, &record.engine));
     }
     match options.base_port {
-        // 0 asks for free ports, and the cluster has picked its own.
+        // `--base-port 0` means any ports, so the existing ones are acceptable.
         None | Some(0) => {}
         Some(requested) if requested == record.base_port => {}
         Some(requested) => return Err(disagrees("--base-port", &requested, &record.base_port)),
@@ -158,13 +159,13 @@ fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Reco
     Ok(record)
 }
 
-/// Whether any node of a cluster has data. The options of the cluster cannot change then.
+/// Whether any node has an initialized data directory. If so, the node count, engine and ports can no longer change.
 fn holds_data(dir: &Path, record: &Record) -> bool {
     (1..=record.endpoints.len())
         .any(|node| dir.join(format!("node-{node}")).join("data").join(NODE_FILE).exists())
 }
 
-/// Refuses a directory with other content, before anything is written to it.
+/// Refuses a directory that holds files but no `cluster.json`, before anything is written to it.
 fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
     if dir.join(record::FILE).exists() {
         return Ok(());
@@ -197,7 +198,7 @@ fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Locks the directory for this process. The lock file is never removed: two processes could hold locks of the same name then.
+/// Locks the directory for this process. The lock file is never removed, or two processes could lock different files with the same name.
 fn lock(dir: &Path) -> Result<File, Failure> {
     let refused = |error: io::Error| Failure::refused(format!("{}: {error}", dir.display()));
     fs::create_dir_all(dir).map_err(refused)?;
@@ -219,7 +220,7 @@ fn lock(dir: &Path) -> Result<File, Failure> {
 /// Deletes the directory of a temporary cluster, if its supervisor and all of its nodes have ended. Each node calls this at its end, after it
 /// has released its lock, so that at least the last one finds no locks.
 pub(in crate::cli) fn remove_temporary(dir: &Path) {
-    // A shared lock, so that two nodes that check at the same time do not block each other.
+    // Probe with a shared lock, so that two nodes that probe at once do not mistake each other for the lock's owner.
     let is_held = |lock: &Path| {
         let opened = OpenOptions::new().write(true).open(lock);
         opened.is_ok_and(|open| flock(&open, FlockOperation::NonBlockingLockShared).is_err())
@@ -229,6 +230,6 @@ pub(in crate::cli) fn remove_temporary(dir: &Path) {
     if is_held(&dir.join(LOCK)) || locks.any(|lock| is_held(&lock)) {
         return;
     }
-    // Another node may delete it at the same time.
+    // Ignore errors: another node may be deleting the directory at the same time.
     let _ = fs::remove_dir_all(dir);
 }

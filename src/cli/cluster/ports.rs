@@ -5,17 +5,16 @@ use std::net::{Ipv4Addr, TcpListener};
 
 /// The distance between the ports of two nodes.
 const STEP: u16 = 10;
-/// The ports of a node: for clients and peers, for the admin port, and a reserved one.
+/// Each node gets three consecutive ports: one for clients and peers, the admin port, and a reserved one.
 const PORTS_OF_A_NODE: u16 = 3;
-/// The range to search for free ports. It is below the ports of outgoing connections, which could take the port of a node while that
-/// restarts.
+/// The range to search for free ports. It is below the ephemeral range, so that no outgoing connection takes the port of a restarting node.
 const FREE: std::ops::Range<u16> = 10_000..30_000;
 const ATTEMPTS: usize = 200;
 
 /// Lists the first port of each node.
 ///
 /// # Errors
-/// If there are not enough ports.
+/// If the last node's ports would exceed 65535.
 pub(super) fn from_base(base: u16, nodes: u16) -> Result<Vec<u16>, String> {
     let last = u32::from(base) + u32::from((nodes - 1) * STEP + PORTS_OF_A_NODE - 1);
     if u16::try_from(last).is_err() {
@@ -26,12 +25,12 @@ pub(super) fn from_base(base: u16, nodes: u16) -> Result<Vec<u16>, String> {
     Ok((0..nodes).map(|node| base + node * STEP).collect())
 }
 
-/// Finds a base whose ports are all free now.
+/// Picks a random base port such that the ports of all nodes are currently free.
 ///
 /// # Errors
-/// If it finds none.
+/// If each of the `ATTEMPTS` candidates has a port in use.
 pub(super) fn free_base(nodes: u16) -> Result<u16, String> {
-    // The standard library seeds it from the operating system.
+    // Use `RandomState` as a source of random numbers: the operating system seeds it.
     let seed = RandomState::new();
     let width = u64::from(FREE.end - FREE.start);
     (0..ATTEMPTS)
@@ -44,7 +43,7 @@ pub(super) fn free_base(nodes: u16) -> Result<u16, String> {
 /// Returns the first node (from 1) whose ports are taken, and why.
 pub(super) fn taken(ports: &[u16]) -> Option<(usize, String)> {
     (1..).zip(ports).find_map(|(node, first)| {
-        // The reserved port is not used, so it may be taken.
+        // Check only the client and admin ports, because the node does not bind its reserved third port.
         let why = [*first, first + 1].into_iter().find_map(|port| {
             let address = (Ipv4Addr::LOCALHOST, port);
             TcpListener::bind(address).err().map(|error| format!("127.0.0.1:{port}: {error}"))

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{local, record};
 use crate::cli::output::Failure;
 
-/// The flag, here and of `stator serve`.
+/// The rebuild flag, which has the same name in `stator cluster` and `stator serve`.
 const FLAG: &str = "--rebuild-engine";
 
 /// A node whose engine is rebuilt.
@@ -14,7 +14,7 @@ const FLAG: &str = "--rebuild-engine";
 pub(super) struct RebuildTarget {
     /// The node's region, if the command runs several regions.
     pub(super) region: Option<String>,
-    /// Its number, from 1.
+    /// The node's number, counted from 1.
     pub(super) node: usize,
 }
 

@@ -7,14 +7,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use stator_server::config::{EngineKind, engine_name};
 
-/// The file's name.
+/// The name of the record file in the cluster's directory.
 pub(crate) const FILE: &str = "cluster.json";
-/// The only format so far.
+/// The format version of `cluster.json`. Other versions are refused.
 const FORMAT: u32 = 1;
-/// The size limit of the file. A valid one has only a few lines.
+/// The maximum size of `cluster.json`, far above that of any valid file.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The record of a cluster. All lists are in the order of the nodes.
+/// The contents of `cluster.json`. Each list has one element per node, in node order.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Record {
     /// The format of this file.
@@ -52,7 +52,7 @@ impl Record {
     /// Reads a directory's record, if it has one.
     ///
     /// # Errors
-    /// Why it cannot be read or understood, in one line.
+    /// If `cluster.json` is unreadable, too large, malformed, or has an unsupported format version.
     pub(crate) fn read(dir: &Path) -> Result<Option<Self>, String> {
         let file = dir.join(FILE);
         let text = match fs::metadata(&file) {
@@ -87,22 +87,22 @@ impl Record {
     /// Replaces the record of a directory atomically.
     ///
     /// # Errors
-    /// The errors of the operating system.
+    /// If the file cannot be written, synced or renamed.
     pub(super) fn write(&self, dir: &Path) -> io::Result<()> {
         replace(dir, FILE, self)
     }
 }
 
-/// Replaces a file of a directory atomically with a value as JSON.
+/// Writes `value` as JSON to `dir/name`, replacing any existing file atomically.
 ///
 /// # Errors
-/// The errors of the operating system.
+/// If the file cannot be written, synced or renamed.
 pub(super) fn replace(dir: &Path, name: &str, value: &impl Serialize) -> io::Result<()> {
     let mut file = tempfile::Builder::new().prefix(&format!(".{name}.")).tempfile_in(dir)?;
     serde_json::to_writer_pretty(&mut file, value)?;
     file.write_all(b"\n")?;
     file.as_file().sync_all()?;
-    // Only the owner can read a temporary file, but everybody who sees the directory may read this one.
+    // Make the file world-readable, because `tempfile` creates it readable only by its owner.
     let mode = rustix::fs::Mode::from_raw_mode(0o644);
     rustix::fs::fchmod(file.as_file(), mode)?;
     file.persist(dir.join(name))?;

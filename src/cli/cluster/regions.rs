@@ -24,10 +24,11 @@ use super::record::{Record, replace};
 use crate::cli::output::{Failure, print_error, print_status};
 use crate::cli::stop::Stop;
 
-/// The distance between the first ports of two regions: a cluster has at most fifteen nodes.
+/// The distance between the base ports of two regions. It fits the maximum of 15 nodes, whose ports are 10 apart.
 const STEP: u16 = 200;
-/// How long a region may take to start, and to stop.
+/// How long a region may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(150);
+/// How long a region may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A running cluster.
@@ -35,7 +36,7 @@ struct Running {
     name: String,
     process: Child,
     pipe: Option<ChildStdin>,
-    /// The line that it printed when it was ready.
+    /// The JSON line that the region's supervisor printed when it became ready. It contains the endpoints.
     ready: Value,
 }
 
@@ -59,7 +60,7 @@ impl Running {
                 "invalid --base-port: region {name} would have ports above 65535; give a lower one"
             ))
         })?;
-        // An existing cluster keeps its ports.
+        // Do not pass the default base port to an existing cluster, which keeps its own ports.
         let exists = Record::read(&dir.join(name)).map_err(Failure::refused)?.is_some();
         if options.base_port.is_some() || !exists {
             command.arg(format!("--base-port={base}"));
@@ -172,7 +173,7 @@ async fn start(dir: &Path, options: &Cluster, regions: &mut Vec<Running>) -> Res
                 let knows = |known: &[RegionDescription], name: &str| {
                     known.iter().any(|region| region.region_name == name)
                 };
-                // A user has disconnected the regions.
+                // Do not reconnect regions that a user has disconnected.
                 if !knows(&here, &other.name) || !knows(&there, &one.name) {
                     continue;
                 }

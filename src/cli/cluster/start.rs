@@ -10,7 +10,7 @@ use crate::cli::output::Failure;
 
 /// How long the nodes may take to be ready for the first time.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a majority that is ready waits for the other nodes.
+/// How long to wait for the remaining nodes once a majority is ready.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(20);
 /// The state of the nodes while the cluster starts.
 pub(super) struct Start {

@@ -21,8 +21,9 @@ use crate::cli::{aws, serve};
 
 /// How long the supervisor may take to stop, with its nodes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
-/// The first and the longest pause before a node is restarted.
+/// The initial pause before restarting a node. It doubles while the node keeps exiting.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause before restarting a node.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The restart backoff is reset if a node ran for this long.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
@@ -44,9 +45,9 @@ struct ReadyLine<'a> {
 /// An event that the task of a node reports.
 pub(super) enum Event {
     Ready(usize),
-    /// The node ended and is not restarted, for this reason.
+    /// The node exited and is not restarted. Holds its index and the reason.
     Ended(usize, String),
-    /// The same, after the cluster had started: the node has an invalid setting.
+    /// The node cannot start because of an invalid setting, and is not retried. Holds its index and the reason.
     Refused(usize, String),
 }
 
@@ -98,7 +99,7 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
     stop.no_later_than(STOP_TIMEOUT);
     stopping.send_replace(true);
     for task in tasks {
-        // A task that panicked has closed the pipe of its node, which stops the node.
+        // Ignore a panic of the task: it has closed the node's pipe, which stops the node.
         let _ = task.await;
     }
     shared.update(|record| record.supervisor = None)?;
@@ -135,7 +136,7 @@ async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
     let mut pause = None;
     let mut first = true;
     let mut rebuild = node.rebuild;
-    // The last reason that was reported, so that each is reported once.
+    // The last reported start failure, to avoid printing the same message on every retry.
     let mut reported = None;
     while !*stop.borrow() {
         let started = Instant::now();
@@ -144,7 +145,7 @@ async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
         let (why, refusal) = match Child::start(&node, rebuild) {
             Ok(child) => match shared.watch(child, &node, first, &mut stop).await {
                 Some(end) => {
-                    // A node is ready once it has all of its data, and must not rebuild again.
+                    // Once the node has been ready, its rebuild is complete, so later restarts omit `--rebuild-engine`.
                     rebuild &= !end.was_ready;
                     (describe(end.status), end.refusal())
                 }
@@ -153,7 +154,8 @@ async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
             Err(error) => (format!("could not be started: {error}"), None),
         };
         let has_started = *shared.started.borrow();
-        // A node that is rebuilt needs the others, which may take longer to start.
+        // Give up on the node with `--no-restart`, or if the cluster is still starting. A rebuilding node is retried
+        // during startup too, because the peers that it needs may start later.
         if !(has_started || rebuild) || !shared.restart {
             if has_started {
                 shared.report(&format!("node {} {why}", node.index + 1));
@@ -194,7 +196,7 @@ fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
     }
 }
 
-/// How a process ended by itself.
+/// The exit of a node process that the supervisor did not stop.
 struct End {
     status: ExitStatus,
     was_ready: bool,
@@ -209,7 +211,7 @@ impl End {
 }
 
 impl Shared {
-    /// Watches a process until it ends, and returns how; `None` if it was asked to stop.
+    /// Waits until a node's process exits, and returns how it ended. If `stop` is set first, stops the process and returns `None`.
     async fn watch(
         &self,
         mut child: Child,
@@ -227,7 +229,8 @@ impl Shared {
             _ = stop.wait_for(|stop| *stop) => None,
         };
         if ready == Some(true) {
-            // Read this before sending the event. The event may complete the cluster's start, which announces all nodes together.
+            // Read `started` before sending the event, which may complete the cluster's start. Otherwise this node
+            // could be announced twice.
             let started = *self.started.borrow();
             let _ = self.events.send(Event::Ready(index));
             if !first || started {
@@ -260,7 +263,7 @@ impl Shared {
                 endpoints: &record.endpoints,
                 admin: &record.admin,
                 pids: &record.pids,
-                // A program that reads it may be in another directory.
+                // Print an absolute path, because the reading program may have another working directory.
                 dir: &std::path::absolute(&self.plan.dir).unwrap_or(self.plan.dir.clone()),
             };
             // This fails only for a directory whose name is not UTF-8.
@@ -273,7 +276,7 @@ impl Shared {
                 None => print_status(format_args!("node {n}: not running")),
             }
         }
-        // Commands find the cluster in the default directory by themselves.
+        // Suggest `STATOR_ENDPOINTS` only for a non-default directory. Commands find a cluster in the default one automatically.
         if self.plan.dir != Path::new(CLUSTER_DIR) {
             print_status(format_args!("export STATOR_ENDPOINTS={}", record.endpoints.join(",")));
         }
@@ -291,7 +294,7 @@ impl Shared {
         }
     }
 
-    /// Reports something about a node. With `--json`, standard output is for the program that reads it.
+    /// Prints a status message. With `--json` it goes to standard error, so that standard output contains only JSON.
     pub(super) fn report(&self, text: &str) {
         if self.json {
             note(text);
@@ -300,7 +303,7 @@ impl Shared {
         }
     }
 
-    /// Changes the record and its file.
+    /// Applies `change` to the cluster record, and saves it to `cluster.json`.
     fn update(&self, change: impl FnOnce(&mut Record)) -> Result<(), Failure> {
         let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut record);
@@ -311,7 +314,7 @@ impl Shared {
         })
     }
 
-    /// Changes the record and its file. A failed write does not stop the cluster.
+    /// Updates `cluster.json`. A failed write is printed, and does not stop the cluster.
     fn try_update(&self, change: impl FnOnce(&mut Record)) {
         if let Err(failure) = self.update(change) {
             let _ = failure.report();
@@ -319,7 +322,7 @@ impl Shared {
     }
 }
 
-/// Describes how a process ended, as in `node 1 ...`.
+/// Formats an exit status, to follow `node N` in a message.
 fn describe(status: ExitStatus) -> String {
     format!("ended with {status}")
 }

@@ -17,7 +17,7 @@ use crate::cli::endpoints::{Connection, Endpoints};
 use crate::cli::output::{Failure, note};
 use crate::cli::table::key;
 
-/// After how many items the progress file is written again.
+/// The number of items to load between two saves of the progress file.
 const SAVE_EVERY: u64 = 1000;
 
 /// Write the items in files into a table
@@ -89,7 +89,7 @@ fn code_page(name: &str) -> Result<&'static Encoding, String> {
 }
 
 pub(crate) async fn load(load: Load) -> Result<(), Failure> {
-    // Writing an item twice has the same result as loading the file again.
+    // Resend writes with an unknown result: loading the same item twice is harmless.
     let mut retry = RetryPolicy::default();
     retry.resend_uncertain_writes = true;
     let connection = load.endpoints.connect_with(retry)?.about(&load.table);
@@ -205,7 +205,7 @@ async fn write_all(
             read += 1;
             deleted += u64::from(matches!(change.record.change, Change::Delete(_)));
         }
-        // An earlier run may have written the first changes of this round.
+        // When resuming, skip the leading changes that the earlier run has already written.
         let new = usize::try_from(read.saturating_sub(progress.items)).unwrap_or(usize::MAX);
         let written = round.len().saturating_sub(new);
         rounds.write(round.drain(..).skip(written)).await?;

@@ -33,7 +33,7 @@ pub(super) struct DumpProgress {
     pub(super) table_id: u32,
     #[serde(default)]
     pub(super) format: DumpFormat,
-    /// The length of the file up to here.
+    /// The length of the dump file at this checkpoint. `--resume` truncates the file to it.
     pub(super) bytes: u64,
     pub(super) items: u64,
     /// The key to continue after, in DynamoDB's JSON; null at the start of the table.
@@ -59,10 +59,10 @@ pub(super) struct LoadProgress {
     pub(super) is_new: bool,
     /// How many items are written, counted over all files.
     pub(super) items: u64,
-    /// The files. Version 0.1.0 loaded a single one and did not name it.
+    /// The input file names. Empty in progress files of version 0.1.0, which did not store them.
     #[serde(default)]
     pub(super) files: Vec<String>,
-    /// The file that the last item is in.
+    /// The input file that contains the last written item.
     #[serde(default)]
     pub(super) current: CurrentFile,
 }
@@ -70,11 +70,11 @@ pub(super) struct LoadProgress {
 /// The file that a load reads, so that a resumed load skips those before it.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(super) struct CurrentFile {
-    /// Empty if the load has not written an item.
+    /// The input file's name. Empty until the load has written an item.
     pub(super) name: String,
-    /// How many items the files before it have, deletions included.
+    /// The number of items in the preceding input files, including deletions.
     pub(super) items_before: u64,
-    /// How many of them are deletions.
+    /// The number of deletions in the preceding input files.
     pub(super) deletions_before: u64,
 }
 
@@ -92,24 +92,24 @@ impl Progress for LoadProgress {
 #[derive(Debug)]
 pub(super) struct ProgressFile {
     path: PathBuf,
-    /// The name that all commands shared in version 0.1.0.
+    /// The legacy path `FILE.progress`, which version 0.1.0 used for both dumps and loads.
     shared: PathBuf,
 }
 
 impl ProgressFile {
-    /// The file for writing a dump.
+    /// Returns the progress file for writing `dump`.
     pub(super) fn of_dump(dump: &Path) -> Self {
         Self::beside(dump, ".dump.progress")
     }
 
-    /// The file for loading a dump into a table.
+    /// Returns the progress file for loading `dump` into `table`.
     pub(super) fn of_load(dump: &Path, table: &str) -> Self {
         Self::beside(dump, &format!(".load-{table}.progress"))
     }
 
     fn beside(dump: &Path, ending: &str) -> Self {
         let path = |ending: &str| {
-            // Without the slash that may end the name of a folder.
+            // Strip any trailing slash, so that the progress file is next to a folder and not inside it.
             let mut name = dump.components().collect::<PathBuf>().into_os_string();
             name.push(ending);
             PathBuf::from(name)
@@ -120,7 +120,7 @@ impl ProgressFile {
     /// Reads the progress of an earlier run. `is_own` says whether the progress belongs to this command.
     ///
     /// # Errors
-    /// If there is nothing to resume.
+    /// If the progress file is missing, unreadable or malformed.
     pub(super) fn read<T: Progress>(&self, is_own: impl Fn(&T) -> bool) -> Result<T, Failure> {
         let refused =
             |why: String| Failure::refused(format!("--resume: {}: {why}", self.path.display()));
@@ -138,21 +138,21 @@ impl ProgressFile {
         }
     }
 
-    /// Takes over a progress file with the shared name, if it is this command's.
+    /// Reads a legacy `FILE.progress`. If `is_own` accepts its contents, renames it to the current name and returns them.
     fn take_shared<T: Progress>(&self, is_own: impl Fn(&T) -> bool) -> Option<T> {
         let progress = serde_json::from_slice(&fs::read(&self.shared).ok()?).ok()?;
         if !is_own(&progress) {
             return None;
         }
-        // If this fails, the next write makes a new file.
+        // Ignore a failed rename: the next save creates the progress file anyway.
         let _ = fs::rename(&self.shared, &self.path);
         Some(progress)
     }
 
-    /// Replaces the file.
+    /// Saves `progress` as JSON, replacing the progress file atomically.
     ///
     /// # Errors
-    /// The errors of the operating system.
+    /// If the temporary file cannot be created, written or renamed.
     fn write(&self, progress: &impl Serialize) -> Result<(), Failure> {
         let dir = self.path.parent().filter(|dir| !dir.as_os_str().is_empty());
         let write = || {
@@ -177,19 +177,19 @@ pub(super) struct Tracker<T> {
 
 struct State<T> {
     progress: T,
-    /// None if this run cannot be resumed.
+    /// Where the progress is saved. `None` if this run cannot be resumed.
     file: Option<ProgressFile>,
     is_finished: bool,
 }
 
 impl<T: Progress> Tracker<T> {
-    /// Starts to track, and writes the progress file if there is to be one. `bytes` is the size of the whole work, if it is known.
+    /// Starts the progress bar and the signal handler, and saves `progress` to `file`, if given. `bytes` is the total input size, if known.
     pub(super) fn start(
         progress: T,
         file: Option<ProgressFile>,
         bytes: Option<u64>,
     ) -> Result<Self, Failure> {
-        // The dump may be in a read-only directory. It can still be loaded.
+        // Continue without a progress file if it cannot be written, so that a dump in a read-only directory can still be loaded.
         let written = file.as_ref().map(|file| file.write(&progress));
         let file = match written {
             Some(Err(failure)) => {
@@ -243,7 +243,7 @@ impl<T: Progress> Tracker<T> {
         self.bar.finish_and_clear();
     }
 
-    /// Ends a run that failed: says how to continue it.
+    /// Saves the progress of a failed run. If that succeeds, adds advice about `--resume` to `failure`.
     pub(super) fn failed(self, failure: Failure) -> Failure {
         self.bar.finish_and_clear();
         let mut state = lock(&self.state);
@@ -281,7 +281,7 @@ impl<T: Progress> State<T> {
     }
 }
 
-/// Reports progress to a log, where there is no terminal for the progress bar.
+/// Produces periodic progress lines, which replace the progress bar when standard error is not a terminal.
 struct Reports {
     /// The time of the last report, or of the start.
     last: Instant,

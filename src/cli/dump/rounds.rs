@@ -1,7 +1,7 @@
 //! Writes the changes of a load in rounds, each of several batches at once.
 //!
-//! A round has at most one change to each item, and the next one starts when it is complete. So the last change to an item in the files is the
-//! last one in the table.
+//! A round has at most one change per item, and finishes before the next round starts. So if the files change an item
+//! several times, the last change wins.
 
 use std::collections::HashMap;
 
@@ -73,7 +73,7 @@ impl<'a> Rounds<'a> {
         invalid
     }
 
-    /// Converts a change. Also returns its key and its location in the files.
+    /// Validates a change, and returns its key, its write request, and its location in the files for messages.
     fn request(&self, change: Change) -> Result<(Key, WriteRequest, String), Failure> {
         let location = format!("{}: {}", change.file, change.record);
         let key = check(self.table, &self.schema, &location, &change.record)?;

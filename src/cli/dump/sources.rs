@@ -23,7 +23,7 @@ pub(super) struct Files {
     code_page: Option<&'static Encoding>,
     /// The size of all files, if it is known.
     pub(super) size: Option<u64>,
-    /// How much of all files was read.
+    /// The bytes read so far, over all input files.
     pub(super) bytes: Arc<AtomicU64>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Opened {
     items: Option<u64>,
 }
 
-/// A change, and the file that has it.
+/// A put or a delete, with the name of the input file that it came from.
 pub(super) struct Change {
     pub(super) file: Arc<str>,
     pub(super) record: Record,
@@ -92,7 +92,7 @@ impl Files {
             let source = Source::open(from, self.code_page).map_err(|why| refused(&name, why))?;
             match source {
                 Some(source) => return Ok(Some(Opened { source, name, items })),
-                // Each partition of an exported table has a file, also if it has no items.
+                // Skip an empty file if the manifest expects no items: exports have a file even for an empty partition.
                 None if items == Some(0) => {}
                 None if items.is_some() || self.count == 1 => {
                     return Err(refused(&name, "the file is empty"));
@@ -103,7 +103,8 @@ impl Files {
         Ok(None)
     }
 
-    /// Reads all files on a thread of its own, from `first` on. The task ends with notes for the user, or the error of a file.
+    /// Reads `first` and the remaining files on a blocking thread. Returns a channel of their changes, and a task that
+    /// yields notes for the user or a read error.
     pub(super) fn read(
         mut self,
         first: Opened,
@@ -123,7 +124,7 @@ impl Files {
 }
 
 impl Opened {
-    /// An error of the file.
+    /// Creates a failure whose message starts with this file's name.
     pub(super) fn refused(&self, why: impl std::fmt::Display) -> Failure {
         refused(&self.name, why)
     }
@@ -163,7 +164,7 @@ fn size(files: &VecDeque<Waiting>) -> Option<u64> {
     files.iter().map(size).sum()
 }
 
-/// Counts what is read of a file.
+/// A reader that adds the number of bytes read to a shared counter, for the progress bar.
 struct CountingReader {
     from: Box<dyn Read + Send>,
     bytes: Arc<AtomicU64>,

@@ -21,13 +21,13 @@ pub(super) async fn table_for(
 ) -> Result<(TableDescription, bool), Failure> {
     let client = &connection.client;
     match client.describe_table().table_name(name).send().await {
-        // The items would be deleted with the table.
+        // Do not load into a table that is being deleted. Wait until it is deleted, then create a new one.
         Ok(found) if found.table.status == TableStatus::Deleting => {
             note(format_args!("waiting until the old table {name} is deleted"));
             wait_until_deleted(connection, name).await?;
         }
         Ok(found) => {
-            // Its indexes may differ.
+            // Compare only the primary keys: the existing table may have different indexes.
             let has_key = |schema: &KeySchema| {
                 schema.ordered_by(None) == found.table.key_schema.ordered_by(None)
             };
@@ -47,7 +47,8 @@ pub(super) async fn table_for(
             "there is no table {name}. To create it, give its primary key, as in --key artist:S,song:S"
         )));
     };
-    // Otherwise a table with a misspelt key would block the next attempt.
+    // Check `--key` against the first item before creating the table, or a table with a misspelt key would block the
+    // next attempt. A dump, which sets `partitions`, has its own key.
     if plan.partitions.is_none() {
         check(&schema)?;
     }
@@ -70,7 +71,7 @@ pub(super) async fn table_for(
     Ok((describe(connection, name).await?, true))
 }
 
-/// The table that the files need.
+/// The definition of the table to load into, from the dump's header or from `--key`.
 pub(super) struct Plan {
     /// The primary key and the local indexes, if they are known.
     schema: Option<KeySchema>,
@@ -127,8 +128,8 @@ pub(super) fn columns(
     })
 }
 
-/// Adds the indexes of the table that was dumped, one after the other. They come after the items, because an item may have a value that a
-/// write to an indexed table would be refused for.
+/// Creates the dump's global indexes, one at a time. Call this after loading: an existing index would reject items
+/// whose index keys are invalid.
 pub(super) async fn add_indexes(
     connection: &Connection,
     table: &str,

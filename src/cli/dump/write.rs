@@ -1,4 +1,4 @@
-//! `stator dump`: from a table to lines.
+//! `stator dump`: writes a table's items to a file or to standard output.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write};
@@ -61,14 +61,14 @@ pub(super) enum DumpFormat {
     Csv,
 }
 
-/// Writes the lines.
+/// The output of a dump, with the counts of bytes and items written so far.
 pub(super) struct Lines {
     pub(super) to: BufWriter<Box<dyn Write + Send>>,
     name: String,
     format: DumpFormat,
     bytes: u64,
     pub(super) items: u64,
-    /// Whether an item has a set or a binary.
+    /// Whether any dumped item has a set or a binary, whose type plain JSON loses.
     has_more_than_json: bool,
 }
 
@@ -118,7 +118,7 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the first line if it is missing, the items after `start_key`, and the last line.
+/// Writes the items after `start_key`. In the `stator` format, also writes the header (unless already written) and the footer.
 async fn write_table(
     connection: &Connection,
     dump: &Dump,
@@ -223,7 +223,7 @@ impl Lines {
     }
 }
 
-/// Opens the file of an earlier dump, and cuts off what was written after the last progress.
+/// Opens the file of an interrupted dump, and truncates it to `bytes`, its length at the last checkpoint.
 fn reopen(path: &Path, bytes: u64) -> io::Result<File> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     if file.metadata()?.len() < bytes {

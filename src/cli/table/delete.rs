@@ -38,11 +38,10 @@ impl Delete {
     }
 }
 
-/// Whether a table is being deleted.
+/// Whether a table is being deleted, or is already deleted.
 pub(super) async fn is_deleting(connection: &Connection, table: &str) -> Result<bool, Failure> {
     match connection.client.describe_table().table_name(table).send().await {
         Ok(found) => Ok(found.table.status == TableStatus::Deleting),
-        // It was deleted in the meantime.
         Err(error) if error.is_resource_not_found() => Ok(true),
         Err(error) => Err(connection.failure(error)),
     }
@@ -64,13 +63,13 @@ pub(crate) async fn wait_until_deleted(
         }
     };
     match deleted {
-        // Another client has created a new table with this name.
+        // The old table is deleted, and another client has already reused its name.
         Err(error) if error.is_resource_in_use() => Ok(()),
         deleted => deleted.map_err(|error| connection.failure(error)),
     }
 }
 
-/// Asks whether to delete a table.
+/// Builds the confirmation prompt for deleting a table.
 pub(super) fn question(table: &TableDescription) -> Question {
     let (name, items) = (&table.table_name, table.item_count);
     Question {

@@ -8,7 +8,7 @@ use stator_proto::v1::TableCopies;
 use crate::cli::copies;
 use crate::cli::output::{Failure, Format, Output, note, print, print_columns};
 
-/// The attributes in an index, in the notation of the command line.
+/// Formats an index projection as on the command line, such as `/KEYS_ONLY`.
 fn has(projection: &IndexProjection) -> String {
     match projection {
         IndexProjection::All => String::new(),
@@ -22,7 +22,7 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
     print_description(&to_json(table), output)
 }
 
-/// Prints a table's description with its copies, which may be unknown.
+/// Prints a table's description with its replica counts, if known, and advice about missing replicas.
 pub(super) fn show_with_copies(
     table: &TableDescription,
     counted: Option<&TableCopies>,
@@ -51,7 +51,7 @@ fn to_json(table: &TableDescription) -> Value {
         let sorts = described.index.sort_keys().map(|sort| format!(",{}", key(sort)));
         let status = match described.status {
             IndexStatus::Active => String::new(),
-            // The count shows the progress.
+            // Show the entry count as the progress of the backfill.
             IndexStatus::Creating => {
                 format!(" (CREATING, {} entries so far)", described.item_count)
             }

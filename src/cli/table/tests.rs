@@ -3,7 +3,7 @@ use stator_model::schema::{KeyAttribute, KeySchema, TableStatus};
 use super::delete::question;
 use super::*;
 
-/// Whether a table may be deleted, depending on the terminal and the answer, and the printed messages.
+/// Runs the prompt for deleting a table with `answer` as input. Returns the result and the printed text.
 fn confirm_with(is_terminal: bool, answer: &str) -> (Result<(), Failure>, String) {
     let partition = KeyAttribute { name: "artist".to_owned(), key_type: KeyType::S };
     let table = TableDescription {

@@ -54,7 +54,7 @@ impl Ttl {
             };
             let updated = update.send().await;
             now = current().await.map_err(failed)?;
-            // Another client may have made the same change in the meantime.
+            // Ignore a failed update if the setting has the requested value: another client may have made the same change.
             if !is_done(&now) {
                 updated.map_err(failed)?;
             }

@@ -12,7 +12,7 @@ pub(super) struct RangeRequest {
     /// The maximum number of keys. 0 means no limit.
     #[prost(int64, tag = "3")]
     pub(super) limit: i64,
-    /// Whether the member can answer from its own data.
+    /// Whether the etcd member may answer from local, possibly stale data.
     #[prost(bool, tag = "7")]
     pub(super) serializable: bool,
 }
@@ -59,7 +59,7 @@ pub(super) struct TxnRequest {
     pub(super) success: Vec<RequestOp>,
 }
 
-/// A oneof, of which the bench only uses puts.
+/// One operation of a transaction. etcd defines it as a protobuf `oneof`; the benchmark needs only the put variant.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RequestOp {
     #[prost(message, optional, tag = "2")]

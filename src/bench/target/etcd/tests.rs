@@ -3,7 +3,7 @@ use tonic::transport::Endpoint;
 use super::messages::KeyValue;
 use super::*;
 
-/// The encoded messages, as defined in etcd's `.proto` files.
+/// The expected bytes follow the field numbers in etcd's `.proto` files.
 #[test]
 fn messages_have_etcds_field_numbers() {
     let put = PutRequest { key: "k".into(), value: "v".into() };
@@ -18,7 +18,7 @@ fn messages_have_etcds_field_numbers() {
 
 #[test]
 fn unknown_fields_in_answers_are_ignored() {
-    // A header, a key and a value with revisions, and a count.
+    // This response includes fields that our messages omit: a header, revisions and a count.
     let bytes = b"\x0a\x02\x08\x07\x12\x0d\x0a\x01k\x10\x03\x18\x04\x20\x02\x2a\x02vw\x20\x01";
     let response = RangeResponse::decode(&bytes[..]).unwrap();
     assert_eq!(response.kvs, [KeyValue { key: "k".into(), value: "vw".into() }]);
