@@ -22,13 +22,13 @@ pub(crate) mod tests;
 /// The default timeout of a call, which includes all attempts.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// How long the transport may exceed the deadline to report the timeout itself, because its error says more.
+/// How long the client waits past the deadline, so that the transport can return its own, more detailed timeout error.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// The longest timeout. A longer one could overflow the clock.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Returns the time after this duration, which is limited to [`TIMEOUT_MAX`].
+/// Returns `now + time`, with `time` capped at [`TIMEOUT_MAX`].
 fn add_timeout(now: Instant, time: Duration) -> Instant {
     now + time.min(TIMEOUT_MAX)
 }
@@ -189,7 +189,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `DeadlineExceededException` if the wait takes longer.
+    /// `ResourceNotFoundException` if the table does not exist, `DeadlineExceededException` if it is not ready after a minute.
     pub async fn wait_until_active(&self, table_name: impl Into<String>) -> Result<()> {
         let table_name = table_name.into();
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -331,7 +331,7 @@ impl Client {
         let mut last_error: Option<stator_model::Error> = None;
         let mut attempt = 1;
         loop {
-            // A pause can take longer than planned. The error of the previous attempt says more than a timeout.
+            // If the retry pause ran past the deadline, return the previous attempt's error, which is more useful than a timeout.
             if now >= deadline
                 && let Some(error) = last_error
             {
@@ -354,7 +354,7 @@ impl Client {
             match policy.decide(&error, effect, attempt, remaining, jitter) {
                 Decision::Wait(pause) => sleep(pause).await,
                 Decision::Stop => {
-                    // The error of the previous attempt says more than a timeout before any node was reached.
+                    // If this attempt timed out before it reached a node, return the previous attempt's error, which is more useful.
                     let error = last_error.filter(|_| is_late(&error)).unwrap_or(error);
                     let error = final_error(error, uncertain_before);
                     return Err(Error::of_request(error, request_id));
@@ -386,8 +386,8 @@ async fn in_time<T>(
     }
 }
 
-/// The error to return after an earlier attempt whose outcome is unknown: that attempt may have caused this error, for example a failed
-/// condition.
+/// Returns `error`, made uncertain if an earlier attempt may have been applied. That attempt's write could be the cause
+/// of `error`, for example of a failed condition.
 fn final_error(
     error: stator_model::Error,
     uncertain_before: Option<stator_model::Error>,

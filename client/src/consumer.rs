@@ -54,7 +54,7 @@ use crate::error::Result;
 use crate::follow::Since;
 use crate::request::stream::ItemChange;
 
-/// How long a worker can be silent before other workers take over its shards.
+/// The default lease duration. If a worker does not renew its leases for this long, other workers take over its shards.
 const LEASE_DEFAULT: Duration = Duration::from_secs(10);
 
 /// A worker of a consumer. Each clone that is run is another worker, and the same [`Stopper`] stops them all.
@@ -106,7 +106,8 @@ impl Consumer {
         self
     }
 
-    /// Sets how long a worker can be silent before others take over its shards. The default is 10 s. A handler may take longer.
+    /// Sets how long a worker may fail to renew its leases before others take over its shards. The default is 10 s.
+    /// Leases are renewed while the handler runs, so it may take longer.
     pub fn lease(mut self, time: Duration) -> Self {
         self.lease = time;
         self

@@ -55,7 +55,7 @@ impl Client {
     }
 }
 
-/// Endpoints of nodes: a text, or several. A text is `http://HOST:PORT`, `HOST:PORT`, or a list of these with commas between them.
+/// Node endpoints, given as one string or several. Each string is `http://HOST:PORT`, `HOST:PORT`, or a comma-separated list of these.
 ///
 /// ```
 /// use stator_client::Client;
@@ -66,7 +66,7 @@ impl Client {
 /// # Ok::<(), stator_client::Error>(())
 /// ```
 pub trait IntoEndpoints {
-    /// Returns the texts.
+    /// Returns the endpoints as strings, without parsing them.
     fn into_endpoints(self) -> Vec<String>;
 }
 
@@ -118,7 +118,8 @@ impl<T: AsRef<str>> IntoEndpoints for &Vec<T> {
     }
 }
 
-/// Parses a list of endpoints. Their form is the same as in routes, so that a node has only one name.
+/// Splits a comma-separated list of endpoints, and normalizes each to `http://HOST:PORT`. Routes use this form, so a
+/// node has the same name in both places.
 pub(crate) fn parse_endpoints(endpoints: &str) -> impl Iterator<Item = String> {
     let is_given = |endpoint: &&str| !endpoint.trim().is_empty();
     endpoints.split(',').filter(is_given).map(with_scheme)
@@ -126,7 +127,7 @@ pub(crate) fn parse_endpoints(endpoints: &str) -> impl Iterator<Item = String> {
 
 fn with_scheme(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
-    // A host without a port is unchanged, and refused later. It would mean port 80, which nodes do not use.
+    // Add no scheme to a host without a port, so that validation refuses it. With `http://` it would mean port 80, which nodes do not use.
     let scheme = if endpoint.contains("://") || !endpoint.contains(':') { "" } else { "http://" };
     let rest = endpoint.strip_suffix('/').filter(|rest| !rest.ends_with('/'));
     format!("{scheme}{}", rest.unwrap_or(endpoint))

@@ -10,7 +10,7 @@ pub(crate) struct Entropy {
 }
 
 impl Entropy {
-    /// Seeds the generator from the machine.
+    /// Creates a generator with a random seed.
     pub(crate) fn new() -> Self {
         Self { state: AtomicU64::new(stator_machine::random()) }
     }
@@ -26,13 +26,13 @@ impl Entropy {
 
     /// Returns a random number from 0 to 1.
     pub(crate) fn fraction(&self) -> f64 {
-        // An `f64` has 53 significant bits.
+        // Keep the top 53 bits, which an `f64` can represent exactly.
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
 
     /// Generates a unique request id.
     pub(crate) fn request_id(&self) -> Arc<str> {
-        // `format!` would be slow enough to matter, because every request has an id.
+        // Write the hex digits by hand: this runs for every request, and `format!` is slower.
         let halves = [self.next(), self.next()];
         let digit =
             |at: usize| b"0123456789abcdef"[(halves[at / 16] >> (4 * (at % 16))) as usize & 15];

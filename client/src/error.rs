@@ -9,7 +9,7 @@ use stator_model::error::{Applied, ErrorKind};
 /// The prefix of the error message if no node was reached. Only the transport creates such errors, never a node.
 pub(crate) const UNREACHABLE_PREFIX: &str = "No node can be reached";
 
-/// Whether an attempt reached its deadline before it reached a node. It may not have tried all nodes.
+/// Whether the error means that the deadline passed before any node was reached. Some nodes may not have been tried.
 pub(crate) fn is_late(error: &stator_model::Error) -> bool {
     error.kind() == ErrorKind::DeadlineExceeded && error.message().starts_with(UNREACHABLE_PREFIX)
 }
@@ -40,7 +40,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// The error of the request with this id.
+    /// Attaches the id of the failed request to an error.
     pub(crate) fn of_request(error: stator_model::Error, request_id: Arc<str>) -> Self {
         Self { error, request_id: Some(request_id) }
     }

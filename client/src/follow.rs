@@ -16,21 +16,22 @@ use crate::Client;
 use crate::error::{Error, Result};
 use crate::request::stream::{ItemChange, Records};
 
-/// The pause after an empty read: the first one, and the longest.
+/// The initial pause after an empty read. It doubles with each further empty read.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest pause after an empty read.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long a stream may take to start in all partitions.
 const BEGIN_MAX: Duration = Duration::from_secs(60);
-/// How many consecutive failures of a node to read a shard are tolerated.
+/// Reading a shard is abandoned after this many internal server errors in a row.
 const FAILURES_MAX: u32 = 20;
 
 /// Where to start to follow the changes of a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Since {
-    /// At the oldest available change.
+    /// Start at the oldest available change.
     #[default]
     Oldest,
-    /// At the present: only later changes.
+    /// Skip existing changes, and return only new ones.
     Now,
 }
 
@@ -68,7 +69,7 @@ impl Client {
         let mut readers = Vec::new();
         for shard in self.shards(&stream_arn).await? {
             let mut reader = ShardReader::new(self, &stream_arn, &shard.shard_id);
-            // `Since` refers to the time of this call, not to that of the first read.
+            // Fix the start position here, so that `since` refers to the time of this call and not to the time of the first read.
             match since {
                 Since::Now => reader.begin_now().await?,
                 Since::Oldest => reader.begin_oldest().await?,
@@ -109,7 +110,7 @@ impl Client {
         }
     }
 
-    /// The table's latest stream.
+    /// Returns the ARN of the table's latest stream.
     pub(crate) async fn latest_stream(&self, table_name: &str) -> Result<String> {
         let answer = self.describe_table().table_name(table_name).send().await?;
         answer.table.latest_stream.map(|stream| stream.stream_arn).ok_or_else(|| {
@@ -222,7 +223,7 @@ pub(crate) struct ShardReader {
     client: Client,
     stream_arn: String,
     shard_id: String,
-    /// Where to start while there is no iterator.
+    /// The iterator type and sequence number with which to request an iterator if `iterator` is `None`.
     start: (ShardIteratorType, Option<String>),
     /// The iterator with which to continue.
     iterator: Option<String>,
@@ -261,7 +262,7 @@ impl ShardReader {
         Ok(())
     }
 
-    /// Starts at the change that is the oldest available one at this moment. If it is deleted before it is read, that is reported.
+    /// Fixes the start position at the oldest available change, so that reading fails if that change is deleted first.
     ///
     /// # Errors
     /// The errors of GetShardIterator and GetRecords.
@@ -333,7 +334,8 @@ impl ShardReader {
             Ok(Records { records, next_shard_iterator }) => {
                 self.is_over = next_shard_iterator.is_none();
                 if self.is_over {
-                    // This position is past every change, so it stays valid after the changes are deleted.
+                    // Store a position past every possible change, so that a resume token stays valid after the shard's
+                    // changes are deleted.
                     let end = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
                     self.start = (ShardIteratorType::AtSequenceNumber, Some(end.to_string()));
                 }
@@ -347,7 +349,7 @@ impl ShardReader {
         }
     }
 
-    /// All changes, as they arrive.
+    /// Converts the reader into a stream that polls the shard for changes until the shard ends.
     fn changes(self) -> impl Stream<Item = Result<Change>> + Send {
         let pages = stream::try_unfold((self, PAUSE_MIN), |(mut reader, mut pause)| async move {
             let mut failures = 0;
@@ -378,7 +380,8 @@ fn sequence_number_in(iterator: &str) -> Option<SequenceNumber> {
     iterator.parse::<ShardIterator>().ok().map(|iterator| iterator.next)
 }
 
-/// Whether to try a failed read of a shard again: the partition has no leader at the moment, or its node has failed only a few times.
+/// Whether to retry a failed read of a shard. Unavailable, throttled and uncertain reads are always retried. Internal
+/// errors are counted in `failures`, and retried until it reaches `FAILURES_MAX`.
 pub(crate) fn is_temporary(error: &Error, failures: &mut u32) -> bool {
     if error.kind() == ErrorKind::InternalServerError {
         *failures += 1;

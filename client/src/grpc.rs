@@ -163,7 +163,8 @@ impl Shared {
         let deadline = Instant::from_std(options.deadline);
         let mut reasons = Vec::new();
         let mut silent = None;
-        // If no other node is available, a silent node is called again over gRPC, which waits for its answer.
+        // Try each candidate in order. If none is reached, try the last node that did not answer on its lane once more
+        // over gRPC, which waits until the deadline.
         let candidates = self.nodes.candidates(preference.endpoints());
         let mut candidates = candidates.into_iter().map(|node| (node, true));
         while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
@@ -189,7 +190,7 @@ impl Shared {
         Err(no_node_reached(&reasons))
     }
 
-    /// Updates the routes from an answer or an error, and returns it.
+    /// Updates the node's health and the cached routes from a response, and returns the response's answer or error.
     fn received(
         self: &Arc<Self>,
         response: NodeResponse,
@@ -210,8 +211,8 @@ impl Shared {
                 if received.from_stator && received.error.applied() == Applied::No {
                     node.report_success();
                 } else {
-                    // The connection broke, a proxy sent the error, or the node lost track of a write. In the last
-                    // case, it may be unable to reach the other nodes, and could lose the next write as well.
+                    // Avoid this node for a while: the connection broke, a proxy sent the error, or the node reported
+                    // an uncertain write, which suggests that it cannot reach the other nodes.
                     node.report_failure();
                 }
                 if let Some(table_name) = preference.table_name() {
@@ -222,7 +223,7 @@ impl Shared {
         }
     }
 
-    /// Updates wrong routes from an error.
+    /// Corrects the cached routes if an error shows that the table does not exist or that the leader has changed.
     fn update_routes(
         self: &Arc<Self>,
         table_name: &str,
@@ -279,7 +280,7 @@ impl Shared {
         self.call_any_node(node_timeout, call).await
     }
 
-    /// Sends a request to one node after another until one answers. Each has `node_timeout` time.
+    /// Sends a request to one node after another until one answers. Waits up to `node_timeout` for each node.
     async fn call_any_node<T, F>(
         &self,
         node_timeout: Duration,
@@ -319,8 +320,8 @@ impl Shared {
     }
 }
 
-/// Marks that a table's routes are being requested. The mark is removed on drop, because the task may be dropped with its runtime, which the
-/// client can outlive.
+/// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the tokio runtime shut down
+/// while the routes were being loaded.
 struct RefreshGuard {
     shared: Arc<Shared>,
     table_name: String,

@@ -137,7 +137,7 @@ macro_rules! setters {
         }
     };
     (@capacity) => {
-        /// Sets whether the output contains the consumed capacity, in total or also for each index. The default is not.
+        /// Sets whether the output contains the consumed capacity, in total or also for each index. By default, it is omitted.
         pub fn return_consumed_capacity(
             mut self,
             level: stator_model::api::ReturnConsumedCapacity,
@@ -174,7 +174,7 @@ macro_rules! setters {
             self
         }
 
-        /// Sets what to return of the matching items.
+        /// Sets whether to return all attributes of the matching items, some attributes, or only the number of items.
         pub fn select(mut self, select: stator_model::api::Select) -> Self {
             self.request.select = Some(select);
             self

@@ -1,8 +1,8 @@
 //! When a failed request is sent again, and after which pause.
 //!
-//! Reads are retried, and writes that were certainly not applied. A write whose outcome is unknown is returned to the caller, because even a
-//! plain put is not idempotent: if A's put is repeated after B's put, it overwrites B's item. Callers who know that a repetition is harmless
-//! can allow it.
+//! The client retries reads, and writes that were certainly not applied. It retries a write with an unknown outcome
+//! only if the caller allows it, because even a plain put is not idempotent: a repeated put can overwrite another
+//! client's later write.
 //!
 //! Pauses grow exponentially and are random ("full jitter"), so that clients that failed together do not retry together. If a pause would
 //! exceed the deadline, the error is returned at once.
@@ -55,9 +55,9 @@ mod tests;
 pub struct RetryPolicy {
     /// The maximum number of attempts, including the first one.
     pub attempts_max: u32,
-    /// The maximum of the first pause. The maximum doubles with each further pause.
+    /// The upper bound of the random pause before the first retry. The bound doubles with each further retry.
     pub pause_base: Duration,
-    /// The maximum of every pause, unless the database asks for a longer one.
+    /// The longest pause between two attempts, unless the database asks for a longer one.
     pub pause_max: Duration,
     /// How long one attempt of a read may take before another node is tried. Attempts of writes have no such limit, because the outcome of
     /// an abandoned write is unknown.
@@ -78,7 +78,7 @@ impl Default for RetryPolicy {
     }
 }
 
-/// The decision after an error.
+/// Whether to retry a request after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// Send the request again after this pause.
@@ -94,22 +94,22 @@ impl RetryPolicy {
         Self { attempts_max: 1, ..Self::default() }
     }
 
-    /// The same policy with another maximum number of attempts.
+    /// Sets the maximum number of attempts, including the first one.
     #[must_use]
     pub fn with_attempts_max(mut self, attempts: u32) -> Self {
         self.attempts_max = attempts;
         self
     }
 
-    /// The same policy, which retries writes that may have been applied, or does not.
+    /// Sets whether to retry writes that may already have been applied.
     #[must_use]
     pub fn with_resend_uncertain_writes(mut self, resend: bool) -> Self {
         self.resend_uncertain_writes = resend;
         self
     }
 
-    /// Decides what to do after the failure of attempt number `attempt`, counted from 1, of a request with this
-    /// effect. `remaining` is the time until the deadline, and `jitter` a random number from 0 to 1.
+    /// Decides whether and when to retry a failed request. `attempt` counts from 1, `remaining` is the time until the
+    /// deadline, and `jitter` is a random number from 0 to 1.
     #[must_use]
     pub fn decide(
         &self,
@@ -128,7 +128,7 @@ impl RetryPolicy {
         // If the error asks for a pause, wait at least half of it.
         let with_jitter = |pause: Duration| pause / 2 + pause.mul_f64(jitter.clamp(0.0, 1.0));
         let pause = match error.retry() {
-            // Another node may succeed at once. After the second failure, pause first.
+            // Retry the first failure without a pause, because another node may succeed at once. Back off after later failures.
             Retry::Now | Retry::Elsewhere if attempt == 1 => Duration::ZERO,
             Retry::Now | Retry::Elsewhere => growing,
             Retry::After(pause) => with_jitter(pause).max(growing),
@@ -138,7 +138,7 @@ impl RetryPolicy {
         if pause < remaining { Decision::Wait(pause) } else { Decision::Stop }
     }
 
-    /// Whether an error without advice on retries justifies an attempt at another node.
+    /// Whether to retry although the error says `Retry::Never`: true if the outcome is uncertain or a read timed out.
     fn should_try_another_node(&self, error: &Error, reads: bool) -> bool {
         match error.kind() {
             ErrorKind::Uncertain => true,
@@ -147,7 +147,7 @@ impl RetryPolicy {
         }
     }
 
-    /// The maximum of the pause after this attempt.
+    /// Returns the upper bound of the random pause after failed attempt number `attempt`.
     fn backoff(&self, attempt: u32) -> Duration {
         let doublings = attempt.saturating_sub(1).min(20);
         self.pause_base.saturating_mul(1 << doublings).min(self.pause_max)

@@ -17,7 +17,7 @@
 //! To omit a `None` instead of writing `NULL`, mark the field with `#[serde(skip_serializing_if = "Option::is_none")]`. A missing attribute
 //! and `NULL` both read as `None`. A set reads as any sequence, and a list as any set type.
 //!
-//! Lists and maps can be nested as deeply as in the database, in both directions.
+//! Serializing and deserializing both enforce the database's limit on the nesting depth of lists and maps.
 
 mod de;
 mod path_error;
@@ -37,11 +37,11 @@ use crate::error::{Error, Result};
 
 /// The newtype name that makes this crate's serializer write a sequence as a string set.
 const STRING_SET: &str = "$stator::StringSet";
-/// The same for a number set.
+/// The newtype name that makes this crate's serializer write a sequence as a number set.
 const NUMBER_SET: &str = "$stator::NumberSet";
-/// The same for a binary set.
+/// The newtype name that makes this crate's serializer write a sequence as a binary set.
 const BINARY_SET: &str = "$stator::BinarySet";
-/// The same for a string that contains a number.
+/// The newtype name that makes this crate's serializer write a string as a number (`N`).
 const NUMBER: &str = "$stator::Number";
 
 /// Converts a value, such as a struct or a map, into an item.
@@ -68,7 +68,7 @@ const NUMBER: &str = "$stator::Number";
 /// # Errors
 /// `ValidationException` if the value is not a map or struct, or contains something that no attribute can hold.
 pub fn to_item<T: Serialize + ?Sized>(value: &T) -> Result<Item> {
-    // An item is one level above its attributes.
+    // The item's own map does not count as nesting. Start at `TOP_LEVEL - 1`, so that its attributes are at `TOP_LEVEL`.
     match value.serialize(ser::ValueSerializer::at(TOP_LEVEL - 1))? {
         AttributeValue::M(item) => Ok(item),
         other => Err(invalid(format!(

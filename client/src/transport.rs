@@ -46,7 +46,7 @@ pub struct CallOptions {
 /// # }
 /// ```
 pub trait Transport: Send + Sync + 'static {
-    /// Sends one request and waits for its answer until the deadline. The answer belongs to the request's operation.
+    /// Sends one request and waits for its answer until the deadline. The `Answer` variant must match the `Request` variant.
     fn call<'a>(
         &'a self,
         request: &'a Request,
@@ -55,7 +55,8 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Sends one request like [`call`](Transport::call), and also returns the capacity that it consumed, by table.
     ///
-    /// The default implementation returns no capacity. A transport that wraps another one should call the same method there.
+    /// The default implementation returns no capacity. A transport that wraps another one should forward this method to
+    /// the inner transport.
     fn call_with_capacity<'a>(
         &'a self,
         request: &'a Request,

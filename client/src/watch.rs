@@ -12,8 +12,9 @@ use crate::error::Result;
 use crate::follow::is_temporary;
 use crate::request::{all_decoded, stream::ItemChange};
 
-/// The pause after an empty read: the first one, and the longest.
+/// The initial pause after an empty read. It doubles with each further empty read.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The longest pause after an empty read.
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
 impl Client {
@@ -51,8 +52,8 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// Changes that are made while the items are read arrive after the items, which may already contain them. Apply each change as the
-    /// item's new state.
+    /// A write during the initial read of the items can appear twice: in the item, and later as a change. So apply each
+    /// change by replacing the whole item.
     pub fn watch(&self, table_name: impl Into<String>, from: WatchFrom) -> Watching {
         let request = Watch { table_name: table_name.into(), from, place: None };
         let has_all_items = from != WatchFrom::Items;
@@ -72,27 +73,27 @@ impl Client {
 pub struct Watching {
     client: Client,
     request: Watch,
-    /// Whether `has_all_items` was reported.
+    /// Whether the caller already knows that all existing items have been returned.
     has_all_items: bool,
     is_over: bool,
     pause: Duration,
     failures: u32,
 }
 
-/// The next part of a watched table.
+/// One batch of items and changes, returned by `Watching::next`.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Watched {
-    /// Existing items.
+    /// Items from the initial read of the table.
     pub items: Vec<Item>,
-    /// Changes. Those of one item are in order.
+    /// Changes from the table's stream. The changes of each item are in order.
     pub changes: Vec<ItemChange>,
     /// Whether all items that existed at the start have been returned.
     pub has_all_items: bool,
 }
 
 impl Watching {
-    /// Continues at a [`Watching::place`], also in another process.
+    /// Resumes watching at a position from [`Watching::place`], which may come from another process.
     #[must_use]
     pub fn from_place(mut self, place: impl Into<String>) -> Self {
         self.request.place = Some(place.into());

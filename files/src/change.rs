@@ -21,7 +21,7 @@ pub enum Change {
     Delete(Item),
 }
 
-/// Converts the objects of a file.
+/// Converts the JSON objects of a file to puts and deletes.
 pub(crate) struct Converter<'a> {
     /// The table's primary key.
     keys: &'a [KeyAttribute],
@@ -74,7 +74,8 @@ impl<'a> Converter<'a> {
         self.item(object).map(Change::Put)
     }
 
-    /// Converts an item. It is DynamoDB JSON if all of its attributes have a type.
+    /// Converts an object to an item. It is read as DynamoDB JSON if every value has a type tag, as in `{"S": "a"}`,
+    /// and otherwise as plain JSON.
     fn item(&mut self, item: Object) -> Result<Item, String> {
         let plain = item.iter().find(|(_, value)| type_of(value).is_none());
         if let Some((plain, _)) = plain {
@@ -89,8 +90,9 @@ impl<'a> Converter<'a> {
         item.map_err(|error| error.message().to_owned())
     }
 
-    /// Refuses an item whose key looks typed, such as `{"S": "x"}`, although the attribute `plain` is a plain value. A key
-    /// can't be a map, so the file mixes two notations. Other attributes may be such maps: for them, adds a note.
+    /// Checks a plain JSON item for values that look like DynamoDB JSON, such as `{"S": "x"}`. Such a value is an error
+    /// in a key, which cannot be a map, and causes a warning elsewhere. `plain` names an untyped attribute for the
+    /// message.
     fn check_types(&mut self, item: &Object, plain: &str) -> Result<(), String> {
         for (name, value) in item {
             let Some(kind) = type_of(value) else { continue };
@@ -110,10 +112,10 @@ impl<'a> Converter<'a> {
     }
 }
 
-/// Takes the item or key out of an object that contains it as the member `name`. The object may have no other members
-/// than `others`.
+/// Removes and returns the object under `name` from a wrapper such as `{"Item": {...}}`. Returns `None` if `object` has
+/// members besides `name` and `others`.
 fn member(object: &mut Object, name: &str, others: &[&str]) -> Option<Object> {
-    // `{"Item": {"S": "a"}}` is an item whose key attribute is named `Item`.
+    // Do not unwrap `{"Item": {"S": "a"}}`: it is an item whose key attribute is named `Item`.
     let is_key = |value: &Value| {
         type_of(value)
             .is_some_and(|kind| ["S", "N", "B"].contains(&kind) && value[kind].is_string())

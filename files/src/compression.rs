@@ -11,13 +11,13 @@ pub(crate) type Bytes = Box<dyn Read + Send>;
 
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
-/// Bytes 2 to 4 of a skippable frame. Some programs write one at the start of the file.
+/// The last three bytes of the magic number of a skippable zstd frame. Some programs start a file with such a frame.
 const ZSTD_SKIPPED: &[u8] = b"\x2a\x4d\x18";
 
 /// Unpacks a file.
 ///
 /// # Errors
-/// The errors of the file.
+/// The file cannot be read.
 pub(crate) fn unpack(mut from: Bytes) -> io::Result<Bytes> {
     let mut start = Vec::new();
     from.by_ref().take(4).read_to_end(&mut start)?;
@@ -35,7 +35,7 @@ pub(crate) fn unpack(mut from: Bytes) -> io::Result<Bytes> {
     })
 }
 
-/// Adds to errors that the compressed data is damaged.
+/// Wraps a decompressor, and rewrites its errors to say that the compressed data is damaged or truncated.
 struct Unpacked<R>(R);
 
 impl<R: Read> Read for Unpacked<R> {

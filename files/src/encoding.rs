@@ -41,7 +41,7 @@ pub(crate) struct Utf8 {
     /// Bytes that are not decoded yet.
     input: Vec<u8>,
     is_end: bool,
-    /// Text that is not read yet, from `at` on.
+    /// Decoded text. The caller has not yet read the part from offset `at` on.
     output: Vec<u8>,
     at: usize,
     /// The line number at the end of the decoded text.
@@ -52,7 +52,7 @@ impl Utf8 {
     /// Detects the encoding. `code_page` applies to text that is not Unicode.
     ///
     /// # Errors
-    /// The errors of the file, or that its encoding is not supported.
+    /// The file cannot be read, is in UTF-32, or has a known binary format such as ZIP.
     pub(crate) fn new(mut from: Bytes, code_page: Option<&'static Encoding>) -> io::Result<Self> {
         let mut start = Vec::new();
         from.by_ref().take(16).read_to_end(&mut start)?;
@@ -67,7 +67,7 @@ impl Utf8 {
             let encoding = match start[..] {
                 [1..=0x7f, 0, ..] => UTF_16LE,
                 [0, 1..=0x7f, ..] => UTF_16BE,
-                // ISO-2022-JP text looks like ASCII, so such a code page applies from the start.
+                // Apply a code page such as ISO-2022-JP from the start: it uses only ASCII bytes, so it cannot be detected later.
                 _ => code_page.filter(|page| !page.is_ascii_compatible()).unwrap_or(UTF_8),
             };
             (encoding, 0)
@@ -87,7 +87,7 @@ impl Utf8 {
         })
     }
 
-    /// Adds a chunk to the input.
+    /// Reads up to `CHUNK` more bytes from the file into `input`, and returns their number.
     fn fill(&mut self) -> io::Result<usize> {
         let length = self.input.len();
         self.input.resize(length + CHUNK, 0);
@@ -96,11 +96,11 @@ impl Utf8 {
         count
     }
 
-    /// Selects the code page if the first character beyond ASCII is not UTF-8.
+    /// Switches the decoder to the user's code page if the first non-ASCII character is not valid UTF-8.
     fn select(&mut self) -> io::Result<()> {
         let Some(page) = self.code_page.filter(|_| self.is_ascii) else { return Ok(()) };
         let Some(at) = self.input.iter().position(|byte| !byte.is_ascii()) else { return Ok(()) };
-        // No character is longer than four bytes.
+        // Read on until the first non-ASCII character is complete. In UTF-8, it has at most four bytes.
         while self.input.len() < at + 4 && self.fill()? > 0 {}
         self.is_ascii = false;
         if self.input[at..].utf8_chunks().next().is_some_and(|chunk| chunk.valid().is_empty()) {

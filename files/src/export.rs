@@ -1,6 +1,6 @@
 //! Finds the data files of a DynamoDB export to S3. The export is a folder with a manifest that lists them.
 //!
-//! The data files are in the folder `data` next to the manifest. Incremental exports have it next to the manifest's folder.
+//! The data files are in `data/`, relative to the manifest, or in `../data/` for an incremental export.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -11,8 +11,9 @@ use serde::Deserialize;
 const MANIFEST: &str = "manifest-files.json";
 /// The maximum depth of the manifest below the given folder. It is usually in `PREFIX/AWSDynamoDB/ID`.
 const DEPTH_MAX: usize = 4;
-/// The maximum length of a line in the manifest, and the maximum number of files to search for the manifest.
+/// The maximum length of a line in the manifest.
 const LINE_BYTES_MAX: u64 = 64 << 10;
+/// The maximum number of directory entries to visit in the search for the manifest.
 const ENTRIES_MAX: usize = 100_000;
 
 /// A file with items of an export.

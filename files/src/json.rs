@@ -14,27 +14,27 @@ use crate::text::{Allowance, Text};
 /// An object that is an item or a change.
 pub(crate) type Object = Map<String, Value>;
 
-/// Where the objects are in a value.
+/// Describes where in a JSON value the items or changes are.
 pub(crate) enum Layout {
-    /// The value itself is an object to pass on.
+    /// The value itself is an item or a change.
     Object,
-    /// The objects are in the elements of an array.
+    /// The value is an array whose elements have the given layout.
     List(&'static Layout),
-    /// The objects are in members of an object: those for which the function returns a layout.
+    /// The value is an object. The function returns the layout of each member by name, or `None` to skip the member.
     Members(fn(&str) -> Option<&'static Layout>),
-    /// The value contains no objects, but the reader reports whether it is null.
+    /// The value is a marker, such as `LastEvaluatedKey`. `read` only reports whether it is present and not null.
     Mark,
 }
 
-/// Receives an object, with the name of the innermost member around it.
+/// A callback for each item or change. It also receives the name of the enclosing JSON member, such as the table name in a batch.
 pub(crate) type Each<'a> = &'a mut dyn FnMut(&str, Object) -> Result<(), String>;
 
-/// Why a text cannot be read.
+/// Why a JSON file cannot be read.
 #[derive(Debug)]
 pub(crate) enum Fault {
-    /// It ends in the middle of a value.
+    /// The file ends in the middle of a value.
     CutShort(String),
-    /// Another error.
+    /// Any other error, with its message.
     Other(String),
 }
 
@@ -49,7 +49,8 @@ impl From<Fault> for String {
     }
 }
 
-/// Reads all values of a text, and passes the objects in them to `each`. Returns whether the last value has a [`Layout::Mark`] that is not null.
+/// Reads a sequence of JSON values, and passes each item or change in them to `each`. Returns whether the last value
+/// has a non-null marker ([`Layout::Mark`]), such as `LastEvaluatedKey`.
 pub(crate) fn read(text: Text, layout: &'static Layout, each: Each<'_>) -> Result<bool, Fault> {
     let allowance = Allowance::of(&text);
     let mut state = State { allowance, each, member: String::new(), is_marked: false, error: None };
@@ -58,7 +59,7 @@ pub(crate) fn read(text: Text, layout: &'static Layout, each: Each<'_>) -> Resul
         match json.end() {
             Ok(()) => return Ok(state.is_marked),
             Err(error) if error.is_io() => return Err(Fault::Other(error.to_string())),
-            // There is another value.
+            // `end` failed because more text follows. Parse it as the next value.
             Err(_) => {}
         }
         state.is_marked = false;
@@ -74,7 +75,8 @@ pub(crate) fn read(text: Text, layout: &'static Layout, each: Each<'_>) -> Resul
     }
 }
 
-/// Adds advice to an error of the parser, which does not name the word that it found.
+/// Formats a JSON syntax error. For an unexpected word, adds a hint about common ones such as `NaN`, because the parser
+/// does not quote the word.
 fn invalid(why: &str) -> String {
     let is_word = why.starts_with("expected value") || why.starts_with("expected ident");
     let advice = if is_word { ". JSON has no NaN, Infinity, None or True" } else { "" };
@@ -86,7 +88,7 @@ struct State<'a> {
     each: Each<'a>,
     member: String,
     is_marked: bool,
-    /// The error of `each`. `serde_json` would change its text.
+    /// The error that `each` returned. It is stored here because passing it through `serde_json` would change its text.
     error: Option<String>,
 }
 

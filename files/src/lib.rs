@@ -41,17 +41,17 @@ pub use self::kinds::{dump, table};
 use self::sample::Sample;
 use self::text::Text;
 
-/// A file whose kind is known.
+/// An open input file whose format has been detected.
 pub struct Source {
     kind: &'static Kind,
     sample: Sample,
     text: Text,
 }
 
-/// A change in a file.
+/// A put or delete, with its position in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The change.
+    /// The put or delete to apply to the table.
     pub change: Change,
     /// The number of the change in the file, counted from 1.
     pub number: u64,
@@ -84,7 +84,7 @@ impl Source {
     /// Recognizes a file. Returns `None` if it is empty. `code_page` applies to text that is not Unicode.
     ///
     /// # Errors
-    /// The errors of the file. If the format is not supported, the error says what to do.
+    /// The file cannot be read or decoded, or its format is not supported.
     pub fn open(
         from: impl Read + Send + 'static,
         code_page: Option<&'static Encoding>,
@@ -113,7 +113,8 @@ impl Source {
         is_dump.then(|| dump::Header::parse(&self.sample.text)).transpose()
     }
 
-    /// Returns the first change if it is in the sample, so that the caller can check it before the rest is read.
+    /// Parses the first change from the buffered start of the file, so that the caller can check it before loading.
+    /// Returns `None` if the buffer holds no complete change.
     ///
     /// # Errors
     /// The errors of [`Source::read`].
@@ -142,7 +143,7 @@ impl Source {
     /// misread.
     ///
     /// # Errors
-    /// The errors of the file, or the error of `each`.
+    /// The file cannot be read, its content is invalid, or `each` returns an error.
     pub fn read(
         self,
         columns: &Columns,
@@ -152,7 +153,7 @@ impl Source {
     }
 }
 
-/// Stands for the text after a sample, and records whether a reader needs it.
+/// A reader that is placed after the sample. It fails every read and sets its flag, to show that the parser ran past the sample.
 struct Cut(Arc<AtomicBool>);
 
 impl Read for Cut {

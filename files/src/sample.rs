@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 
-/// The maximum size of a sample. JSON is recognized by its first object, which is larger only if it contains many items.
+/// The maximum size of a sample. Format detection reads the first JSON object, which is normally smaller unless it wraps many items.
 const BYTES_MAX: usize = 1 << 20;
-/// The number of bytes to read to find the header and separator of a table.
+/// The number of bytes to read to find the header and separator of a CSV file.
 const TABLE_BYTES: usize = 64 << 10;
 
-/// The start of a text.
+/// The start of a file's text, which is buffered to detect the file's format.
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
     /// The sample, up to its last complete character.
@@ -20,7 +20,7 @@ pub(crate) struct Sample {
     pub(crate) members: Vec<(String, u8)>,
     /// Whether the sample contains the complete first JSON object.
     pub(crate) has_object: bool,
-    /// Whether the text is known to end here.
+    /// Whether the sample is known to contain the whole file.
     pub(crate) is_whole: bool,
 }
 
@@ -66,20 +66,21 @@ impl Sample {
         self.members.iter().any(|(member, first)| member == name && *first == start)
     }
 
-    /// Whether the first object has members, and only these.
+    /// Whether the first JSON object has at least one member, and all its member names are in `names`.
     pub(crate) fn has_only(&self, names: &[&str]) -> bool {
         !self.members.is_empty() && self.members.iter().all(|(name, _)| names.contains(&&**name))
     }
 }
 
-/// Finds the members of the object at the start of a text, and whether the object is complete. JSON parsers do not accept incomplete text.
+/// Returns the members of the JSON object at the start of `text`, and whether the object is complete. Scans by hand,
+/// because a JSON parser would refuse truncated text.
 fn members(text: &str) -> (Vec<(String, u8)>, bool) {
     let mut members = Vec::new();
     if !text.starts_with('{') {
         return (members, false);
     }
     let (mut depth, mut quote, mut is_escaped) = (0_usize, None, false);
-    // The last string, and after a colon the name of the value that follows.
+    // `string` is the last top-level string. A colon moves it to `name`, where it stays until the member's value starts.
     let (mut string, mut name) = (None, None);
     for (at, byte) in text.bytes().enumerate() {
         if let Some(start) = quote {

@@ -136,7 +136,7 @@ fn exports_and_batches_delete() {
     ] {
         assert_eq!(read(record.to_string()), Ok(expected.clone()), "{record}");
     }
-    // Attributes can have these names, too.
+    // Items with attributes named `Item` or `Keys` must not be mistaken for wrappers.
     for item in [json!({"Item": {"S": "a"}}), json!({"Keys": {"S": "a"}, "Item": {"M": {}}})] {
         let expected = vec![Change::Put(item_from_dynamodb_json(&item).unwrap())];
         assert_eq!(read(item.to_string()), Ok(expected), "{item}");
@@ -156,7 +156,7 @@ fn each_encoding_and_compression_has_the_same_items() {
     let zstd = |bytes: &[u8]| compress_to_vec(bytes, CompressionLevel::Fastest);
     for (name, text) in as_json(&songs()) {
         let (start, end) = text.as_bytes().split_at(text.len() / 2);
-        // A skippable frame, and two others.
+        // A zstd file with a skippable frame, followed by two frames that each hold half of the text.
         let frames = [b"\x50\x2a\x4d\x18\x03\0\0\0abc".to_vec(), zstd(start), zstd(end)].concat();
         for bytes in [
             format!("\u{feff}{text}").into_bytes(),
@@ -191,7 +191,7 @@ fn a_code_page_leaves_utf_8_as_it_is() {
     let read_page = |bytes: &[u8], chunk| {
         read_as(Slow(Cursor::new(bytes.to_vec()), chunk), &columns(&[]), page)
     };
-    // Two reads can split a character.
+    // Vary the read size and the position of `é`, so that the character is sometimes split between two reads.
     for (chunk, starts) in [(1, 0..3), (7, 0..9), (1 << 20, 16_360..16_390)] {
         for start in starts {
             let text = format!("artist,year,title\na,1,{}é\nb,2,€", "x".repeat(start));
@@ -347,7 +347,7 @@ fn errors_name_the_line_of_a_row() {
     for line_end in ["\n", "\r\n", "\r"] {
         let why = refusal(text.replace('\n', line_end));
         assert!(why.starts_with("line 9: year is \"x\""), "{line_end:?}: {why}");
-        // More than the parser reads at once.
+        // The line number must also be right in a file that is larger than the parser's buffer.
         let many = text.replace("\n\n\nb", &format!("{}\n\n\nb", "\na,2,".repeat(9_000)));
         let why = refusal(many.replace('\n', line_end));
         assert!(why.starts_with("line 9009: year is \"x\""), "{line_end:?}: {why}");
@@ -372,7 +372,7 @@ fn mixed_typed_and_plain_attributes_are_reported() {
         let why = refusal(text);
         assert!(why.contains(part), "{text}: {why}");
     }
-    // A map can look like a type.
+    // In a plain item, a non-key value such as `{"S": "x"}` is read as a map, with one warning per file.
     let song = json!({"artist": "a", "year": 1, "title": {"S": "x"}});
     let expected = Change::Put(item_from_plain_json(&song).unwrap());
     let text = format!("{song}\n{song}");
@@ -490,7 +490,7 @@ fn any_value() -> impl Strategy<Value = AttributeValue> {
     })
 }
 
-/// Items with a key.
+/// Generates items with the key attributes `artist` and `year`, and other attributes whose names could confuse format detection.
 fn any_items() -> impl Strategy<Value = Vec<Item>> {
     let names = prop_oneof!["[a-c]", "Item", "Items", "Keys", "S", "M", "stator_dump"];
     let item = (btree_map(names, any_value(), 0..4), "[a-z]{1,3}", any::<i32>());

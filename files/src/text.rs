@@ -1,4 +1,4 @@
-//! The decoded text of a file, with a limit for each item.
+//! The decoded text of a file, with a limit on the bytes that a parser may read for one item.
 
 use std::io::{self, BufReader, Chain, Cursor, Read};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) type Text = BufReader<Chain<Cursor<Vec<u8>>, Bounded>>;
 /// Opens a file: unpacks and decodes it, and takes a sample.
 ///
 /// # Errors
-/// The errors of the file, or that it is not text.
+/// The file cannot be read or decompressed, or is not valid text.
 pub(crate) fn open(
     from: Bytes,
     code_page: Option<&'static Encoding>,
@@ -30,19 +30,19 @@ pub(crate) fn open(
     Ok((sample, text))
 }
 
-/// The text that starts with this sample.
+/// Returns a reader of the sample's bytes followed by `rest`.
 pub(crate) fn continued(sample: &Sample, rest: Bytes) -> Text {
     let left = Arc::new(RECORD_BYTES_MAX.into());
     BufReader::new(Cursor::new(sample.bytes()).chain(Bounded { from: rest, left }))
 }
 
-/// Refuses to read more than the limit between two calls of [`Allowance::renew`].
+/// A reader that fails if more than `RECORD_BYTES_MAX` bytes are read between two calls of [`Allowance::renew`].
 pub(crate) struct Bounded {
     from: Bytes,
     left: Arc<AtomicU64>,
 }
 
-/// A handle to the limit of a text, for the parser that owns the text.
+/// A handle that resets the per-item byte limit of a `Text` after a parser has taken ownership of the `Text`.
 pub(crate) struct Allowance(Arc<AtomicU64>);
 
 impl Allowance {
@@ -50,7 +50,7 @@ impl Allowance {
         Self(Arc::clone(&text.get_ref().get_ref().1.left))
     }
 
-    /// Restores the limit after a complete item.
+    /// Resets the remaining bytes to `RECORD_BYTES_MAX`. Call it after each complete item.
     pub(crate) fn renew(&self) {
         self.0.store(RECORD_BYTES_MAX, Relaxed);
     }

@@ -1,6 +1,7 @@
 //! The consumed capacity in the messages of `stator.v1`.
 //!
-//! The typed requests and answers do not contain it. So code that sends or receives messages reads and sets it here, separately from the conversion.
+//! The typed requests and answers have no capacity fields, so the conversions skip them. The traits here read and set
+//! these fields directly on the protobuf messages.
 
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::error::Result;
@@ -10,7 +11,7 @@ use crate::v1;
 
 /// A request message. Requests that read or write items can ask for the consumed capacity.
 pub trait CapacityRequest {
-    /// Whether the answer is to report the consumed capacity.
+    /// Returns how much detail about the consumed capacity the request asks for.
     ///
     /// # Errors
     /// `ValidationException` if the value is unknown.
@@ -18,18 +19,18 @@ pub trait CapacityRequest {
         Ok(ReturnConsumedCapacity::None)
     }
 
-    /// Sets whether the answer is to report the consumed capacity. Other messages ignore it.
+    /// Sets how much detail about the consumed capacity to ask for. Does nothing if the message has no such field.
     fn set_capacity_level(&mut self, _level: ReturnConsumedCapacity) {}
 }
 
-/// An answer message. Answers with items can report the consumed capacity.
+/// An answer message. Answers to reads and writes of items can report the consumed capacity.
 pub trait CapacityResponse {
-    /// Removes the consumed capacity, by table. Empty if it was not requested.
+    /// Takes the consumed capacity out of the message, one entry per table. Empty if it was not requested.
     fn take_consumed_capacity(&mut self) -> Vec<ConsumedCapacity> {
         Vec::new()
     }
 
-    /// Sets the consumed capacity. Other messages ignore it.
+    /// Sets the consumed capacity. Does nothing if the message has no such field.
     fn set_consumed_capacity(&mut self, _consumed: Vec<ConsumedCapacity>) {}
 }
 
@@ -47,7 +48,7 @@ macro_rules! requests {
     )* };
 }
 
-/// Answers for one table, and answers for several.
+/// Implements `CapacityResponse` for answers that report the capacity of `one` table or of `several`.
 macro_rules! responses {
     (one: $($one:ident)*; several: $($several:ident)*;) => {
         $(impl CapacityResponse for v1::$one {
@@ -105,7 +106,7 @@ without_capacity! {
 
 const fn level_to_wire(level: ReturnConsumedCapacity) -> v1::ReturnConsumedCapacity {
     match level {
-        // Protobuf omits the default value, which keeps these requests small.
+        // Send `None` as `Unspecified`, the default value, which protobuf does not encode.
         ReturnConsumedCapacity::None => v1::ReturnConsumedCapacity::Unspecified,
         ReturnConsumedCapacity::Total => v1::ReturnConsumedCapacity::Total,
         ReturnConsumedCapacity::Indexes => v1::ReturnConsumedCapacity::Indexes,

@@ -1,8 +1,8 @@
 //! The connections of gRPC clients.
 //!
-//! Many callers share a connection, so callers that cancel their requests must not close it for the others. `h2` closes a connection after
-//! a few thousand small frames that nobody reads. On a node, these are requests that were cancelled while the node was paused. On a client,
-//! they are answers that came too late, over the whole life of the connection. So a [`Channel`] reconnects before there are that many.
+//! Each cancelled request can leave an unread frame on the node or on the client. After a few thousand such frames,
+//! `h2` closes the connection, which fails all other requests on it. So a [`Channel`] switches to a new connection
+//! before that happens.
 
 use std::io;
 use std::pin::Pin;
@@ -19,16 +19,16 @@ use tonic::codegen::http::{Request, Response, Uri};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint, Error};
 
-/// How many requests can be cancelled on one connection. A small frame counts up to 256 bytes for `h2`. It allows half of the connection's
-/// window: 1 MiB on a node, 2.5 MiB on a client.
+/// The number of cancelled requests after which a connection is replaced. `h2` charges up to 256 bytes for each unread
+/// small frame, and closes the connection when the total exceeds half of the flow-control window.
 const CANCELLED_MAX: usize = 2000;
 
-/// A connection for the generated clients. It reconnects when it breaks, and after [many](self) requests were cancelled. Requests that wait
-/// for an answer then still receive it. Clones share the connection.
+/// A connection for the generated gRPC clients, shared by its clones. It reconnects when it breaks, and after [many
+/// cancelled requests](self). In the second case, pending requests finish on the old connection.
 #[derive(Debug)]
 pub struct Channel {
     latest: Arc<Latest>,
-    /// The connection for the next request. Only clones that send requests have one, so old connections can close.
+    /// The connection for the next request. It is `None` until first use, so that an unused clone does not keep a replaced connection open.
     connection: Option<Connection>,
 }
 
@@ -59,7 +59,7 @@ impl Channel {
         Ok(Self::new(endpoint, channel))
     }
 
-    /// Connects to an endpoint with the first request.
+    /// Creates a channel that connects when the first request is sent.
     #[must_use]
     pub fn connect_lazy(endpoint: Endpoint) -> Self {
         let endpoint = with_limits(endpoint);
@@ -84,11 +84,12 @@ impl Clone for Channel {
 }
 
 fn with_limits(endpoint: Endpoint) -> Endpoint {
-    // Late answers are also counted as errors of the node, 1024 of which close the connection by default.
+    // Disable the limit on stream errors: h2 counts late answers to cancelled requests as errors, and by default closes
+    // the connection after 1024.
     let endpoint = endpoint.http2_max_local_error_reset_streams(None);
     match stator_machine::simulated() {
         None => endpoint,
-        // By default, h2 remembers for a second which requests were cancelled. It uses the real clock, which a simulation must avoid.
+        // In a simulation, stop h2 from remembering cancelled streams. It expires them by the real clock, which is not deterministic.
         Some(_) => endpoint.http2_max_concurrent_reset_streams(0),
     }
 }
@@ -168,7 +169,7 @@ impl Future for PendingResponse {
     type Output = Result<Response<Body>, Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // A timeout returns early here, so the request counts as cancelled.
+        // On a timeout or another error, `?` returns with `cancelled` still set, so `drop` counts the request as cancelled.
         let response = ready!(Pin::new(&mut self.response).poll(cx))?;
         self.cancelled = None;
         Poll::Ready(Ok(response))

@@ -1,5 +1,4 @@
-//! Converts between [`Error`] and [`ErrorDetail`], the message that contains everything about an error that a program
-//! can use.
+//! Converts between [`Error`] and its protobuf form, [`ErrorDetail`].
 //!
 //! Nodes send this message to each other. Clients receive it inside a gRPC status, see [`crate::status`].
 

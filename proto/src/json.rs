@@ -7,9 +7,8 @@
 //!
 //! Numbers keep all 38 digits in both directions, because `serde_json` stores them as text (`arbitrary_precision`).
 //!
-//! Parsing refuses the same items as the item codec, with the same texts. The exception are attribute names in plain
-//! JSON, which the validation of the request checks. The recursion depth is limited by [`deeper`] when parsing, and
-//! by the depth of the value when converting to JSON.
+//! Parsing refuses the same items as the item codec, with the same error messages, and [`deeper`] limits the nesting
+//! depth. Attribute names in plain JSON are checked later, when the request is validated.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +68,7 @@ pub fn value_to_dynamodb_json(value: &AttributeValue) -> Value {
     to_json(&Typed(value))
 }
 
-/// Only fails for maps whose keys are not strings.
+/// Serializes a value to JSON. This cannot fail for items, because all their map keys are strings.
 fn to_json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }

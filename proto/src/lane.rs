@@ -31,9 +31,9 @@ use crate::v1::ErrorDetail;
 
 /// The first bytes that each side sends.
 pub const HELLO: [u8; 8] = *b"STLANE1\n";
-/// The first bytes on a connection between nodes for batches of messages. The connecting node sends them before its
-/// ticket (see [`PEER_LANE`](crate::metadata::PEER_LANE)), and the other node replies with the same bytes after it
-/// has accepted the ticket. Then each batch is sent after its length.
+/// The greeting on a lane between nodes. The connecting node sends it, followed by the ticket from
+/// [`PEER_LANE`](crate::metadata::PEER_LANE), and the other node echoes the greeting to accept. Length-prefixed message
+/// batches follow.
 pub const PEER_HELLO: [u8; 8] = *b"STPEER1\n";
 /// The maximum length of a frame, in bytes. Larger messages use gRPC.
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
@@ -44,13 +44,13 @@ pub const CALLS_MAX: usize = 256;
 /// as long.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(20);
 
-/// The number of bytes of a frame's length.
+/// The size of a frame's length prefix, in bytes.
 const LENGTH: usize = 4;
 /// The number of bytes in a call before the request id.
 const CALL_FIXED: usize = 4 + 1 + 4 + 1;
 /// The number of bytes in an answer before the message.
 const ANSWER_FIXED: usize = 4 + 1;
-/// A flag in the kind of an answer: another node has served the call.
+/// A bit in an answer's kind byte. It is set if the node forwarded the call to another node.
 const FORWARDED: u8 = 0x80;
 
 /// A received call.
@@ -71,13 +71,13 @@ pub struct Call {
 /// The kind of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The answer of the call's operation.
+    /// The call succeeded, and the frame contains its encoded answer.
     Answer = 1,
-    /// An [`ErrorDetail`].
+    /// The call failed, and the frame contains an [`ErrorDetail`].
     Error = 2,
     /// The answer is too large for a frame. Repeat the request over gRPC.
     TooLarge = 3,
-    /// The connection is alive.
+    /// The answer to a ping.
     Pong = 4,
     /// The node accepts no more calls. Calls without an answer were not processed.
     Goodbye = 5,
@@ -96,8 +96,8 @@ pub struct Reply {
     pub message: Bytes,
 }
 
-/// Whether a request can use a lane if it is small enough: it concerns one item, and its answer is small or the
-/// request can be repeated.
+/// Whether a request may use a lane: GetItem, or a single-item write that returns no item. An answer that exceeds a
+/// frame must be requested again over gRPC, which is safe only for reads.
 #[must_use]
 pub fn takes(request: &Request) -> bool {
     let is_short = |values: ReturnValues, item: bool| values == ReturnValues::None && !item;
@@ -205,7 +205,7 @@ pub fn put_word(out: &mut BytesMut, number: u32, kind: Kind) {
     out.put_u8(kind as u8);
 }
 
-/// Creates the detail of an error. Requests on lanes do not ask for the item of a failed condition.
+/// Converts an error to its protobuf form. The item of a failed condition is omitted, because requests on lanes never ask for it.
 fn detail(error: &Error) -> ErrorDetail {
     ErrorDetail { item: None, ..crate::error::to_detail(error, None) }
 }
@@ -221,14 +221,14 @@ fn seal(out: &mut BytesMut, start: usize) -> bool {
     true
 }
 
-/// The start of the received bytes.
+/// The result of trying to take a frame from the receive buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
     /// A complete frame. It was removed from the buffer.
     Frame(Bytes),
-    /// An incomplete frame. The number is its length in bytes, as far as it is known.
+    /// An incomplete frame. The buffer must hold this many bytes in total before parsing can continue.
     Part(usize),
-    /// An invalid frame.
+    /// The frame's length exceeds the limit.
     Broken,
 }
 
@@ -238,7 +238,7 @@ pub fn next(input: &mut BytesMut) -> Next {
     next_within(input, FRAME_BYTES_MAX)
 }
 
-/// Removes the next frame, with another maximum length.
+/// Removes the next frame from the buffer. A frame longer than `bytes_max` is reported as `Broken`.
 #[must_use]
 pub fn next_within(input: &mut BytesMut, bytes_max: usize) -> Next {
     let Some(length) = input.first_chunk::<LENGTH>() else { return Next::Part(LENGTH) };
@@ -253,7 +253,7 @@ pub fn next_within(input: &mut BytesMut, bytes_max: usize) -> Next {
     Next::Frame(input.split_to(length).freeze())
 }
 
-/// Returns the number of an incomplete call, if enough of it was received.
+/// Returns the call number from the header of a partly received frame. `None` if that field has not arrived yet.
 #[must_use]
 pub fn number(input: &[u8]) -> Option<u32> {
     let bytes = input.get(LENGTH..)?.first_chunk()?;

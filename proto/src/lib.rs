@@ -13,11 +13,10 @@
 //! Without the feature `grpc`, the crate contains only messages and conversions, and no gRPC client or server.
 //!
 //! # Items are bytes
-//! In the generated code, fields of type `Item` have the type `Bytes`. The build script changes them to `bytes`,
-//! which has the same encoding. So a node can store and return items without decoding them. Singular fields are an
-//! `Option`, because a missing item and an empty one would otherwise be the same. [`v1::Item`] and
-//! [`v1::AttributeValue`] are also generated. [`stator_model::codec`] implements the same encoding by hand, and tests
-//! compare the two.
+//! The build script changes protobuf fields of type `Item` to `bytes`, which has the same wire encoding. So a node can
+//! store and return items without decoding them. Singular fields are `Option<Bytes>`, to distinguish a missing item
+//! from an empty one. [`stator_model::codec`] encodes items by hand, and tests compare it with the generated
+//! [`v1::Item`] and [`v1::AttributeValue`].
 
 pub mod capacity;
 #[cfg(feature = "grpc")]
@@ -32,7 +31,8 @@ pub mod operation;
 #[cfg(feature = "grpc")]
 pub mod status;
 
-/// The encoded descriptors of all `.proto` files, for server reflection. Items have their message type here.
+/// The encoded descriptors of all `.proto` files, for server reflection. Item fields have the type `Item` here,
+/// although the generated code uses `Bytes`.
 pub const FILE_DESCRIPTOR_SET: &[u8] =
     include_bytes!(concat!(env!("OUT_DIR"), "/stator_descriptor_set.bin"));
 

@@ -21,8 +21,7 @@ pub const FORWARDED_TO: &str = "stator-forwarded-to";
 
 /// In a call between nodes: the id of the sender's cluster, if it has one.
 pub const PEER_CLUSTER: &str = "stator-peer-cluster";
-/// In a call between nodes: the id of the sending node. In the answer to a stream of messages: the id of the
-/// receiving node.
+/// A node's id. A node sends its own when it calls another node, and when it answers a stream of messages.
 pub const PEER_NODE: &str = "stator-peer-node";
 /// The incarnation (random id) of a node's data directory, in hexadecimal. A node sends its own when it calls another
 /// node, and when it answers a stream of messages.
@@ -33,15 +32,15 @@ pub const PEER_FOUNDERS: &str = "stator-peer-founders";
 /// In a call between nodes: the id of the intended receiver, if the sender knows it. Any other node refuses the call,
 /// because an address can lead to the wrong node.
 pub const PEER_TO: &str = "stator-peer-to";
-/// In a call between nodes: the incarnation of the receiver's data directory, in hexadecimal digits, if the sender
-/// knows it.
+/// In a call between nodes: the incarnation (random id) that the sender expects the receiver's data directory to have,
+/// in hexadecimal. Omitted if unknown.
 pub const PEER_TO_INCARNATION: &str = "stator-peer-to-incarnation";
-/// In an error between nodes: a word that says why the call was refused. The sender is not a node of the cluster, or
-/// the call is intended for another node.
+/// In an error between nodes: a keyword for the reason of the refusal, such as a sender outside the cluster or a call
+/// that reached the wrong node.
 pub const PEER_REFUSED: &str = "stator-peer-refused";
 
-/// In the answer to a stream of messages between nodes: a number in hexadecimal digits, with which the sender may open
-/// a [lane](crate::lane::PEER_HELLO): a plain TCP connection for its batches, which costs less than gRPC.
+/// A ticket (a hexadecimal number) that a node returns when it accepts a peer's message stream. With it, the peer can
+/// open a [lane](crate::lane::PEER_HELLO), a plain TCP connection that costs less than gRPC.
 pub const PEER_LANE: &str = "stator-peer-lane";
 
 /// The maximum length of a message, in bytes. A batch of 16 MB fits, with its overhead.
@@ -53,7 +52,7 @@ pub const ANSWER_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 /// The maximum length of an error detail, in bytes, whatever the client accepts. An item of 400 KB fits.
 const DETAIL_BYTES_LIMIT: usize = 1024 * 1024;
 
-/// Returns the maximum length of an error detail that this client accepts, within limits.
+/// Returns the maximum error detail size that the client accepts, capped at `DETAIL_BYTES_LIMIT`. The default is `DETAIL_BYTES_DEFAULT`.
 #[must_use]
 pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
     let requested =
@@ -67,8 +66,7 @@ pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
 pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
     let requested =
         metadata.get(ANSWER_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
-    // Version 0.1.0 of the Rust client accepts long messages, but does not say so. Its limit for error details
-    // identifies it.
+    // Version 0.1.0 of the Rust client accepts large answers, but does not send `ANSWER_BYTES_MAX`. Recognize it by its error detail limit.
     let is_rust_client = || detail_bytes_max(metadata) == DETAIL_BYTES_LIMIT;
     match requested {
         Some(bytes) => usize::clamp(bytes, ANSWER_BYTES_DEFAULT, MESSAGE_BYTES_MAX),
@@ -77,8 +75,8 @@ pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
     }
 }
 
-/// Converts a request id to the metadata value for [`REQUEST_ID`]. `None` if it is not a valid header value. Header
-/// compression must not index it: each id is used once, and would replace useful entries.
+/// Converts a request id to the value for [`REQUEST_ID`]. `None` if it is not a valid header value. The value is marked
+/// sensitive, so that unique ids do not fill HTTP/2's header compression table.
 #[must_use]
 pub fn request_id_value(id: &str) -> Option<MetadataValue<Ascii>> {
     let mut value = MetadataValue::try_from(id).ok()?;

@@ -12,9 +12,9 @@ use crate::v1;
 /// Whether a request can change data. This decides whether a failed request may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It only reads, so a failed request has changed nothing.
+    /// The request only reads, so it has changed nothing if it fails.
     Read,
-    /// It writes. A failed request may have been applied, unless the error says that it was not.
+    /// The request writes. If it fails, it may still have been applied, unless the error says that it was not.
     Write,
 }
 
@@ -58,7 +58,7 @@ macro_rules! operations {
         )*
 
         impl Effect {
-            /// Returns the effect of this request. An unknown operation counts as a write.
+            /// Returns whether the request reads or writes. An unknown operation counts as a write.
             #[must_use]
             pub const fn of(request: &Request) -> Self {
                 match request {
@@ -77,7 +77,7 @@ macro_rules! operations {
             }
         }
 
-        /// Returns the operation of a request. `Unspecified` if the messages do not support it.
+        /// Returns the operation of a request. `Unspecified` if the request has no protobuf message.
         #[must_use]
         pub const fn operation_of(request: &Request) -> Operation {
             match request {

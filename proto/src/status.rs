@@ -86,10 +86,10 @@ pub fn to_status(error: &Error, route: Option<RouteHint>, detail_bytes_max: usiz
     Status::with_details_and_metadata(code, message, details.encode_to_vec().into(), metadata)
 }
 
-/// A decoded error.
+/// An error that a client has received, with its origin and an optional route update.
 #[derive(Clone, Debug)]
 pub struct Received {
-    /// The error.
+    /// Why the request failed.
     pub error: Error,
     /// A newer route than the one that the client used.
     pub route: Option<RouteHint>,
@@ -97,7 +97,8 @@ pub struct Received {
     pub from_stator: bool,
 }
 
-/// Converts a status from any source to an error. `effect` is that of the request.
+/// Converts a gRPC status to an error. If the status does not come from a Stator node, its code and `effect` decide
+/// whether the request may have been applied.
 #[must_use]
 pub fn from_status(status: &Status, effect: Effect) -> Received {
     match detail_of(status) {
@@ -140,8 +141,8 @@ fn from_code(status: &Status, effect: Effect) -> Error {
     }
 }
 
-/// Whether a call was certainly not processed: there was no connection, or the node had announced that it accepts no
-/// more calls on this one. In all other cases, the node may have processed it.
+/// Whether a call was certainly not processed: connecting failed, or the node rejected the call with `REFUSED_STREAM`
+/// or a graceful `GOAWAY`.
 #[must_use]
 pub fn never_served(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
@@ -174,7 +175,7 @@ struct RpcStatus {
     details: Vec<RpcAny>,
 }
 
-/// `google.protobuf.Any`.
+/// The protobuf message `google.protobuf.Any`, which wraps the error detail in an `RpcStatus`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RpcAny {
     #[prost(string, tag = "1")]
@@ -189,7 +190,7 @@ fn detail_of(status: &Status) -> Option<v1::ErrorDetail> {
     v1::ErrorDetail::decode(any.value).ok()
 }
 
-/// Shortens a text at a character boundary, so that the other parts fit.
+/// Truncates an error message to `MESSAGE_BYTES_MAX` at a character boundary, so that the status fits in the gRPC headers.
 fn shorten(message: &mut String) {
     if message.len() > MESSAGE_BYTES_MAX {
         let end = (0..=MESSAGE_BYTES_MAX).rev().find(|&end| message.is_char_boundary(end));

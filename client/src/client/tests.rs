@@ -12,14 +12,14 @@ use stator_model::{AttributeValue, EncodedItem, Error as ModelError, Item};
 
 use super::*;
 
-/// What the script does with a call.
+/// How the scripted transport responds to one call.
 #[expect(clippy::large_enum_variant, reason = "tests create only a few steps")]
 pub(crate) enum Step {
     /// Returns this answer.
     Answer(Answer),
     /// Returns this error.
     Fail(ModelError),
-    /// It never answers.
+    /// Never answers.
     Hang,
 }
 
@@ -130,7 +130,7 @@ async fn uncertain_writes_are_retried_on_request() {
     }
 }
 
-/// The write of the first attempt may be the reason why the condition is false.
+/// The retry may fail its condition because the first attempt was applied, so the error must stay uncertain.
 #[tokio::test(start_paused = true)]
 async fn a_failure_after_an_uncertain_attempt_is_uncertain() {
     let script = Script::new([
@@ -349,7 +349,7 @@ async fn a_table_needs_a_key() {
     assert!(error.is_validation());
 }
 
-/// Fails after some time, and counts the calls.
+/// A transport that fails and counts every call. The error text is "late" if the call's deadline has already passed.
 struct Slow(Mutex<u32>);
 
 impl Transport for Slow {

@@ -18,7 +18,7 @@ pub(super) struct Lease {
     pub(super) count: u64,
     /// The worker that requests the lease.
     pub(super) wanted_by: Option<String>,
-    /// The first unprocessed change. `None` at the start.
+    /// The sequence number of the first unprocessed change. `None` means the oldest available change.
     pub(super) next: Option<String>,
     /// Whether the shard was processed to its end.
     pub(super) is_over: bool,
@@ -27,21 +27,21 @@ pub(super) struct Lease {
 /// A change to a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Take it, because it is free.
+    /// Take a lease that has no owner or has expired.
     Take(Lease),
-    /// Request it from its owner.
+    /// Ask the owner of a lease to hand it over.
     Request(Lease),
 }
 
 /// Observes the leases of other workers, to detect expired ones.
 #[derive(Debug, Default)]
 pub(super) struct LeaseObserver {
-    /// The last counter of each lease, and when it was first seen.
+    /// By shard id: the latest value of the lease's counter, and when this worker first saw that value.
     seen: BTreeMap<String, (u64, Instant)>,
 }
 
 impl LeaseObserver {
-    /// Decides what to do, given the current leases.
+    /// Decides which leases the worker named `own` takes or requests, so that the shards are spread evenly.
     pub(super) fn steps(
         &mut self,
         own: &str,
@@ -67,7 +67,7 @@ impl LeaseObserver {
             }
         }
         let all = free.len() + owned.values().map(Vec::len).sum::<usize>();
-        // Some workers have one shard more than others.
+        // Round the share up, so that no shard is left over if the shards do not divide evenly among the workers.
         let share = all.div_ceil(owned.len());
         let owned_count = owned[own].len();
         let mut steps: Vec<Step> = free

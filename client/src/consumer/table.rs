@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 pub(super) struct Leases {
     pub(super) client: Client,
     pub(super) table_name: String,
-    /// The consumer's name and the stream.
+    /// The partition key of the lease items: the consumer's name and the stream's ARN.
     pub(super) consumer: String,
 }
 
@@ -42,7 +42,7 @@ impl Leases {
         if described.attribute_name.is_none() {
             let expire = self.client.update_time_to_live().table_name(&self.table_name);
             match expire.attribute_name(EXPIRES).send().await {
-                // Another worker has created the table, or is doing so.
+                // Ignore these errors: another worker has already enabled expiry on the table, or is enabling it.
                 Err(error) if error.is_validation() || error.is_resource_in_use() => {}
                 done => drop(done?),
             }
@@ -66,7 +66,8 @@ impl Leases {
         Ok(found.item.as_ref().map(lease))
     }
 
-    /// Creates a free lease for a shard if it does not exist. It starts at a change, or at the oldest one.
+    /// Creates an unowned lease for a shard that has no lease. Reading starts at sequence number `next`, or at the
+    /// oldest change if `next` is `None`.
     pub(super) async fn create_lease(&self, shard_id: &str, next: Option<&str>) -> Result<()> {
         let mut put = self.client.put_item().table_name(&self.table_name);
         put = put.item(KEY, self.consumer.as_str()).item(SHARD, shard_id).item("count", 0);
@@ -77,7 +78,7 @@ impl Leases {
             .map(|_| ())
     }
 
-    /// Replaces a lease. Returns false if it has changed meanwhile.
+    /// Replaces the lease `from` with `to`. Returns false if the stored lease has changed since `from` was read.
     pub(super) async fn change(&self, from: &Lease, to: &Lease) -> Result<bool> {
         let mut put = self.client.put_item().table_name(&self.table_name);
         put = put.item(KEY, self.consumer.as_str()).item(SHARD, to.shard_id.as_str());
@@ -92,7 +93,7 @@ impl Leases {
                 put = put.item(name, text.as_str());
             }
         }
-        // Sending it twice is harmless, because the first write changes the counter.
+        // Write only if the stored counter is unchanged. Every write increments it, so no write can be applied twice.
         let put = put.condition_expression("#count = :count").resend_uncertain(false);
         let put = put.expression_attribute_names("#count", "count");
         let put = put.expression_attribute_values(":count", number(from.count));

@@ -21,9 +21,11 @@ use crate::error::{Error, Result};
 use crate::follow::{ShardReader, Since, is_temporary};
 use crate::request::stream::ItemChange;
 
-/// The pause after an empty read or a failed batch: the first one, and the longest.
+/// The initial pause after an empty read or a failed batch. It doubles with each repetition.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest pause after an empty read.
 const IDLE_MAX: Duration = Duration::from_millis(500);
+/// The longest pause before a failed batch is retried.
 const FAILED_MAX: Duration = Duration::from_secs(30);
 
 /// The state that the tasks of a worker share.
@@ -82,7 +84,7 @@ where
         shared.make_leases(since).await?;
         let mut tasks = JoinSet::new();
         let result = shared.take_shards(&mut tasks).await;
-        // The worker was stopped or has failed. Finish the current batches and release the shards.
+        // The worker was stopped, has failed or has read the whole stream. Let its tasks finish their batches and release their shards.
         end.send_replace(true);
         let mut last = Ok(());
         while let Some(ended) = tasks.join_next().await {
@@ -137,8 +139,8 @@ where
             match self.take(&mut observer, &mut in_progress, tasks).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => failures = 0,
-                // While the database is unavailable, no worker can renew its leases. So reset the observations, or
-                // they would seem to have expired.
+                // While the database is unavailable, no worker can renew its leases. Reset the observer, so that it
+                // does not treat these leases as expired.
                 Err(error) if is_temporary(&error, &mut failures) => {
                     observer = LeaseObserver::default();
                 }
@@ -186,7 +188,7 @@ where
                 }
             }
         }
-        // Shards that their owner has released for this worker.
+        // Also start to process the shards that other workers have handed over to this one.
         let is_own = |lease: &&Lease| lease.owner.as_ref() == Some(&self.name) && !lease.is_over;
         all.iter().filter(is_own).cloned().for_each(begin);
         Ok(all.iter().all(|lease| lease.is_over))
@@ -204,7 +206,7 @@ where
             renewed: Instant::now(),
             is_lost: false,
         };
-        // Renew at once, because the previous owner may have been silent for a long time.
+        // Renew the lease at once: if another worker handed it over, it may already be close to expiry.
         self.write(&mut own).await;
         let (mut pause, mut failures) = (PAUSE_MIN, 0);
         while !own.is_lost {
@@ -236,8 +238,8 @@ where
                 Some(Err(error)) => return Err(error),
             };
             if own.lease.next.is_none() {
-                // The oldest change is the position from this point on, so that an error is reported if it is deleted
-                // before it is processed.
+                // The lease has no position yet. Store the oldest change's sequence number, so that reading fails if
+                // that change is deleted before it is processed.
                 let first = changes.first().map(|change| change.sequence_number.clone());
                 own.lease.next = first.or_else(|| reader.position());
                 self.write(&mut own).await;
@@ -253,7 +255,7 @@ where
                 own.lease.next = reader.position();
                 self.write(&mut own).await;
             } else {
-                // The batch was not processed.
+                // The batch was not processed, so rewind the reader to the start of the batch.
                 reader.begin_at(own.lease.next.clone());
             }
         }
@@ -264,7 +266,8 @@ where
     async fn handle(&self, changes: Vec<ItemChange>, own: &mut OwnedShard) -> bool {
         let mut pause = PAUSE_MIN;
         loop {
-            // After a long suspension, the lease may have expired, and another worker may have taken the shard.
+            // If the lease may have expired, for example while the process was suspended, renew it to check that this
+            // worker still owns the shard.
             if own.renewed.elapsed() >= self.consumer.lease {
                 self.write(own).await;
             }
@@ -308,7 +311,7 @@ where
             tokio::select! {
                 biased;
                 done = &mut done => return Some(done),
-                // If the lease cannot be renewed, wait before the next attempt.
+                // Sleep for at least `PAUSE_MIN`, so that failing renewals do not cause a busy loop.
                 () = sleep(due.max(PAUSE_MIN)) => self.write(own).await,
             }
             if own.is_lost {
@@ -329,7 +332,8 @@ where
                     own.lease = new;
                     return;
                 }
-                // Another worker requests or has the lease, or the write was applied and only its answer was lost.
+                // The stored lease has changed: another worker requested or took it, or an earlier write was applied
+                // without an answer. Read it, and retry if this worker is still the owner.
                 Ok(false) => match self.leases.get(&own.lease.shard_id).await {
                     Ok(Some(now))
                         if now.owner.as_ref() == Some(&self.name)

@@ -23,19 +23,17 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-/// How long a node can be silent while calls are pending. Then it receives a ping. If it is still silent after the
-/// same time, its pending reads go to other nodes, and it receives no calls until it answers. Distant nodes have more
-/// time.
+/// If calls are pending and the node sends nothing for this long, the client pings it. After twice this time, reads and
+/// new calls go to other nodes until it answers. A slow handshake extends the time.
 const PING_AFTER: Duration = Duration::from_millis(100);
-/// How long a node can be silent after a ping. Then the connection is closed, and the outcome of its pending writes
-/// is unknown. This is several times the duration of an election, so that a busy node does not cause uncertain
-/// writes.
+/// How long the client waits for the answer to a ping before it closes the lane, which makes pending writes uncertain.
+/// It is several times as long as a leader election, so that a node that is only busy keeps its lanes.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of bytes in the write buffer. Further calls use gRPC.
 const UNSENT_MAX: usize = 1 << 20;
-/// The maximum capacity of the write buffer that is kept for the next calls, in bytes.
+/// A write buffer that has grown beyond this many bytes is freed instead of reused.
 const BUFFER_KEPT: usize = 128 << 10;
-/// The number of bytes that one read can return.
+/// The buffer space that is reserved before each read from the socket, in bytes.
 const READ_BYTES: usize = 16 << 10;
 
 /// A connection to a node, for small requests for single items.
@@ -49,7 +47,7 @@ pub(super) struct Lane {
 pub(super) enum CallFailure {
     /// The node has certainly not processed the call.
     Unsent,
-    /// The node is silent. The call was not sent, or it is a read.
+    /// The node did not answer a ping in time. The call is safe to retry elsewhere, because it is a read or was never sent.
     Silent,
     /// The connection broke. The node may have processed the call.
     Broken,
@@ -108,7 +106,7 @@ impl Shared {
     ) -> Result<Option<u32>, CallFailure> {
         let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
         let mut state = self.lock();
-        // Numbers are never reused, because they show which calls were sent.
+        // Close the lane before call numbers wrap around: `close` relies on their order to find the calls that were never sent.
         state.is_closed |= state.next == u32::MAX;
         if state.is_closed {
             return Err(CallFailure::Unsent);
@@ -116,12 +114,12 @@ impl Shared {
         if state.is_silent {
             return Err(CallFailure::Silent);
         }
-        // `pending` does not contain calls whose caller gave up, but `unsent` does.
+        // Limit the buffer size as well as the number of calls: a cancelled call leaves `pending`, but its bytes stay in `unsent`.
         if state.pending.len() >= CALLS_MAX || state.unsent.len() > UNSENT_MAX {
             return Ok(None);
         }
         let number = state.next;
-        // gRPC reports the error of a request that cannot be encoded.
+        // If the request is too large or cannot be encoded, return `None`. The caller falls back to gRPC, which reports any error.
         if !matches!(lane::put_call(&mut state.unsent, number, left_ms, name, request), Ok(true)) {
             return Ok(None);
         }
@@ -141,7 +139,7 @@ impl Shared {
         !state.is_dropped
     }
 
-    /// Distributes the received answers. Returns true if the node sent `Goodbye`.
+    /// Passes each complete answer in `input` to the caller that waits for it. Returns true if the node sent `Goodbye`.
     fn distribute_answers(&self, input: &mut BytesMut) -> io::Result<bool> {
         let mut state = self.lock();
         state.is_silent = false;
@@ -197,7 +195,7 @@ impl Shared {
     }
 }
 
-/// Closes the lane when its task is dropped, also together with its runtime.
+/// Closes the lane when its task is dropped, for example because the tokio runtime shuts down.
 struct CloseOnDrop(Arc<Shared>);
 
 impl Drop for CloseOnDrop {
@@ -222,7 +220,7 @@ impl Lane {
     /// Opens a lane to a node.
     ///
     /// # Errors
-    /// There is no connection, or the server does not support lanes.
+    /// The connection attempt fails, or the server does not support lanes.
     pub(super) async fn open(host: &str, port: u16) -> io::Result<Self> {
         let mut stream = TcpStream::connect(host, port).await?;
         stream.set_nodelay(true)?;
@@ -230,7 +228,7 @@ impl Lane {
         stream.write_all(&HELLO).await?;
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
-        // Distant nodes have more time.
+        // Wait for at least three handshake round trips before pinging, so that a distant node does not count as unresponsive.
         let silence = PING_AFTER.max(started.elapsed() * 3);
         if hello != HELLO {
             return Err(io::ErrorKind::InvalidData.into());
@@ -242,9 +240,10 @@ impl Lane {
             let shared = &close_on_drop.0;
             let received_goodbye = tokio::select! {
                 biased;
-                // First, so that a failed write does not hide answers or a `Goodbye` that have arrived.
+                // Poll the reader first, so that a failed write does not hide answers or a `Goodbye` that have already arrived.
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
-                // A busy reader uses up the task's cooperative budget. The writer needs none: it yields before each write.
+                // Exempt the writer from tokio's cooperative budget, which a busy reader could use up. The writer still
+                // yields before each write.
                 _ = tokio::task::unconstrained(send(shared, write)) => false,
             };
             shared.close(received_goodbye);
@@ -252,7 +251,7 @@ impl Lane {
         Ok(Self { shared })
     }
 
-    /// Whether the node is silent, or was silent when the lane was closed.
+    /// Whether the node has missed a ping and sent nothing since. A closed lane keeps the last value.
     pub(super) fn is_silent(&self) -> bool {
         self.shared.lock().is_silent
     }

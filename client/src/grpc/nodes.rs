@@ -32,14 +32,14 @@ const NODES_MAX: usize = 4096;
 /// All known nodes, by endpoint.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    /// The configured nodes. They are used when routes contain no better one.
+    /// The nodes whose endpoints the user configured. They are tried after the nodes that the routes suggest.
     seeds: Vec<Arc<Node>>,
     discovered: Mutex<BTreeMap<String, Arc<Node>>>,
     turn: AtomicUsize,
     connections: Connections,
 }
 
-/// The connections to each node.
+/// Settings for the connections to each node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Connections {
     pub(super) channels: usize,
@@ -112,7 +112,7 @@ pub(super) struct Node {
 #[derive(Debug, Default)]
 struct LaneSlot {
     lane: Option<Arc<Lane>>,
-    /// Whether the node was silent when the last lane was closed, and has not answered since.
+    /// Whether the last lane closed with an unanswered ping, and the node has not responded since.
     is_silent: bool,
     is_opening: bool,
     failures: u32,
@@ -142,7 +142,7 @@ impl Node {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
-            // Otherwise keep-alive pings may never start for a call that begins on an idle connection.
+            // Ping idle connections too. Otherwise, keep-alive pings may never start for a call that begins on an idle connection.
             .keep_alive_while_idle(true)
             .http2_max_header_list_size(HEADERS_BYTES_MAX);
         Ok(Self {
@@ -160,9 +160,8 @@ impl Node {
         &self.endpoint
     }
 
-    /// Returns a lane to this node. Lanes are filled one after the other, because calls that are sent together cost
-    /// less. If no lane is open, this starts to open one and returns `None`. The request then uses gRPC, as it does
-    /// if the server does not support lanes.
+    /// Returns the first lane with spare capacity, or else the last open one, so that calls share socket writes. If no
+    /// lane is open, opens one in the background and returns `None`, and the caller uses gRPC.
     pub(super) fn lane(self: &Arc<Self>) -> Option<Arc<Lane>> {
         let mut last = None;
         for number in 0..self.lanes.len() {
@@ -175,7 +174,7 @@ impl Node {
         last
     }
 
-    /// Whether the node was silent when its lane was closed, and no new lane could be opened.
+    /// Whether the node's first lane closed with an unanswered ping, and the node has not responded since.
     pub(super) fn is_silent(&self) -> bool {
         !self.lanes.is_empty() && self.lock_lane(0).is_silent
     }
@@ -193,8 +192,8 @@ impl Node {
         }
         if !slot.is_opening && slot.retry_at.is_none_or(|then| then <= Instant::now()) {
             slot.is_opening = true;
-            // Release the lock, because a runtime that is shutting down drops the task at once, and its destructor
-            // locks the slot.
+            // Unlock before spawning, to avoid a deadlock: a runtime that is shutting down drops the task at once, and
+            // the task's destructor locks the slot.
             drop(slot);
             let task = OpenLaneTask { node: Arc::clone(self), turn: number };
             tokio::spawn(task.run());
@@ -210,7 +209,7 @@ impl Node {
     pub(super) async fn client(&self) -> Result<StatorClient<Channel>, Unreachable> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.channels.len();
         let slot = &self.channels[turn];
-        // A channel stops working when its runtime ends. In that case, create a new one.
+        // Try twice: a cached channel is dead if the tokio runtime that created it has shut down. The second attempt creates a new channel.
         for _ in 0..2 {
             let mut channel = self.channel(slot);
             match poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await {
@@ -239,7 +238,7 @@ impl Node {
     /// failure for twice as long.
     pub(super) fn report_failure(&self) {
         let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
-        // Concurrent calls report the same failure.
+        // Ignore failures while the node is already avoided, so that concurrent calls count one outage only once.
         if health.avoided_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
@@ -254,8 +253,7 @@ impl Node {
     }
 }
 
-/// Opens a lane. When this is dropped, the attempt is over, also if the task ended early. See
-/// [`super::RefreshGuard`].
+/// A task that opens a lane. If the task fails or is cancelled, its destructor sets the time of the next attempt.
 struct OpenLaneTask {
     node: Arc<Node>,
     turn: usize,
@@ -271,7 +269,7 @@ impl OpenLaneTask {
         let mut slot = self.node.lock_lane(self.turn);
         match opened {
             Ok(Ok(lane)) => *slot = LaneSlot { lane: Some(Arc::new(lane)), ..LaneSlot::default() },
-            // The node is down, or does not support lanes.
+            // The attempt failed without a timeout: the node is down or does not support lanes. Clear the flag, so that requests try gRPC.
             Ok(Err(_)) => slot.is_silent = false,
             Err(_) => {}
         }

@@ -10,7 +10,7 @@ use super::GrpcTransport;
 use super::nodes::Node;
 use crate::endpoints::parse_endpoints;
 
-/// The timeout of these calls. The cluster may have to call a distant one.
+/// The timeout for adding, removing and listing regions. It is long because the node may have to call a distant cluster.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl GrpcTransport {

@@ -158,8 +158,8 @@ impl RouteCache {
         });
     }
 
-    /// Whether to request the routes of a table. If true, concurrent calls return false until
-    /// [`end_refresh`](Self::end_refresh).
+    /// Starts a refresh of a table's routes, which lasts until [`end_refresh`](Self::end_refresh). Returns false if a
+    /// refresh is in progress or ended less than `REFRESH_PAUSE` ago.
     pub(super) fn begin_refresh(&self, table_name: &str) -> bool {
         let now = Instant::now();
         self.change(table_name, |entry| {
@@ -170,7 +170,7 @@ impl RouteCache {
         })
     }
 
-    /// Ends a refresh.
+    /// Records that the refresh of a table's routes has ended, so that another can start after `REFRESH_PAUSE`.
     pub(super) fn end_refresh(&self, table_name: &str) {
         let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(entry) = tables.get_mut(table_name) {

@@ -26,7 +26,7 @@ const SHORTEST: Duration = Duration::from_millis(1);
 
 /// The response of a node.
 pub(super) struct NodeResponse {
-    /// The answer or the error of the node. The inner error is that of an answer that cannot be decoded.
+    /// `Err` is an error from the node or the connection. `Ok(Err(_))` means that the node's response could not be decoded.
     pub(super) result: Result<Result<Answered>, Received>,
     /// Whether the node forwarded the request, so that the routes should be updated.
     pub(super) forwarded: bool,
@@ -67,7 +67,7 @@ pub(super) async fn send(
                         Ok(Answer::$operation(message.try_into()?))
                     })
                 })*
-                // The model can have operations that this client does not support yet.
+                // `Request` can have operations that this client does not support. Fail them without sending.
                 other => {
                     let status = Status::unimplemented(other.operation());
                     Ok(NodeResponse { result: Err(from_status(&status, effect)), forwarded: false })

@@ -97,7 +97,7 @@ fn routes(low: &str, high: &str, generation: u64) -> v1::DescribeRoutesResponse 
     }
 }
 
-/// Two nodes with these routes, and a transport that has loaded them.
+/// Starts two fake nodes that each lead half of the table, and a transport that has loaded their routes.
 async fn two_nodes() -> (Arc<Fake>, Arc<Fake>, GrpcTransport) {
     let (one, two) = (Fake::start().await, Fake::start().await);
     for node in [&one, &two] {
@@ -108,7 +108,7 @@ async fn two_nodes() -> (Arc<Fake>, Arc<Fake>, GrpcTransport) {
     (one, two, transport)
 }
 
-/// Waits for background tasks.
+/// Polls until `what` returns true. Panics after 5 s.
 async fn until(mut what: impl FnMut() -> bool) {
     let all = async {
         while !what() {
@@ -407,7 +407,7 @@ async fn routes_of_a_deleted_table_are_removed() {
     assert!(!transport.shared.routes.knows("t"));
 }
 
-/// A channel stops working with the runtime that created it, and the next runtime creates a new one.
+/// A channel dies when the tokio runtime that created it shuts down. The transport must create a new channel on the next runtime.
 #[test]
 fn a_transport_outlives_the_runtime_that_it_was_first_used_on() {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
@@ -426,7 +426,7 @@ fn routes_are_refreshed_after_a_runtime_ended() {
     node.set_routes(routes(&node.endpoint, &node.endpoint, 1));
     let transport = transport(&[&node.endpoint]);
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    // Background tasks of this runtime never run.
+    // This runtime is dropped right after the call, so the background task that loads the routes never runs.
     runtime().block_on(call(&transport, put("a"))).unwrap();
     assert_eq!(node.route_requests(), 0);
     let asks_again = async {
@@ -471,7 +471,7 @@ fn endpoints_are_checked() {
         let built = GrpcTransport::builder().endpoint(endpoint).build();
         assert!(built.is_err(), "{endpoint:?} was accepted");
     }
-    // Routes contain the endpoint with its scheme, and must refer to the same node.
+    // An endpoint that is configured without `http://` must match the same endpoint in a route, which has the scheme.
     let transport = transport(&["127.0.0.1:7400", "http://127.0.0.1:7401/"]);
     let nodes = transport.shared.nodes.candidates(&["http://127.0.0.1:7400".to_owned()]);
     let names: Vec<_> = nodes.iter().map(|node| node.endpoint()).collect();

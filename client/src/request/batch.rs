@@ -1,5 +1,5 @@
-//! Reads and writes batches of items. The request builders return the unprocessed rest, as DynamoDB does. [`Client::write_all`] and
-//! [`Client::get_all`] send it again.
+//! Reads and writes batches of items. The request builders return unprocessed items to the caller, as DynamoDB does.
+//! [`Client::write_all`] and [`Client::get_all`] retry them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -131,8 +131,8 @@ impl Client {
     }
 }
 
-/// How many of the waiting requests to send next. The unprocessed rest of a batch is sent alone: later requests may concern the same item,
-/// which a batch must not contain twice, and writes of one item keep their order.
+/// Returns the size of the next batch. Unprocessed requests (`left_over`) are retried in a batch of their own, so that
+/// they never share a batch with a later request for the same item, or run after it.
 fn next_batch(left_over: usize, waiting: usize, max: usize) -> usize {
     if left_over > 0 { left_over } else { waiting }.min(max)
 }

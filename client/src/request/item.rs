@@ -254,7 +254,7 @@ builder! {
 impl UpdateItemBuilder {
     setters! { table_name key condition names values returns capacity }
 
-    /// Sets the changes. Without any, the item is created if it does not exist.
+    /// Sets the update expression, such as `SET plays = :n`. Without one, the request only creates the item if it does not exist.
     pub fn update_expression(mut self, text: impl Into<String>) -> Self {
         self.request.update_expression = Some(text.into());
         self

@@ -160,7 +160,7 @@ impl ScanBuilder {
     }
 }
 
-/// Sends a request for one page or for all pages.
+/// Defines `send` and the paginator for the builder of a Query or a Scan.
 macro_rules! paged {
     ($builder:ident, $answer:ident, $paginator:ident) => {
         impl $builder {
@@ -180,7 +180,7 @@ macro_rules! paged {
                 })
             }
 
-            /// Requests all pages from the start position, each one after the previous page was consumed.
+            /// Returns a paginator, which requests each page after the caller has consumed the previous one.
             pub fn into_paginator(self) -> $paginator {
                 $paginator { first: self }
             }

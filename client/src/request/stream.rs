@@ -52,7 +52,7 @@ pub struct ItemChange {
     pub new_image: Option<Item>,
     /// The position in the shard. It grows with each change, also when compared as text.
     pub sequence_number: String,
-    /// Whether the item expired.
+    /// Whether the database deleted the item because its time to live expired.
     pub by_expiry: bool,
     /// The region whose version lost, if two regions wrote the item concurrently. The old image is then the version that lost, and the new
     /// image the one that stays. Only streams with the view [`StreamView::ImagesAndConflicts`](crate::StreamView) contain such records.
@@ -79,7 +79,7 @@ impl ItemChange {
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Records {
-    /// The changes, in order. It may be empty although later changes follow.
+    /// The changes, in order. An empty list does not mean that the shard has ended.
     pub records: Vec<ItemChange>,
     /// The iterator with which to continue. `None` at the end of the shard.
     pub next_shard_iterator: Option<String>,
@@ -169,7 +169,7 @@ impl GetShardIteratorBuilder {
         self
     }
 
-    /// Sets where to start.
+    /// Sets where in the shard the iterator starts.
     pub fn shard_iterator_type(mut self, kind: ShardIteratorType) -> Self {
         self.request.shard_iterator_type = kind;
         self

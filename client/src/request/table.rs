@@ -52,7 +52,7 @@ impl Client {
     }
 }
 
-/// The fields of a CreateTable. The key can still be missing.
+/// The fields of a CreateTable request while it is being built. The partition key is `None` until the caller sets it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CreateTableFields {
     table_name: String,
@@ -138,7 +138,8 @@ impl CreateTableBuilder {
         self
     }
 
-    /// Enables a stream with this view.
+    /// Enables a stream of the table's changes. `view` selects whether its records contain the old item, the new item,
+    /// both, or only the key.
     pub fn stream(mut self, view: StreamView) -> Self {
         self.request.stream = Some(view);
         self
@@ -236,7 +237,8 @@ impl UpdateTableBuilder {
         self
     }
 
-    /// Enables a stream with this view.
+    /// Enables a stream of the table's changes. `view` selects whether its records contain the old item, the new item,
+    /// both, or only the key.
     pub fn start_stream(mut self, view: StreamView) -> Self {
         self.request.stream = Some(StreamSwitch::On(view));
         self

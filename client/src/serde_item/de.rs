@@ -16,7 +16,7 @@ use super::path_error::PathError;
 
 type Result<T> = std::result::Result<T, PathError>;
 
-/// Deserializes an attribute value at a nesting level.
+/// Deserializes an attribute value. `level` is its nesting depth, which is checked against the database's limit.
 #[derive(Debug)]
 pub(super) struct ValueDeserializer {
     value: AttributeValue,
@@ -42,7 +42,7 @@ fn visit_number<'de, V: Visitor<'de>>(number: &Number, visitor: V) -> Result<V::
     }
 }
 
-/// Visits the values of a list or set. `level` is the level of the values. A set does not add a level.
+/// Visits the elements of a list or set. `level` is the nesting depth of the elements.
 fn visit_values<'de, V: Visitor<'de>>(
     values: impl IntoIterator<Item = AttributeValue, IntoIter: ExactSizeIterator>,
     level: usize,
@@ -102,7 +102,7 @@ impl<'de> Deserializer<'de> for ValueDeserializer {
 
     fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match &self.value {
-            // Coefficients fit in an i128, but numbers with an exponent may not.
+            // Parse the number's text instead of calling `to_i128`, because a value such as 2e38 fits in a `u128` but not in an `i128`.
             AttributeValue::N(number) => match number.to_string().parse() {
                 Ok(value) => visitor.visit_u128(value),
                 Err(_) => Err(PathError::invalid_value(Unexpected::Other("number"), &visitor)),
@@ -253,7 +253,7 @@ struct KeyDeserializer<'a> {
     key: &'a str,
 }
 
-/// Keys that are parsed from text.
+/// Defines the methods that parse a map key's text as a boolean or an integer.
 macro_rules! parsed_keys {
     ($($method:ident: $visit:ident),*) => { $(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {

@@ -10,7 +10,7 @@ use crate::error::Error;
 #[derive(Debug)]
 pub(super) struct PathError {
     message: String,
-    /// For example `.address.lines[2]`. Empty for the whole value.
+    /// The path of the attribute, such as `.address.lines[2]`. Empty if the error concerns the outermost value.
     path: String,
 }
 
@@ -19,12 +19,12 @@ impl PathError {
         Self { message: message.into(), path: String::new() }
     }
 
-    /// Adds the name of the attribute that contains the value.
+    /// Prepends the name of the enclosing attribute to the error's path.
     pub(super) fn in_attribute(self, name: &str) -> Self {
         Self { path: format!(".{name}{}", self.path), ..self }
     }
 
-    /// Adds the index of the list element that contains the value.
+    /// Prepends the index of the enclosing list element to the error's path.
     pub(super) fn in_element(self, index: usize) -> Self {
         Self { path: format!("[{index}]{}", self.path), ..self }
     }

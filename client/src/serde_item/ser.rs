@@ -17,7 +17,7 @@ use self::key::KeySerializer;
 use super::{BINARY_SET, NUMBER, NUMBER_SET, STRING_SET, invalid};
 use crate::error::{Error, Result};
 
-/// Serializes a value at a nesting level.
+/// Serializes a value. `level` is its nesting depth, which is checked against the database's limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ValueSerializer {
     level: usize,
@@ -158,7 +158,7 @@ impl Serializer for ValueSerializer {
         name: &'static str,
         value: &T,
     ) -> Result<AttributeValue> {
-        // A set does not add a level, unlike the sequence that represents it.
+        // A set is first serialized as a list, which adds a nesting level. Subtract one level, because sets do not count as nesting.
         let is_set = matches!(name, STRING_SET | NUMBER_SET | BINARY_SET);
         let level = if is_set { self.level.saturating_sub(1) } else { self.level };
         let plain = value.serialize(Self { level })?;
@@ -282,7 +282,7 @@ impl SequenceSerializer {
     }
 }
 
-/// The traits for sequences differ only in their names.
+/// Implements serde's sequence and tuple traits for `SequenceSerializer`.
 macro_rules! sequences {
     ($($kind:ident: $method:ident),*) => { $(
         impl $kind for SequenceSerializer {
@@ -353,7 +353,7 @@ impl SerializeMap for MapSerializer {
     }
 }
 
-/// The traits for structs differ only in their names.
+/// Implements serde's struct traits for `MapSerializer`.
 macro_rules! structs {
     ($($kind:ident),*) => { $(
         impl $kind for MapSerializer {

@@ -6,15 +6,15 @@ use serde::de::{Deserializer, Error as _, Visitor};
 use serde::{Deserialize, Serializer};
 use stator_model::Number;
 
-/// Serializes a number as `N`. Other serializers than this crate's receive its text.
+/// Serializes a number as an `N` attribute. Other formats, such as JSON, receive it as a string.
 ///
 /// # Errors
-/// Only those of other serializers.
+/// Any error that `serializer` returns. This crate's serializer accepts every number.
 pub fn serialize<S: Serializer>(number: &Number, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_newtype_struct(super::NUMBER, &number.to_string())
 }
 
-/// Deserializes an `N`, or the text of a number from other deserializers than this crate's.
+/// Deserializes a number from an `N` attribute, or from a string in other formats, such as JSON.
 ///
 /// # Errors
 /// `ValidationException` if the value is not a number.

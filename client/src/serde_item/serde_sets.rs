@@ -21,14 +21,14 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Defines the three modules, which differ only in names.
+/// Defines a module with `serialize` and `deserialize` for each type of set.
 macro_rules! sets {
     ($($(#[$doc:meta])* $module:ident is $name:ident;)*) => { $(
         $(#[$doc])*
         pub mod $module {
             use super::{Deserialize, Deserializer, Serialize, Serializer};
 
-            /// Serializes a sequence as a set. Other serializers than this crate's receive a sequence.
+            /// Serializes a sequence as a set. Other formats, such as JSON, receive a plain sequence.
             ///
             /// # Errors
             /// `ValidationException` if the set is empty, or a member has another type.
@@ -43,7 +43,7 @@ macro_rules! sets {
             /// Deserializes a set or a list as a sequence.
             ///
             /// # Errors
-            /// The errors of the sequence's type.
+            /// The value cannot be deserialized as `T`.
             pub fn deserialize<'de, T, D>(deserializer: D) -> Result<T, D::Error>
             where
                 T: Deserialize<'de>,

@@ -166,7 +166,7 @@ fn values_of_unknown_type_survive_a_round_trip() {
     assert_eq!(value["strings"], serde_json::json!(["a", "b"]));
 }
 
-/// Variants inside untagged and flattened types, whose content serde buffers.
+/// Serde buffers the content of tagged enums and flattened fields. Their values must still survive a round trip.
 #[test]
 fn flattened_and_tagged_types_work() {
     #[derive(Serialize, Deserialize, Debug, PartialEq)]
@@ -260,7 +260,7 @@ fn numbers_of_every_width_are_exact() {
     assert_eq!(from_attribute_value::<f64>(whole).unwrap(), 2.0);
 }
 
-/// A list inside a list inside a list.
+/// Lists that are nested to any depth.
 #[derive(Deserialize, Debug)]
 struct Nested(#[allow(dead_code, reason = "the type is only deserialized")] Vec<Nested>);
 

@@ -8,7 +8,7 @@ const REQUESTS: Layout = Layout::List(&Layout::Object);
 const TABLES: Layout = Layout::Members(|_| Some(&REQUESTS));
 const REQUEST: Layout = Layout::Members(|name| (name == "RequestItems").then_some(&TABLES));
 
-/// The members of a complete request.
+/// The top-level members of a complete BatchWriteItem request.
 const MEMBERS: [&str; 3] =
     ["RequestItems", "ReturnConsumedCapacity", "ReturnItemCollectionMetrics"];
 
@@ -18,7 +18,8 @@ fn is_whole_request(sample: &Sample) -> bool {
 
 pub(crate) const KIND: Kind = Kind {
     name: "requests of a batch",
-    // All members are arrays. A file with one item looks similar, but the key of an item is never an array.
+    // Accept a complete request, or an object whose members are all arrays. Such an object cannot be an item, because a
+    // key is never an array.
     is: |sample| {
         let has_lists =
             !sample.members.is_empty() && sample.members.iter().all(|(_, first)| *first == b'[');

@@ -16,7 +16,7 @@ use crate::{Change, Record};
 /// The version of the dump format.
 const FORMAT: u32 = 1;
 
-/// The first line.
+/// The first line of a dump: the format version, and the table's name and schema.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Header {
     stator_dump: u32,
@@ -55,17 +55,18 @@ struct Global {
     key: Key,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sort: Option<Key>,
-    /// The additional attributes of the partition key, and of the sort key.
+    /// The attributes after the first one, if the index's partition key has several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     more_keys: Vec<Key>,
+    /// The attributes after the first one, if the index's sort key has several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     more_sorts: Vec<Key>,
-    /// The same as in [`Index`].
+    /// The projected attributes besides the keys. `None` means all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     attributes: Option<Vec<String>>,
 }
 
-/// The last line.
+/// The last line of a dump. It shows that the file is complete.
 #[derive(Debug, Serialize)]
 pub struct Footer {
     /// The number of items.
@@ -197,7 +198,7 @@ fn read(input: Input<'_>) -> Result<Vec<String>, String> {
         if std::mem::take(&mut is_first) {
             return Ok(());
         }
-        // An item cannot have this attribute as a number, because all values in a dump are objects.
+        // Detect the footer by its bare number. An item cannot match, because its values are typed objects such as `{"N": "1"}`.
         if let Some(Value::Number(number)) = object.get("stator_dump_end") {
             declared = number.as_u64();
             return Ok(());

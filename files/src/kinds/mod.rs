@@ -17,7 +17,7 @@ pub(crate) struct Kind {
     pub(crate) name: &'static str,
     /// Whether a file that starts with this sample is of this kind.
     pub(crate) is: fn(&Sample) -> bool,
-    /// Reads the file, and passes on its changes. Returns notes for the user.
+    /// Reads the file, and calls `Input::each` for each change. Returns warnings for the user.
     pub(crate) read: fn(Input<'_>) -> Result<Vec<String>, String>,
 }
 
@@ -61,8 +61,8 @@ pub(crate) fn recognize(sample: &Sample) -> Result<&'static Kind, String> {
 }
 
 impl Input<'_> {
-    /// Reads JSON with this layout. `check` receives the name of the member around each object, and can return an error. Returns notes for the user,
-    /// and whether the last value has a [`Layout::Mark`].
+    /// Reads a JSON file, and calls `each` for each change. `check` can refuse a change by the name of its enclosing
+    /// member. Returns warnings for the user, and whether the last value has a non-null marker ([`Layout::Mark`]).
     fn read_json(
         self,
         layout: &'static Layout,

@@ -4,7 +4,7 @@
 use super::{Input, Kind};
 use crate::json::Layout;
 
-/// The members of the output.
+/// The top-level JSON members that the output of a Scan or Query can have.
 const MEMBERS: [&str; 7] = [
     "Items",
     "Count",
@@ -21,7 +21,7 @@ const LAYOUT: Layout = Layout::Members(|name| match name {
     _ => None,
 });
 
-/// The note for a file whose last page is not the last one of the table.
+/// The warning for a file that ends before the last page of the Scan or Query.
 const INCOMPLETE: &str = "the file is incomplete: its last page has a LastEvaluatedKey or NextToken, so more items follow in the table. Save and load the other pages, too";
 
 pub(crate) const KIND: Kind = Kind {

@@ -1,8 +1,8 @@
 //! Tables of text: CSV, TSV and similar formats.
 //!
-//! The header is the first row that contains all columns of the primary key. So a title above it does no harm, and the header also shows the
-//! separator. A column contains text, unless it is a key or the user specifies its type. Empty cells, empty rows, and rows that repeat the header are
-//! skipped.
+//! The header is the first of the widest rows that name all primary key columns. It determines the separator, and rows
+//! above it are ignored. Columns are strings, unless they are keys or the user gives a type. Empty cells, empty rows
+//! and repeated headers are skipped.
 
 mod quotes;
 mod thousands;
@@ -59,7 +59,7 @@ impl Header {
             columns.keys.iter().all(|key| row.iter().any(|name| name.trim() == key.name))
         };
         let widest = |has_keys: &dyn Fn(&StringRecord) -> bool| {
-            // `max_by_key` returns the last of equal rows. Search in reverse, so that this is the first one.
+            // Search in reverse to get the first of the widest rows, because `max_by_key` returns the last maximum.
             let rows = candidates.iter().rev().filter(|(.., row)| has_keys(row));
             rows.max_by_key(|(.., row)| row.len())
         };
@@ -76,7 +76,7 @@ impl Header {
         if let Some(name) = columns.types.keys().find(|name| !names.contains(&name.as_str())) {
             return Err(format!("there is no column {name:?}, which --types names"));
         }
-        // Read the header again, because `row` does not contain the spaces any more.
+        // Parse the raw header again to see whether a space follows each separator. `Quotes` has removed these spaces from `row`.
         let mut spaced = rows(text.as_bytes(), *separator).into_records().skip(*above);
         let is_spaced = |row: StringRecord| {
             row.len() > 1 && row.iter().skip(1).all(|name| name.starts_with(' '))
@@ -89,7 +89,7 @@ impl Header {
         })
     }
 
-    /// Whether a row repeats the header, as in joined files. Each of these may start with a byte order mark.
+    /// Whether a row repeats the header, as happens when files are concatenated. A leading byte order mark is ignored.
     fn is_repeated_by(&self, row: &StringRecord) -> bool {
         let names = self.columns.iter().map(|(name, _)| name.as_str());
         row.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim()).eq(names)
@@ -129,7 +129,7 @@ impl Columns {
     }
 }
 
-/// Creates the error if no row is the header.
+/// Builds the error message for a file in which no row names all primary key columns.
 fn no_keys(header: &StringRecord, columns: &Columns) -> String {
     let is_missing = |name: &str| !header.iter().any(|column| column.trim() == name);
     let key = columns.keys.iter().map(|key| key.name.as_str()).find(|name| is_missing(name));
@@ -198,7 +198,7 @@ fn notes(header: &Header, repeated: Option<u64>, thousands: &[Thousands]) -> Vec
     if let Some(line) = repeated {
         notes.push(format!("line {line} repeats the header. Such rows are left out"));
     }
-    // Files with a decimal comma use semicolons as separators.
+    // Warn that `1.234` may mean 1234 only in semicolon-separated files, which are typical of locales with a decimal comma.
     let examples = header.columns.iter().zip(thousands).filter(|_| header.separator == b';');
     for ((name, _), example) in examples {
         if let Some(number) = example.example() {
@@ -217,7 +217,7 @@ fn text_of(error: csv::Error) -> String {
     }
 }
 
-/// Converts a cell.
+/// Parses the text of a cell as a value of type `kind`.
 fn value(kind: AttributeType, cell: &str) -> Result<AttributeValue, String> {
     let typed = |value: Value| {
         let value = value_from_dynamodb_json(&json!({ kind.name(): value }));
@@ -263,7 +263,7 @@ impl<W: Write> Writer<W> {
     /// Writes the header.
     ///
     /// # Errors
-    /// The errors of the file.
+    /// Writing to the output fails.
     pub fn new(to: W, columns: Vec<String>) -> io::Result<Self> {
         let mut rows = csv::Writer::from_writer(to);
         rows.write_record(&columns)?;
@@ -273,7 +273,7 @@ impl<W: Write> Writer<W> {
     /// Writes an item.
     ///
     /// # Errors
-    /// The errors of the file.
+    /// Writing to the output fails.
     pub fn write(&mut self, item: &Item) -> io::Result<()> {
         let cells = self.columns.iter().map(|name| item.get(name).map(cell).unwrap_or_default());
         Ok(self.rows.write_record(cells)?)
@@ -282,7 +282,7 @@ impl<W: Write> Writer<W> {
     /// Writes buffered rows.
     ///
     /// # Errors
-    /// The errors of the file.
+    /// Writing to the output fails.
     pub fn flush(&mut self) -> io::Result<()> {
         self.rows.flush()
     }

@@ -170,7 +170,7 @@ impl TryFrom<v1::ScanRequest> for api::Scan {
     }
 }
 
-/// The two answers with a page of items.
+/// Implements the conversions for the answers of Query and Scan.
 macro_rules! page_answers {
     ($($answer:ident <-> $response:ident),*) => { $(
         impl From<api::$answer> for v1::$response {

@@ -90,7 +90,7 @@ impl From<ReplicaStatus> for v1::ReplicaStatus {
     }
 }
 
-/// Converts the number of a status in a message. `None` if it is unknown.
+/// Converts a protobuf enum value to a `ReplicaStatus`. `None` if it is unspecified or unknown.
 #[must_use]
 pub fn replica_status(status: i32) -> Option<ReplicaStatus> {
     match v1::ReplicaStatus::try_from(status) {

@@ -74,7 +74,7 @@ impl TryFrom<v1::KeySchema> for KeySchema {
     }
 }
 
-/// Converts the further key attributes of a global index.
+/// Converts the additional attributes of a global index whose partition key or sort key has several attributes.
 fn more_keys(partition: Vec<v1::KeyAttribute>, sort: Vec<v1::KeyAttribute>) -> Result<MoreKeys> {
     let keys = |attributes: Vec<v1::KeyAttribute>| {
         attributes.into_iter().map(TryInto::try_into).collect::<Result<_>>()

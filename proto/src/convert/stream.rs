@@ -176,7 +176,7 @@ impl From<Record> for v1::Record {
     }
 }
 
-/// Only answers contain records, so the errors are internal ones.
+/// An invalid record causes an internal error, not a validation error, because only servers send records.
 impl TryFrom<v1::Record> for Record {
     type Error = Error;
 

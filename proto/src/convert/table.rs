@@ -14,7 +14,7 @@ impl From<TableStatus> for v1::TableStatus {
             TableStatus::Active => Self::Active,
             TableStatus::Updating => Self::Updating,
             TableStatus::Deleting => Self::Deleting,
-            // The model can have a status that the messages do not support yet.
+            // Send any status that the protobuf enum lacks as `Unspecified`.
             _ => Self::Unspecified,
         }
     }
@@ -32,7 +32,7 @@ impl From<StreamView> for v1::StreamView {
     }
 }
 
-/// Converts the number of a view in a message. `None` if it is unknown.
+/// Converts a protobuf enum value to a `StreamView`. `None` if it is unspecified or unknown.
 #[must_use]
 pub fn stream_view(view: i32) -> Option<StreamView> {
     match v1::StreamView::try_from(view) {
@@ -120,7 +120,7 @@ impl From<TableDescription> for v1::TableDescription {
     }
 }
 
-/// Only answers contain descriptions, so the errors are internal ones.
+/// An invalid table description causes an internal error, not a validation error, because only servers send descriptions.
 impl TryFrom<v1::TableDescription> for TableDescription {
     type Error = Error;
 
@@ -287,7 +287,7 @@ impl TryFrom<v1::DeleteTableRequest> for api::DeleteTable {
     }
 }
 
-/// The four answers that only contain a table description.
+/// Implements the conversions for answers that contain only a table description.
 macro_rules! describing_answers {
     ($($answer:ident <-> $response:ident),*) => { $(
         impl From<api::$answer> for v1::$response {

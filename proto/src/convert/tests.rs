@@ -105,7 +105,7 @@ proptest! {
         let _ = decode_answer(operation, bytes);
     }
 
-    /// Requests with one changed byte, which decoding reads further than random bytes.
+    /// Changes one byte of a valid request. Such input reaches deeper into the decoder than random bytes do.
     #[test]
     fn damaged_messages_do_not_panic(which in 0..32usize, at in any::<prop::sample::Index>(), byte: u8) {
         let requests = requests();

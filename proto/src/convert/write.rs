@@ -152,7 +152,7 @@ impl TryFrom<v1::ItemCollectionMetrics> for ItemCollectionMetrics {
     }
 }
 
-/// The three answers of single-item writes.
+/// Implements the conversions for the answers of PutItem, UpdateItem and DeleteItem.
 macro_rules! attribute_answers {
     ($($answer:ident <-> $response:ident),*) => { $(
         impl From<api::$answer> for v1::$response {

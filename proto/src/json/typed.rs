@@ -34,14 +34,14 @@ impl Serialize for Typed<'_> {
             }
             AttributeValue::L(list) => object.serialize_value(&Each(|| list.iter().map(Typed))),
             AttributeValue::M(map) => object.serialize_value(&TypedItem(map)),
-            // Null, and the types of later versions.
+            // Null is written as `{"NULL": true}`. This arm also covers any type that is not listed above.
             _ => object.serialize_value(&true),
         }?;
         object.end()
     }
 }
 
-/// Writes a value as its text.
+/// Serializes a value as a string, using `Display`.
 struct Text<T>(T);
 
 impl<T: std::fmt::Display> Serialize for Text<T> {
@@ -50,7 +50,7 @@ impl<T: std::fmt::Display> Serialize for Text<T> {
     }
 }
 
-/// Writes an array.
+/// Serializes the iterator that the closure returns as an array.
 struct Each<F>(F);
 
 impl<T: Serialize, I: Iterator<Item = T>, F: Fn() -> I> Serialize for Each<F> {

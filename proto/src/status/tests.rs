@@ -21,7 +21,7 @@ fn route() -> RouteHint {
     }
 }
 
-/// One error of each kind, with its code and an unusual field.
+/// Errors of different kinds, each with its expected gRPC code. Some also set an optional field, such as the retry advice.
 fn errors() -> Vec<(Code, Error)> {
     let new = |kind| Error::new(kind, format!("the text of {kind:?}: ü"));
     vec![

@@ -13,7 +13,7 @@ pub fn key_per_partition(partitions: u32) -> Vec<String> {
         let id = format!("probe-{n}");
         let key = Item::from([("id".to_owned(), AttributeValue::from(id.clone()))]);
         let hash = Key::of_key_attributes(&schema, &key).expect("a key").hash();
-        // New tables have ranges of equal size.
+        // Compute the partition from the hash: a new table splits the hash space into equal ranges.
         let at = usize::try_from((u128::from(hash) * u128::from(partitions)) >> 64).expect("small");
         keys[at].get_or_insert(id);
         if keys.iter().all(Option::is_some) {

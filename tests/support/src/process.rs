@@ -1,4 +1,4 @@
-//! Runs the program.
+//! Runs the `stator` binary in tests, as a node or as a single command.
 
 use std::ffi::OsStr;
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -20,22 +20,22 @@ pub fn directory() -> TempDir {
     tempfile::Builder::new().prefix("stator-test-").tempdir().expect("a directory")
 }
 
-/// Returns the command for the program, with settings for small nodes and without the test's own environment.
+/// Returns a command that runs `stator` in `dir`, with small memory and log limits and without inherited `STATOR_*` variables.
 pub fn program(dir: &Path) -> Command {
-    // Cargo sets the path for integration tests, but not for benchmarks, and old versions never do.
+    // Use the binary's path from Cargo if it is set. It is missing in benchmarks and with old Cargo versions.
     if let Some(path) = std::env::var_os("CARGO_BIN_EXE_stator") {
         return program_at(path, dir);
     }
     let own = std::env::current_exe().expect("a path");
     let mut built = own.parent().expect("a directory");
-    // Cargo builds tests and benchmarks into a directory beside the program.
+    // Cargo puts tests and benchmarks in `deps`, and the `stator` binary in the parent directory.
     if built.ends_with("deps") {
         built = built.parent().expect("a directory");
     }
     program_at(built.join("stator"), dir)
 }
 
-/// Returns the command for a program of any version.
+/// Like `program`, but runs the binary at `path`, such as an older release.
 pub fn program_at(path: impl AsRef<OsStr>, dir: &Path) -> Command {
     let mut command = Command::new(path);
     for (name, _) in std::env::vars_os() {
@@ -100,14 +100,14 @@ pub fn finish(command: Command, input: &str) -> CommandResult {
     finish_within(PATIENCE, command, input)
 }
 
-/// Runs a command with its own timeout.
+/// Runs a command to its end. Kills it and panics if it takes longer than `patience`.
 #[track_caller]
 pub fn finish_within(patience: Duration, mut command: Command, input: &str) -> CommandResult {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
     let out = drain(child.stdout.take().expect("a pipe"));
     let err = drain(child.stderr.take().expect("a pipe"));
-    // The command may end without reading its input.
+    // Ignore write errors, because the command may exit without reading its input.
     let _ = child.stdin.take().expect("a pipe").write_all(input.as_bytes());
     let code = end(&mut child, patience);
     let (out, err) = (out.join().expect("read"), err.join().expect("read"));
@@ -150,7 +150,7 @@ fn end(child: &mut Child, patience: Duration) -> Option<Option<i32>> {
     ended.map(|status| status.code())
 }
 
-/// Whether a condition becomes true in time.
+/// Polls a condition, and returns whether it becomes true within `PATIENCE`.
 pub fn eventually(is: impl FnMut() -> bool) -> bool {
     within(PATIENCE, is)
 }
@@ -169,7 +169,7 @@ fn within(patience: Duration, mut is: impl FnMut() -> bool) -> bool {
 /// How many bytes of a process's log a failed test prints.
 const LOG_SHOWN: usize = 8 << 10;
 
-/// A running node or cluster. Dropping it closes its pipe, which stops it, or kills it.
+/// The process of a running node or cluster. Dropping this kills the process and closes its standard input.
 pub struct Running {
     child: Child,
     /// The standard input. Some commands stop when it is closed.
@@ -308,11 +308,11 @@ impl Database {
     }
 }
 
-/// A single node, with its database.
+/// A single running node, and a handle to run commands against it.
 pub struct Node {
     /// The process of the node.
     pub process: Running,
-    /// Commands against the node.
+    /// Runs `stator` commands against the node.
     pub database: Database,
     _dir: TempDir,
 }
@@ -328,7 +328,7 @@ impl Node {
     }
 }
 
-/// Returns the command for a single node that stops when its pipe is closed.
+/// Returns the command for a single node that stops when its standard input is closed.
 pub fn serve(dir: &Path, data: &str) -> Command {
     let mut command = program(dir);
     command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir", data]);
@@ -336,7 +336,7 @@ pub fn serve(dir: &Path, data: &str) -> Command {
     command
 }
 
-/// Returns a JSON list of strings.
+/// Converts a JSON array of strings to a `Vec`.
 pub fn texts(list: &Value) -> Vec<String> {
     let list = list.as_array().expect("a list");
     list.iter().map(|text| text.as_str().expect("texts").to_owned()).collect()

@@ -11,7 +11,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-/// The most connections at once. Further ones wait to be accepted.
+/// The maximum number of open connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
 
 /// One direction of traffic. It is open unless it is blocked.
@@ -19,23 +19,23 @@ const CONNECTIONS_MAX: usize = 256;
 pub struct Way(Arc<watch::Sender<usize>>);
 
 impl Way {
-    /// Blocks the traffic, until `release` was called as often as `hold`.
+    /// Blocks the traffic until a matching call of `release`. Calls can be nested.
     pub fn hold(&self) {
         self.0.send_modify(|holds| *holds += 1);
     }
 
-    /// Opens the way again, if nobody else blocks it.
+    /// Undoes one `hold`. Traffic resumes when no holds remain.
     pub fn release(&self) {
         self.0.send_modify(|holds| *holds = holds.saturating_sub(1));
     }
 
     async fn open(&self) {
-        // The sender exists as long as this, so there is no error.
+        // `wait_for` cannot fail, because `self` keeps the channel's sender alive.
         let _ = self.0.subscribe().wait_for(|holds| *holds == 0).await;
     }
 }
 
-/// The address of a relay, which is used instead of the node's.
+/// A TCP proxy in front of a node. Tests connect through it, so that they can block the traffic.
 #[derive(Debug)]
 pub struct Relay {
     /// The address to connect to.
@@ -44,7 +44,8 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts a relay to the current address of the node. While that is unknown, it closes connections.
+    /// Starts a relay to the address in `node`, and closes new connections while that is `None`. `there` controls the
+    /// traffic to the node, and `back` the traffic from it.
     pub fn start(node: watch::Receiver<Option<SocketAddr>>, there: Way, back: Way) -> Self {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         listener.set_nonblocking(true).expect("set");
@@ -78,7 +79,7 @@ impl Drop for Relay {
 }
 
 async fn carry(from: TcpStream, to: TcpStream, there: Way, back: Way) {
-    // Small messages must not wait for each other.
+    // Disable Nagle's algorithm, so that the relay does not delay small messages.
     let _ = (from.set_nodelay(true), to.set_nodelay(true));
     let ((from_in, from_out), (to_in, to_out)) = (from.into_split(), to.into_split());
     tokio::join!(pass(from_in, to_out, there), pass(to_in, from_out, back));

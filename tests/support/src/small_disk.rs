@@ -12,7 +12,7 @@ use tempfile::TempDir;
 /// A file system in memory, mounted until this is dropped.
 pub struct SmallDisk {
     dir: TempDir,
-    /// The file that fills it.
+    /// The name of the file that is written to fill the disk.
     ballast: String,
 }
 
@@ -42,7 +42,7 @@ impl SmallDisk {
         None
     }
 
-    /// Where it is mounted.
+    /// The mount point of the file system.
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
@@ -53,7 +53,7 @@ impl SmallDisk {
         found.f_bavail * found.f_frsize
     }
 
-    /// How much is free, and the files that take the space, for the message of a failed test.
+    /// Describes the free space and the size of each file, for the message of a failed test.
     pub fn describe(&self) -> String {
         let listed = Command::new("du").args(["-ak", "--"]).arg(self.path()).output();
         let listed = listed.map(|it| String::from_utf8_lossy(&it.stdout).into_owned());
@@ -66,12 +66,12 @@ impl SmallDisk {
         let ballast = self.open_ballast();
         let len = ballast.metadata().expect("a file").len();
         if more > 0 {
-            // Other writers may use the space first.
+            // Ignore a failure: another writer may have taken the space since it was measured.
             let _ = fallocate(&ballast, FallocateFlags::empty(), len, more);
         }
     }
 
-    /// Fills the disk completely, even if others write. Space that they free after it is full stays free for them.
+    /// Fills the disk completely, even while other processes write. It does not keep the disk full if they free space afterwards.
     pub fn fill(&self) {
         let ballast = self.open_ballast();
         let mut at = ballast.metadata().expect("a file").len();
@@ -88,8 +88,8 @@ impl SmallDisk {
         }
     }
 
-    /// Fills the disk completely and so quickly that a node, which polls the free space and stops writing below `mark`,
-    /// does not notice in time.
+    /// Fills the disk to 8 MiB above `mark`, the free space at which a node stops writing, and then quickly fills the
+    /// rest. So the disk is full before the node's next check.
     pub fn fill_at_once(&self, mark: u64) {
         self.fill_to(mark + (8 << 20));
         self.fill();

@@ -1,4 +1,4 @@
-//! Lanes to nodes whose side of the protocol is written out in the tests.
+//! Tests of the client side of a lane. Each test plays the node's side by hand.
 
 use stator_model::Answer;
 use stator_model::api::{GetItem, GetItemAnswer, PutItem};
@@ -107,7 +107,7 @@ async fn a_silent_node_receives_a_ping_and_is_then_abandoned() {
         let ping = end.next().await;
         assert_eq!(ping.operation.map(|it| it as i32), Some(0));
         end.send(|out| lane::put_word(out, ping.number, Kind::Pong)).await;
-        // The call takes longer than a node can be silent, but the node answers pings.
+        // Delay the answer beyond `PING_TIMEOUT`, but keep answering pings. The lane must stay open.
         let until = Instant::now() + PING_TIMEOUT + 2 * PING_AFTER;
         while Instant::now() < until {
             let ping = end.next().await;

@@ -32,7 +32,7 @@ fn routes(generation: u64, leaders: &[u64]) -> DescribeRoutesResponse {
         hash_name: HASH_NAME.to_owned(),
         generation,
         nodes: (1..=3).map(node).collect(),
-        // The partitions can arrive in any order.
+        // Reverse the partitions, to test that the cache accepts them in any order.
         partitions: leaders.iter().enumerate().map(partition).rev().collect(),
     }
 }

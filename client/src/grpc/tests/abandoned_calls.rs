@@ -1,13 +1,13 @@
-//! Abandoned calls, and other calls on the same connection.
+//! Tests that abandoned calls do not affect other calls on the same connection.
 
 use futures::future::join_all;
 
 use super::*;
 use stator_test_support::relay::{Relay, Way};
 
-/// The number of concurrent calls, and of repetitions. HTTP/2 counts answers to abandoned calls as errors, and by
-/// default closes the connection after 1024.
+/// The number of calls that each round abandons.
 const CONCURRENT_CALLS: usize = 150;
+/// Enough rounds to exceed 1024 late answers, after which h2 closes a connection by default.
 const ROUNDS: usize = 10;
 
 #[tokio::test]

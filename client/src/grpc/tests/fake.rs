@@ -18,11 +18,11 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-/// What the script does with a request.
+/// How the fake node responds to one request.
 pub(super) enum Reply {
-    /// Answers it.
+    /// Returns the default answer.
     Serve,
-    /// Answers it, and says that another node served it.
+    /// Returns the default answer, marked as forwarded to another node.
     Forward,
     /// Returns this error, with a newer route if there is one.
     Refuse(Error, Option<v1::RouteHint>),
@@ -32,7 +32,7 @@ pub(super) enum Reply {
     Silence,
 }
 
-/// A node. Without a script, it answers every request with an almost empty answer.
+/// A fake node. Unless a reply is scripted, it returns an almost empty answer to every request.
 pub(super) struct Fake {
     pub(super) endpoint: String,
     replies: Mutex<VecDeque<Reply>>,
@@ -70,13 +70,13 @@ impl Fake {
         *self.route_requests.lock().unwrap()
     }
 
-    /// Returns the requests since the last call.
+    /// Removes and returns the requests that the node has received.
     pub(super) fn take_calls(&self) -> Vec<(Request, MetadataMap)> {
         std::mem::take(&mut self.calls.lock().unwrap())
     }
 }
 
-/// Implements the service.
+/// Implements the gRPC service for a `Fake`.
 struct Node(Arc<Fake>);
 
 impl Node {
@@ -127,7 +127,7 @@ pub(super) fn table() -> TableDescription {
     }
 }
 
-/// The answers of this node if the script has none.
+/// The fake node's default answer for each operation.
 pub(super) fn answers() -> [Answer; 13] {
     [
         Answer::CreateTable(CreateTableAnswer { table: table() }),

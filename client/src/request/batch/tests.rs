@@ -43,7 +43,7 @@ fn batches(script: &Script) -> Vec<Vec<i64>> {
 async fn write_all_keeps_the_order_and_sends_unprocessed_items_first() {
     let script = Script::new([left_over([3, 7]), left_over([7]), left_over([]), left_over([])]);
     let client = Client::new(Arc::clone(&script));
-    // The first batch also contained an item of the second one.
+    // Item 7 is in both batches. Its first write must finish before the second batch is sent.
     let writes = (0..25).chain([7]).chain(26..40);
     let left = client.write_all("t", deletes(writes)).await.unwrap();
     assert!(left.is_empty());

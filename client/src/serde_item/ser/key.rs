@@ -8,7 +8,7 @@ use crate::serde_item::invalid;
 /// Serializes a map key: a string, or a value that can be converted to text.
 pub(super) struct KeySerializer;
 
-/// Keys that are converted to text.
+/// Defines the methods that convert a map key to a string with `to_string`.
 macro_rules! text_keys {
     ($($method:ident: $kind:ty),*) => { $(
         fn $method(self, value: $kind) -> Result<String> {
@@ -17,7 +17,7 @@ macro_rules! text_keys {
     )* };
 }
 
-/// Values that cannot be keys.
+/// Defines the methods that return an error for types that cannot be map keys.
 macro_rules! invalid_keys {
     ($($method:ident($($kind:ty),*) -> $result:ty;)*) => { $(
         fn $method(self, $(_: $kind),*) -> Result<$result> {

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Read};
 
-/// Passes the text to the parser, up to the first cell with invalid quotes.
+/// A reader that feeds the CSV parser, and fails at the first cell with invalid quotes.
 pub(super) struct Quotes<R> {
     from: R,
     separator: u8,
@@ -21,7 +21,7 @@ pub(super) struct Quotes<R> {
     /// Whether the last byte was a carriage return. Together with a line feed, it is one line end.
     is_after_return: bool,
     is_between_rows: bool,
-    /// The first lines of rows that the parser has not returned yet.
+    /// The starting line number of each row that the CSV parser has received but not yet returned.
     rows: VecDeque<u64>,
     /// The line where the last quoted cell starts.
     start: u64,
@@ -33,11 +33,11 @@ pub(super) struct Quotes<R> {
 enum Position {
     /// At the start of a cell.
     Start,
-    /// In a cell without quotes around it, or after its first byte.
+    /// Inside an unquoted cell.
     Plain,
     /// Between quotes.
     Quoted,
-    /// After a quote that closes the cell, unless another one follows.
+    /// Just after a quote in a quoted cell. The quote closes the cell, unless a second quote follows (`""`).
     Closed,
 }
 
@@ -64,7 +64,7 @@ impl<R> Quotes<R> {
         Self { is_strict: false, ..Self::new(from, separator, true) }
     }
 
-    /// The line where the next row starts. The parser must return that row before the next call.
+    /// Returns the starting line number of the row that the CSV parser has just returned. Call it once for each row.
     pub(super) fn next_row(&mut self) -> u64 {
         self.rows.pop_front().unwrap_or(self.line)
     }
@@ -131,9 +131,9 @@ impl<R: Read> Read for Quotes<R> {
             }
             match kept {
                 0 if self.is_invalid => return refused(self.start, why),
-                // The whole input was spaces.
+                // The chunk held only a skipped space. Read more, because returning 0 would signal the end of the file.
                 0 => {}
-                // The parser first reads the rows before the invalid one.
+                // Return the valid bytes. If an invalid quote follows them, the next call reports it.
                 _ => return Ok(kept),
             }
         }

@@ -1,11 +1,11 @@
 //! Finds numbers that may have a point as thousands separator, as in German or Spanish spreadsheets: `1.234` for 1234.
 
-/// What a column's numbers show about its separators.
+/// Tracks whether the numbers of a column may use a point as thousands separator.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Thousands {
     /// The first number whose point may separate thousands.
     example: Option<String>,
-    /// Whether another number shows that the column has no thousands separators.
+    /// Whether a number such as `1.5` or `1234` shows that the column has no thousands separators.
     is_refuted: bool,
 }
 
@@ -23,7 +23,7 @@ impl Thousands {
         }
     }
 
-    /// A number that may have been read as a thousandth of its value.
+    /// Returns an ambiguous number such as `1.234`, unless other numbers of the column rule out thousands separators.
     pub(super) fn example(&self) -> Option<&str> {
         self.example.as_deref().filter(|_| !self.is_refuted)
     }

@@ -1,7 +1,7 @@
 //! Records all calls and their results, and chooses the next calls.
 //!
-//! Items are in *collections*, which are items with the same partition key, so that a Query reads several. A collection
-//! that was used a lot is replaced by a new one, so that histories stay short enough to check.
+//! A *collection* is a group of items with the same partition key, which one Query reads together. After many calls, a
+//! collection is replaced by a new one, so that each item's history stays short enough to check.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,20 +14,22 @@ use tokio::time::Instant;
 use super::record::Record;
 
 pub const ITEMS: [&str; 3] = ["a", "b", "c"];
-/// Half of all calls go to the contended collections, the others to the rest.
+/// The number of hot collections, which together receive half of all calls.
 const CONTENDED: usize = 2;
+/// The number of collections that share the calls that do not go to a hot collection.
 const SPREAD: usize = 10;
-/// A collection is replaced after this many calls of one of its items, or this many calls with an unknown outcome. Each
-/// of the latter doubles the number of histories that the checker may have to try.
+/// A collection is replaced after this many calls on one of its items.
 const CALLS_MAX: usize = 500;
+/// A collection is replaced after this many uncertain writes to one of its items. Each doubles the number of histories
+/// that the checker may have to try.
 const UNCERTAIN_MAX: usize = 6;
-/// The operations that clients call, and for how many items each must succeed before a round counts. Even in seconds,
-/// some hundreds succeed.
+/// The operations that the clients call.
 const OPERATIONS: [&str; 7] =
     ["GetItem", "PutItem", "UpdateItem", "DeleteItem", "Query", "BatchGetItem", "BatchWriteItem"];
+/// `has_seen_enough` requires each operation to have succeeded for at least this many items.
 const ANSWERED_MIN: usize = 10;
 
-/// The part of a call that concerns one item.
+/// The read or write of one item within a call. A batch or a Query has several parts.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
     pub collection: usize,
@@ -35,11 +37,11 @@ pub struct Part {
     pub input: Input,
 }
 
-/// The result of a part.
+/// The outcome of a call for one of its items.
 #[derive(Clone, Copy, Debug)]
 pub enum PartResult {
     Answered(Output),
-    /// It certainly had no effect.
+    /// The call certainly had no effect on the item.
     Void,
     Unknown,
 }
@@ -80,12 +82,12 @@ struct Collection {
 struct ItemState {
     calls: usize,
     uncertain: usize,
-    /// The id that clients expect the item to have.
+    /// The id of the last write that is known to have changed the item. Conditional writes use it as the expected value.
     last: Option<u64>,
 }
 
 impl State {
-    /// Returns the current time. It is later than every time before.
+    /// Returns the nanoseconds since `begun`. Each call returns a greater value than the previous one.
     fn moment(&mut self, begun: Instant) -> u64 {
         let now = u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.moment_ns = now.max(self.moment_ns + 1);
@@ -97,7 +99,8 @@ impl State {
         self.next_id
     }
 
-    /// Returns the collection in a slot, and first replaces it if it was used enough.
+    /// Returns the index of the collection in slot `place`. First replaces the collection if one of its items has
+    /// reached `CALLS_MAX` or `UNCERTAIN_MAX`.
     fn collection(&mut self, place: usize) -> usize {
         let items = &self.collections[self.places[place]].items;
         let is_worn = |item: &ItemState| item.calls >= CALLS_MAX || item.uncertain >= UNCERTAIN_MAX;
@@ -187,7 +190,7 @@ impl CallLog {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The current time on the clock of the histories.
+    /// Returns the nanoseconds since the log was created, by the clock that timestamps the records.
     pub fn now_ns(&self) -> u64 {
         self.state().moment(self.begun)
     }
@@ -228,7 +231,7 @@ impl CallLog {
                     let record = &mut state.records[*place];
                     (record.output, record.returned_ns) = (Some(output), Some(returned_ns));
                 }
-                // A read without an answer has seen nothing.
+                // Exclude refused calls and unanswered reads from the history: they neither changed nor observed the item.
                 (PartResult::Void, _) | (PartResult::Unknown, Input::Get) => {
                     state.records[*place].is_void = true;
                 }
@@ -237,16 +240,16 @@ impl CallLog {
         }
     }
 
-    /// Records an answer that is wrong under any faults.
+    /// Records an invalid answer that no injected fault can explain.
     pub fn report_violation(&self, what: String) {
         self.state().wrong.push(what);
     }
 
-    /// Checks that enough calls of every client and operation have succeeded since a time. If all calls are refused, no
-    /// error can be found.
+    /// Checks that every client and every operation has had enough successful calls since `since_ns`. Otherwise, a
+    /// cluster that refuses all calls would pass the test.
     ///
     /// # Errors
-    /// Which operation or client had too few successful calls.
+    /// An operation or a client had too few successful calls. The message names it.
     pub fn has_seen_enough(&self, callers: usize, since_ns: u64) -> Result<(), String> {
         let state = self.state();
         let begun = state.records.partition_point(|record| record.invoked_ns < since_ns);
@@ -284,7 +287,7 @@ impl CallLog {
         self.state().collections.iter().map(|collection| collection.name.clone()).collect()
     }
 
-    /// Returns the items of a call: the names of their collections, and their positions there.
+    /// Returns the collection name and the index in `ITEMS` of each item that a call uses.
     pub fn names(&self, parts: &[Part]) -> Vec<(String, usize)> {
         let state = self.state();
         let name = |part: &Part| (state.collections[part.collection].name.clone(), part.item);
@@ -300,7 +303,7 @@ impl CallLog {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    /// Returns all records, and the answers that are wrong under any faults.
+    /// Takes all records out of the log, together with the descriptions of invalid answers.
     pub fn close(&self) -> (Vec<Record>, Vec<String>) {
         let mut state = self.state();
         (std::mem::take(&mut state.records), std::mem::take(&mut state.wrong))

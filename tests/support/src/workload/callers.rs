@@ -1,5 +1,4 @@
-//! The clients that create the load. There are eight, each with one call at a time. Many of them use the same few items, and the other items are used
-//! rarely.
+//! The eight clients that create the load, each with one call at a time. Half of the calls go to a few hot items, to cause contention.
 //!
 //! Half of the clients send requests to the leaders, and the others to any node, which forwards them.
 //!
@@ -58,7 +57,7 @@ impl Callers {
     /// Waits until every client gets successful answers for every operation again, without reconnecting.
     ///
     /// # Errors
-    /// What was not answered in time.
+    /// An operation or a client still has too few successful calls after `PATIENCE`.
     pub async fn are_served(&self) -> Result<(), String> {
         let since_ns = self.call_log.now_ns();
         let deadline = Instant::now() + PATIENCE;
@@ -150,7 +149,7 @@ impl Caller {
         part_results.iter().any(|part_result| matches!(part_result, PartResult::Answered(_)))
     }
 
-    /// Returns what an error means for a write.
+    /// Classifies a failed call as uncertain or as having no effect. Reports a violation if no injected fault can explain the error.
     fn part_result(&self, error: &Error) -> PartResult {
         if error.is_uncertain() {
             return PartResult::Unknown;
@@ -280,7 +279,7 @@ impl Caller {
 enum Failed {
     /// The database returned this error.
     Database(Error),
-    /// The answer is wrong under any faults.
+    /// The answer is invalid in a way that no injected fault can explain.
     Wrong(String),
 }
 
@@ -296,7 +295,7 @@ impl From<String> for Failed {
     }
 }
 
-/// Returns what was read of each requested item, except for those that are still unread.
+/// Returns the read result for each requested item in `names`. Unprocessed keys (`left`) get `PartResult::Void`.
 fn found(
     items: &[EncodedItem],
     names: &[(String, usize)],

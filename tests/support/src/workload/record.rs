@@ -28,7 +28,7 @@ pub struct Record {
     pub key: String,
     pub input: Input,
     pub output: Option<Output>,
-    /// Time since the start of the run. All times of a run are different.
+    /// When the call started, in nanoseconds since the start of the run. Timestamps are unique within a run.
     pub invoked_ns: u64,
     pub returned_ns: Option<u64>,
     /// Whether the call certainly had no effect.
@@ -52,7 +52,7 @@ pub fn save(dir: &Path, records: &[Record]) -> io::Result<()> {
 /// Reads the histories of a run.
 ///
 /// # Errors
-/// Why they cannot be read.
+/// The history file cannot be read, or one of its lines is not a valid record.
 pub fn load(dir: &Path) -> Result<Vec<Record>, String> {
     let path = dir.join(HISTORY);
     let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -67,7 +67,7 @@ pub fn load(dir: &Path) -> Result<Vec<Record>, String> {
 /// Checks that every item is linearizable.
 ///
 /// # Errors
-/// The first item that is not, or whose check took too long.
+/// An item's history is not linearizable, or takes too long to check. The message names the first such item.
 pub fn check(records: &[Record]) -> Result<(), String> {
     let mut items: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in records {
@@ -87,10 +87,10 @@ pub fn check(records: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the checker refuses wrong histories. They are made from a recorded history that it has accepted.
+/// Tests the checker itself: adds errors such as a stale read to the valid history `sound`, and expects each to be detected.
 ///
 /// # Errors
-/// Which wrong history it accepted.
+/// The checker misjudges one of the histories, or every item in `sound` has a call with an unknown outcome.
 pub fn try_checker(sound: &[Record]) -> Result<(), String> {
     // Use an item without unknown outcomes, because each of them doubles the number of histories to try.
     let is_open = |record: &&Record| record.returned_ns.is_none();
@@ -126,7 +126,8 @@ pub fn try_checker(sound: &[Record]) -> Result<(), String> {
     // The second write was acknowledged, but later reads do not show it.
     let (lost, key) = (call(Input::Get, Output::Now(content(u64::MAX - 1, 0))), &sample.key);
     refused("a lost write", &[&first, &seen, &second, &lost], none)?;
-    // Additions whose sum is never read, in too many possible orders.
+    // Build a history that is too expensive to check: 24 uncertain additions, and a read that no order of them
+    // explains. The checker must give up with an error.
     let open = (0..24).map(|power| Record {
         key: format!("{key}-endless"),
         input: Input::Add { id: power, amount: 1 << power },
