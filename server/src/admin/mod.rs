@@ -38,7 +38,7 @@ pub trait AdminSource: Send + Sync + 'static {
     /// Checks whether the node can serve clients. Does not block.
     ///
     /// # Errors
-    /// The human-readable reasons why it cannot.
+    /// The node is not ready. The error lists the reasons as human-readable text.
     fn ready(&self) -> Result<(), Vec<String>>;
     /// Updates the gauges. It may block on a lock or the disk, and is never called concurrently.
     fn gather(&self);
@@ -73,7 +73,7 @@ pub async fn run(
         },
     );
     let grace = async move {
-        // This returns when the sender is dropped.
+        // Wait until shutdown begins, which drops the sender.
         let _ = stopped.changed().await;
         tokio::time::sleep(GRACE).await;
     };

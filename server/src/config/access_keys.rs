@@ -14,7 +14,7 @@ use std::fmt;
 
 use super::ConfigError;
 
-/// The variables of one more key.
+/// The environment variable for the id of an access key, which is accepted in addition to the keys in the file.
 const ID_VARIABLE: &str = "STATOR_ACCESS_KEY_ID";
 const SECRET_VARIABLE: &str = "STATOR_SECRET_ACCESS_KEY";
 
@@ -33,7 +33,7 @@ pub(crate) struct AccessKey {
     pub(crate) session_token: Option<String>,
 }
 
-/// Shows the ids only: settings are logged.
+/// Shows only the key ids, so that secrets never appear in logs.
 impl fmt::Debug for AccessKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
@@ -43,7 +43,7 @@ impl fmt::Debug for AccessKeys {
 /// One section of the file.
 #[derive(Default)]
 struct Section {
-    /// The line of its id, from 1.
+    /// The line number of the section's `aws_access_key_id`, starting at 1.
     line: usize,
     id: Option<String>,
     key: AccessKey,
@@ -63,7 +63,7 @@ impl AccessKeys {
     /// Reads the keys in a file's text.
     ///
     /// # Errors
-    /// The line that is wrong, and what is expected.
+    /// The text is malformed, has an invalid or incomplete key, or has no keys.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut keys = Self::default();
         let mut section = Section::default();
@@ -122,7 +122,7 @@ impl AccessKeys {
     }
 
     fn insert(&mut self, id: String, key: AccessKey) -> Result<(), String> {
-        // These characters are separators in the `Authorization` header.
+        // Refuse `/`, `,` and `=` in an id, because they are separators in the `Authorization` header.
         let fits = |byte: u8| byte.is_ascii_graphic() && !b"/,=".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(fits) {
             return Err(format!(
@@ -140,7 +140,7 @@ impl AccessKeys {
         Ok(())
     }
 
-    /// Adds the key that the variables give, if they do.
+    /// Adds the key from `STATOR_ACCESS_KEY_ID` and `STATOR_SECRET_ACCESS_KEY`, if they are set.
     pub(super) fn add_variables(
         &mut self,
         variables: &[(String, String)],
@@ -211,7 +211,7 @@ mod tests {
         let mut keys = AccessKeys::default();
         keys.add_variables(&variables(&[(ID_VARIABLE, ""), ("STATOR_ZONE", "a")])).expect("none");
         assert!(keys.is_empty());
-        // Names of variables may be in lower case, as those of all settings.
+        // Variable names may be in lower case, as for all other settings.
         let both = variables(&[(&ID_VARIABLE.to_lowercase(), "A"), (SECRET_VARIABLE, "hidden")]);
         keys.add_variables(&both).expect("valid");
         assert!(keys.get("A").is_some_and(|key| key.secret == "hidden"));

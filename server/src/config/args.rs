@@ -24,7 +24,7 @@ impl ServeArgs {
     /// Combines flags, environment variables and the file, and checks the settings.
     ///
     /// # Errors
-    /// The first invalid setting, in one line.
+    /// The file cannot be read, or a setting is unknown or invalid.
     pub fn load(
         self,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -45,15 +45,15 @@ impl ServeArgs {
     }
 }
 
-/// Describes an invalid command line in one line: what is wrong, and what is allowed instead. The parser's own message continues with how
-/// to get help.
+/// Describes an invalid command line in one line: what is wrong, and what is allowed instead. It omits the usage and
+/// help hints of clap's message.
 #[must_use]
 pub fn one_line(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim);
     let lines =
         lines.take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"));
-    // The tip `to pass '--node' as a value, use '-- --node'` helps no command here: none takes such a value.
+    // Drop clap's tip `to pass '--node' as a value, use '-- --node'`, because no command takes such a value.
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("tip: to pass"));
     let text = lines.collect::<Vec<_>>().join(" ").replace(" tip: ", "; ");
     text.strip_prefix("error: ").unwrap_or(&text).to_owned()

@@ -1,4 +1,4 @@
-//! An invalid setting, in one line.
+//! The error for an invalid setting.
 
 use std::error::Error;
 use std::fmt;
@@ -8,19 +8,19 @@ use std::fmt;
 pub struct ConfigError(String);
 
 impl ConfigError {
-    /// `invalid key = value: why`.
+    /// Creates an error of the form `invalid key = value: why`.
     pub(crate) fn new(key: &str, value: impl fmt::Display, why: impl fmt::Display) -> Self {
         let value = one_line(&value.to_string());
         Self::text(format!("invalid {key} = {value}: {why}"))
     }
 
-    /// Any other error.
+    /// Creates an error from free text, joined into one line.
     pub(crate) fn text(text: impl Into<String>) -> Self {
         let text: String = text.into();
         Self(one_line(&text))
     }
 
-    /// Adds the source of the setting in front.
+    /// Prefixes the error with the setting's source, such as a file name.
     pub(super) fn at(self, place: impl fmt::Display) -> Self {
         Self(format!("{place}: {}", self.0))
     }

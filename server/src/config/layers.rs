@@ -15,7 +15,7 @@ use super::{
 };
 use crate::text;
 
-/// The longest file of settings.
+/// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The settings of one source. A setting that is missing here comes from the next source. The comments are the help text of `stator serve`.
@@ -257,7 +257,7 @@ impl PartialConfig {
     /// Reads the settings in a file.
     ///
     /// # Errors
-    /// If it cannot be read, and those of [`PartialConfig::from_toml`].
+    /// The file cannot be read, or [`PartialConfig::from_toml`] refuses its content.
     pub fn from_file(file: &Path) -> Result<Self, ConfigError> {
         let text = read(file).map_err(|error| {
             ConfigError::text(format!("cannot read config = {}: {error}", file.display()))
@@ -290,7 +290,7 @@ impl PartialConfig {
     /// Adds the defaults, and checks the settings.
     ///
     /// # Errors
-    /// Those of [`NodeConfig::validate`].
+    /// The access keys cannot be read, there is no default admin port, or [`NodeConfig::validate`] refuses a setting.
     pub fn build(self) -> Result<NodeConfig, ConfigError> {
         let defaults = NodeConfig::default();
         let listen = self.listen.unwrap_or(defaults.listen);
@@ -344,10 +344,10 @@ impl PartialConfig {
     }
 }
 
-/// Combines all sources and checks the settings: `flags` override the environment, that overrides the file, and that the defaults.
+/// Combines all sources and checks the settings. The order of precedence is `flags`, environment, file, defaults.
 ///
 /// # Errors
-/// The first invalid setting.
+/// The file cannot be read, or a setting is unknown or invalid.
 pub fn load(
     file: Option<&Path>,
     variables: impl IntoIterator<Item = (String, String)>,
@@ -367,7 +367,7 @@ fn access_keys(file: &Path) -> Result<AccessKeys, ConfigError> {
     keys.map_err(|why| ConfigError::new("access_keys", file.display(), why))
 }
 
-/// The address of the admin port: by default, the next port.
+/// The address of the admin port: by default, the port after `listen`.
 fn admin_listen(
     asked: Option<AdminListen>,
     listen: SocketAddr,

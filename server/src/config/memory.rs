@@ -6,7 +6,7 @@ use stator_consensus::Config;
 /// and filters of an engine, connections and code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
-    /// Data that the engine has read.
+    /// The engine's read cache.
     pub engine_cache: u64,
     /// Data that the engine has not written to its files yet.
     pub engine_buffers: u64,
@@ -45,8 +45,8 @@ impl MemoryPlan {
         }
     }
 
-    /// The limits of the Raft groups, capped by `ceiling`. Entries in flight and entries to apply each get three eighths of
-    /// `queues`. The entry cache may use the part of that which is free.
+    /// The limits of the Raft groups, capped by `ceiling`. Entries in flight and entries to apply each get three
+    /// eighths of `queues`. The entry cache may use whatever they leave free of these six eighths.
     #[must_use]
     pub fn consensus(&self, ceiling: Config) -> Config {
         let bytes = |eighths: u64| usize::try_from(self.queues / 8 * eighths).unwrap_or(usize::MAX);
@@ -60,7 +60,7 @@ impl MemoryPlan {
         }
     }
 
-    /// The memory for the queues to all peers together: the rest of the queues' part.
+    /// The memory for the queues to all peers together: a quarter of `queues`.
     #[must_use]
     pub fn peer_queues(&self) -> usize {
         usize::try_from(self.queues / 4).unwrap_or(usize::MAX)

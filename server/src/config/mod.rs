@@ -9,8 +9,8 @@
 //! platforms set: see `names`.
 //!
 //! # What is not here
-//! Lengths that must be the same on all nodes (tick, lease and election) are settings of the cluster, not of a node (R2). Tests set them with
-//! [`NodeConfig::timing`].
+//! Durations that must be the same on all nodes (tick, lease and election) are settings of the cluster, not of a node
+//! (R2). Tests set them with [`NodeConfig::timing`].
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -40,14 +40,15 @@ mod value;
 #[cfg(feature = "cli")]
 pub use self::args::{ServeArgs, one_line};
 
-/// The largest write in an entry: an item, whose encoding can be four times as large as its size by DynamoDB's rules (a list of empty
-/// texts), its keys, and the overhead of an entry and a segment.
+/// The maximum bytes that one write takes in the log, including its keys and the entry and segment overhead. An encoded
+/// item can be four times its size by DynamoDB's rules, as with a list of empty strings.
 const WRITE_BYTES_MAX: usize = stator_model::limits::LOGGED_WRITE_BYTES_MAX + (96 << 10);
 
 /// The smallest size of the log's files.
 const LOG_SEGMENT_MIN: ByteSize = ByteSize::mib(8);
 
-/// The lowest limit for requests and entries in flight, however small the log is. The largest write fits several times.
+/// The limit on bytes of requests and entries in flight never drops below this, even with a small log. It fits several
+/// writes of the maximum size.
 const IN_FLIGHT_BYTES_MIN: usize = 6 << 20;
 
 /// The settings of a node. Each field is a key of the file, a variable and a flag; [`PartialConfig`] documents them.
@@ -73,11 +74,11 @@ pub struct NodeConfig {
     pub join: Vec<String>,
     /// Addresses for other nodes, instead of those that they advertise.
     pub peer_address: Vec<PeerAddress>,
-    /// The zone, if there is one.
+    /// The node's zone, such as its rack or data center.
     pub zone: Option<String>,
     /// The region's name.
     pub region: String,
-    /// The engine.
+    /// The storage engine.
     pub engine: EngineKind,
     /// The memory limit; [`NodeConfig::memory_plan`] splits it.
     pub memory: ByteSize,
@@ -101,13 +102,13 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Whether to rebuild the engine from the other nodes.
     pub rebuild_engine: bool,
-    /// The format of the log.
+    /// The format of log messages on standard error.
     pub log_format: LogFormat,
     /// Which messages are logged: directives of `tracing-subscriber`.
     pub log_filter: String,
     /// Requests that take at least this long are logged; zero disables it.
     pub slow_request: Duration,
-    /// The deadline of a request without one. A request can ask for more, up to a minute, or up to this if this is longer.
+    /// The default timeout of a request. A client may set its own, up to one minute or this value, whichever is longer.
     pub request_timeout: Duration,
     /// The limit for open connections.
     pub max_connections: usize,
@@ -171,13 +172,13 @@ impl Default for NodeConfig {
 }
 
 impl NodeConfig {
-    /// The address for another node, if it is not the one that the node advertises.
+    /// Returns the configured address that overrides the one that `node` advertises, if any.
     pub(crate) fn peer_address(&self, node: u64) -> Option<&str> {
         let given = self.peer_address.iter().find(|given| given.node == node);
         given.map(|given| given.address.as_str())
     }
 
-    /// The address that others connect to, given the one that the node listens on after port 0 was replaced.
+    /// Returns the address that others connect to: `advertise` if it is set, and otherwise the bound address, `listening`.
     #[must_use]
     pub fn advertised(&self, listening: SocketAddr) -> String {
         self.advertise.clone().unwrap_or_else(|| listening.to_string())
@@ -193,9 +194,9 @@ impl NodeConfig {
             .within_log(self.log_budget.bytes(), IN_FLIGHT_BYTES_MIN)
     }
 
-    /// The limit for the requests in one entry, in bytes. An entry must fit into the log of every node, and other nodes may have the smallest
-    /// segments. A record of the log can be a quarter of a segment, less its overhead; and the last request of an entry can exceed its
-    /// estimate by the largest write.
+    /// Returns the byte limit for the requests in one entry. An entry must fit into every node's log, so it may take a
+    /// quarter of the smallest allowed segment. `WRITE_BYTES_MAX` is subtracted, because the last request can exceed
+    /// its estimate by that much.
     pub(crate) fn entry_bytes_max(&self) -> usize {
         let quarter = usize::try_from(LOG_SEGMENT_MIN.bytes() / 4).unwrap_or(usize::MAX);
         self.timing.entry_bytes_max.min(quarter.saturating_sub(WRITE_BYTES_MAX))

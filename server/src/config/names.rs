@@ -26,7 +26,7 @@ pub(super) fn prefixed_variables(
 /// Checks that the names of all `STATOR_...` variables are known, whatever their values.
 ///
 /// # Errors
-/// The first unknown one.
+/// A variable has an unknown name.
 pub fn check_variables(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(), ConfigError> {
@@ -103,8 +103,8 @@ pub(super) fn unknown_section(name: &str, section: &toml::Table) -> ConfigError 
     )
 }
 
-/// Finds the setting, or other name, that a misspelt name most likely means: one that differs by at most two letters, and by fewer than
-/// half of its own.
+/// Finds the name among the settings and `others` that is closest to a misspelt one. The edit distance must be at most
+/// 2, and at most half the known name's length.
 fn closest_name(name: &str, others: &[&'static str]) -> Option<&'static str> {
     let plain = name.to_ascii_lowercase().replace('-', "_");
     if plain.len() > 64 {

@@ -215,7 +215,7 @@ fn an_unknown_variable_is_reported_with_a_suggestion() {
     assert!(line.starts_with(start), "{line}");
     assert!(refusal("STATOR_ENDPOINT", "x").contains("(perhaps STATOR_ENDPOINTS)"));
     assert!(refusal("STATOR_COLOUR", "x").contains("unknown setting STATOR_COLOUR: the"));
-    // Kubernetes sets this variable to a URL, never to a plain number.
+    // Kubernetes sets this variable to a URL, never to a plain number, so a number is the user's mistake.
     assert!(refusal("STATOR_PORT", "7400").contains("unknown setting STATOR_PORT"));
     assert!(refusal("STATOR_TLS_KEY", "a.pem").contains("does not support encryption"));
     let faults = variables(&[("STATOR_FAULTS", "faults.toml")]);

@@ -25,7 +25,7 @@ impl NodeConfig {
     /// Checks the settings, before anything is changed.
     ///
     /// # Errors
-    /// The first invalid one: one line with its name and value, and what is expected.
+    /// A setting is invalid. The error gives its name and value, and what is expected.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.check_engine()?;
         self.check_addresses()?;
@@ -41,7 +41,7 @@ impl NodeConfig {
         if self.engine != EngineKind::Memory {
             return Ok(());
         }
-        // Its data would be lost at the next start, but the log and the catalog would still refer to it.
+        // Refuse the memory engine: a restart would lose its data, while the log and the catalog would still refer to it.
         let why = "expected fjall or sled, because a node stores its data on disk; \
                    for an embedded database in memory, use stator::in_memory";
         Err(ConfigError::new("engine", self.engine, why))
@@ -241,7 +241,7 @@ pub(crate) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(plain)
 }
 
-/// Whether a browser could send this text as the origin of a page. It leaves out the port that a scheme implies.
+/// Whether a browser could send this text as the origin of a page. Browsers omit the default ports, 80 and 443.
 fn is_origin(text: &str) -> bool {
     let plain =
         |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"/*".contains(&byte);
@@ -274,7 +274,7 @@ pub(crate) fn is_address(address: &str) -> bool {
     let label_fits = |label: &str| {
         !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
     };
-    // An invalid IP address is not a host name either.
+    // Refuse a host of only digits and dots: it is an invalid IP address, not a host name.
     let numbers = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     port_fits && !numbers && address.len() <= ADDRESS_BYTES_MAX && host.split('.').all(label_fits)
 }

@@ -12,7 +12,7 @@ pub(super) trait Value: Sized {
     /// Parses a text.
     ///
     /// # Errors
-    /// What is allowed, as in `expected true or false`.
+    /// The text is invalid. The error describes the allowed values, as in `expected true or false`.
     fn parse(text: &str) -> Result<Self, String>;
 
     /// Parses a value of a file, which may be `memory = "1GiB"` or `memory = 1073741824`.
@@ -125,22 +125,22 @@ fn with_unit(text: &str, units: &[(&str, u64)], bare: Option<u64>) -> Option<u64
     digits.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// Stores an engine in a file by its name: for `#[serde(with)]`.
+/// Serializes an `EngineKind` as its name, for `#[serde(with)]`.
 pub mod engine_name {
     use serde::de::{Deserialize as _, Deserializer, Error as _};
     use serde::ser::Serializer;
 
     use super::EngineKind;
 
-    /// Writes the name.
+    /// Writes the engine's name.
     ///
     /// # Errors
-    /// Those of the format.
+    /// The serializer fails.
     pub fn serialize<S: Serializer>(engine: &EngineKind, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(engine.name())
     }
 
-    /// Reads the name.
+    /// Parses an engine from its name.
     ///
     /// # Errors
     /// If there is no engine of that name.
@@ -152,13 +152,13 @@ pub mod engine_name {
 /// How strongly consistent reads are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadMode {
-    /// By a leader with a lease; without one, it asks a quorum.
+    /// The leader answers alone while it holds a lease, and otherwise asks a quorum.
     Lease,
-    /// By asking a quorum each time.
+    /// The leader asks a quorum for every read.
     ReadIndex,
 }
 
-/// The format of the log.
+/// The format of log messages on standard error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// Text for people.
@@ -209,7 +209,7 @@ impl Value for EngineKind {
 pub enum AdminListen {
     /// There is no admin port.
     Off,
-    /// On this address.
+    /// The admin port listens on this address.
     At(SocketAddr),
 }
 
@@ -255,7 +255,7 @@ impl Value for bool {
 pub struct PeerAddress {
     /// The node's id.
     pub node: u64,
-    /// `host:port`.
+    /// The address to connect to, as `host:port`.
     pub address: String,
 }
 

@@ -11,39 +11,39 @@ use crate::config::EngineKind;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum DirError {
-    /// There is a file with this name.
+    /// The path is a file, not a directory.
     NotADirectory(PathBuf),
     /// The directory contains files of another program.
     Foreign {
-        /// The directory.
+        /// The path of the data directory.
         dir: PathBuf,
-        /// One of these files.
+        /// The name of one unexpected file in the directory.
         found: PathBuf,
     },
     /// A process uses the directory; it may be this one.
     InUse {
-        /// The directory.
+        /// The path of the data directory.
         dir: PathBuf,
-        /// The process, if it is known.
+        /// The id of the process that holds the lock, if it is known.
         process: Option<u32>,
     },
     /// A newer version created the directory.
     Newer {
-        /// The file with the format.
+        /// The file that declares the format version.
         file: PathBuf,
-        /// The format.
+        /// The format version found in the file.
         format: u64,
     },
     /// A file that describes the directory is invalid.
     Damaged {
-        /// The file.
+        /// The path of the invalid file.
         file: PathBuf,
-        /// What is wrong with it, in one line.
+        /// What is wrong with the file, in one line.
         reason: String,
     },
-    /// The directory has another engine.
+    /// The directory was created with a different engine than the settings select.
     Engine {
-        /// The directory.
+        /// The path of the data directory.
         dir: PathBuf,
         /// The engine of the directory.
         made: EngineKind,
@@ -52,18 +52,18 @@ pub enum DirError {
     },
     /// The directory belongs to a node and cannot be opened as an embedded database, or the reverse.
     Mode {
-        /// The directory.
+        /// The path of the data directory.
         dir: PathBuf,
-        /// What it belongs to.
+        /// The mode that the directory was created in.
         made: Mode,
     },
     /// The directory belongs to another node.
     Belongs {
-        /// The directory.
+        /// The path of the data directory.
         dir: PathBuf,
-        /// The cluster that it belongs to.
+        /// The cluster that the directory belongs to.
         cluster_id: Option<String>,
-        /// The node that it belongs to.
+        /// The node that the directory belongs to.
         node_id: Option<u64>,
         /// The cluster and the node that were expected.
         asked: (String, u64),
@@ -74,7 +74,7 @@ pub enum DirError {
         doing: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The error.
+        /// The operating system's error.
         source: io::Error,
     },
 }

@@ -12,7 +12,7 @@ use crate::config::{EngineKind, engine_name};
 
 /// The newest format of `node.toml` and its directory that this version reads, and the one that it writes.
 pub const FORMAT: u64 = 1;
-/// The file has a few lines; a longer one is something else.
+/// The maximum size of `node.toml`. A valid file has only a few lines.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// What kind of database a directory is.
@@ -25,17 +25,17 @@ pub enum Mode {
     Embedded,
 }
 
-/// A replica of the catalog, which a node stores for its next start.
+/// The location of a catalog replica. A node stores it in `node.toml` to find the catalog at its next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CatalogMember {
-    /// Its node.
+    /// The id of the node that has the replica.
     pub node_id: u64,
-    /// The replica: its Raft id.
+    /// The replica's Raft id.
     pub replica_id: u64,
     /// The address that others connect to, `host:port`.
     pub address: String,
-    /// The incarnation of its data directory, once it is known. A node with another incarnation is a different node (R8).
+    /// The incarnation of the node's data directory, once it is known. A node with another incarnation is a different node (R8).
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -56,7 +56,7 @@ pub struct Lengths {
 }
 
 impl Lengths {
-    /// The lengths of this build.
+    /// Returns the election timeout and lease duration of `config`.
     pub(crate) fn of(config: &stator_consensus::Config) -> Self {
         let micros = |length: Duration| u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
         Self {
@@ -70,7 +70,8 @@ impl Lengths {
         [("election_us", self.election_us), ("lease_us", self.lease_us)]
     }
 
-    /// Explains why `who` cannot start with these lengths, if `place` has different ones.
+    /// Returns an error message if these durations differ from `agreed`. In the message, `who` names the node and
+    /// `place` the source of `agreed`.
     pub(crate) fn refusal(self, who: &str, agreed: Self, place: &str) -> Option<String> {
         let mut both = self.named().into_iter().zip(agreed.named());
         let ((name, own), (_, agreed)) = both.find(|(own, agreed)| own != agreed)?;
@@ -94,10 +95,10 @@ pub struct Identity {
     /// A random number from the creation of the directory: a node that has lost its directory is a different node (R8).
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub incarnation: u64,
-    /// The cluster, once there is one.
+    /// The cluster's id, once the node has created or joined a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The node's number in it.
+    /// The node's id in its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
     /// The cluster's election timeout and lease duration. Stored if the catalog has several replicas.
@@ -123,7 +124,7 @@ impl Identity {
         }
     }
 
-    /// Formats the file.
+    /// Returns the content of `node.toml`.
     pub(super) fn to_toml(&self) -> Result<String, DirError> {
         let text = toml::to_string(self).map_err(|error| DirError::Damaged {
             file: Path::new(super::IDENTITY).to_owned(),
@@ -135,7 +136,7 @@ impl Identity {
     }
 }
 
-/// Reads the file, if there is one.
+/// Reads `node.toml`. Returns `None` if it does not exist.
 pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
     let damaged = |reason: String| DirError::Damaged { file: file.to_owned(), reason };
     let text = match fs::metadata(file) {
@@ -148,7 +149,7 @@ pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
     };
     let table: toml::Table =
         text.parse().map_err(|error: toml::de::Error| damaged(one_line(error.message())))?;
-    // The format first, because a newer one may have other fields.
+    // Check the format version first, because a newer format may have different fields.
     match table.get("format").and_then(toml::Value::as_integer) {
         Some(format) if u64::try_from(format).is_ok_and(|format| format > FORMAT) => {
             let format = u64::try_from(format).unwrap_or(u64::MAX);
@@ -182,7 +183,7 @@ fn from_hex<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error>
     }
 }
 
-// The same for an optional number.
+// Writes an optional number as hexadecimal text.
 
 fn known_to_hex<S: Serializer>(number: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
     match number {

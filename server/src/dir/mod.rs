@@ -45,7 +45,7 @@ const LOCK: &str = "lock";
 const IDENTITY: &str = "node.toml";
 /// The file that `stator cluster` keeps beside its nodes' directories.
 const LOCAL_CLUSTER: &str = "cluster.json";
-/// The ending of a file that is about to replace another one.
+/// The suffix of the temporary file that is used to replace a file atomically.
 const TEMPORARY: &str = ".new";
 const IDENTITY_TEMPORARY: &str = "node.toml.new";
 /// Files that a new directory may contain: those of a first start that was interrupted, and the one that `mkfs` creates.
@@ -64,7 +64,7 @@ impl DataDir {
     /// Opens a directory, and creates it if it does not exist. An existing one is only read, so that it can be opened on a full disk.
     ///
     /// # Errors
-    /// See [`DirError`]; the directory is not changed then.
+    /// The directory is in use, damaged or incompatible, or a disk operation fails: see [`DirError`]. A refused directory is not changed.
     pub fn open(path: &Path, engine: EngineKind, mode: Mode) -> Result<Self, DirError> {
         make(path)?;
         refuse_foreign(path)?;
@@ -117,7 +117,7 @@ impl DataDir {
         self.stored().clone()
     }
 
-    /// Assigns the directory permanently to a node of a cluster. To repeat it changes nothing.
+    /// Assigns the directory permanently to a node of a cluster. Repeating the call changes nothing.
     ///
     /// # Errors
     /// [`DirError::Belongs`] if the directory belongs to another node or cluster; or a disk error, after which the directory may or may not
@@ -141,7 +141,7 @@ impl DataDir {
         })
     }
 
-    /// Stores a change durably, for the next start.
+    /// Changes the identity, and stores it durably in `node.toml`.
     ///
     /// # Errors
     /// A disk error. At the next start, either the whole change is there or nothing of it.
@@ -206,7 +206,7 @@ fn sync_directory(path: &Path) -> Result<(), DirError> {
     File::open(path).and_then(|dir| dir.sync_all()).map_err(DirError::io("sync", path))
 }
 
-/// Refuses a directory that contains files but no identity.
+/// Refuses a directory that contains files but no `node.toml`.
 fn refuse_foreign(path: &Path) -> Result<(), DirError> {
     if path.join(LOCAL_CLUSTER).exists() && !path.join(IDENTITY).exists() {
         return Err(DirError::Foreign { dir: path.to_owned(), found: LOCAL_CLUSTER.into() });
@@ -231,7 +231,7 @@ fn refuse_foreign(path: &Path) -> Result<(), DirError> {
 /// Locks the directory, or reports the process that has locked it.
 fn lock(path: &Path) -> Result<File, DirError> {
     let file = path.join(LOCK);
-    // Not truncated, because it contains the id of the process that holds the lock.
+    // Do not truncate the file, because it contains the id of the process that holds the lock.
     let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&file);
     let mut opened = opened.map_err(DirError::io("open", &file))?;
     match flock(&opened, FlockOperation::NonBlockingLockExclusive) {

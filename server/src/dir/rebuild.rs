@@ -10,7 +10,8 @@
 //! ```
 //!
 //! # Invariants
-//! - Each step is durable before the next one. After a crash, the next start continues by itself, because of the note.
+//! - Each step is durable before the next one. After a crash, the next start continues by itself, because it finds the
+//!   note (the file `rebuilding`).
 //! - The old engine is renamed once, to a new name. Nothing is deleted or overwritten.
 
 use std::fs;
@@ -24,7 +25,7 @@ use super::{DataDir, DirError, make, sync_directory, sync_parent, write_whole};
 const NOTE: &str = "rebuilding";
 pub(crate) const ASIDE: &str = "engine.aside-";
 
-/// The content of the file.
+/// The progress of a rebuild, stored in the file `rebuilding`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Note {
@@ -39,16 +40,16 @@ impl DataDir {
     /// Whether a rebuild of the engine is in progress.
     ///
     /// # Errors
-    /// A disk error, or an invalid note.
+    /// A disk operation fails, or the file `rebuilding` is invalid.
     pub fn is_rebuilding(&self) -> Result<bool, DirError> {
         Ok(self.note()?.is_some())
     }
 
-    /// Sets the engine aside, or continues after a crash. Afterwards the engine's directory is for the new engine. Returns the path of the old
-    /// engine, if there was one.
+    /// Renames the old engine's directory and creates an empty one, or resumes these steps after a crash. Returns the
+    /// old engine's new path, if there was an engine.
     ///
     /// # Errors
-    /// A disk error; it can be called again.
+    /// A disk operation fails. It is safe to retry.
     pub fn begin_rebuild(&self) -> Result<Option<PathBuf>, DirError> {
         let mut note = match self.note()? {
             Some(note) => note,
@@ -75,7 +76,7 @@ impl DataDir {
     /// Ends the rebuild, once the new engine has stored all data durably.
     ///
     /// # Errors
-    /// A disk error; it can be called again.
+    /// A disk operation fails. It is safe to retry.
     pub fn end_rebuild(&self) -> Result<(), DirError> {
         let file = self.path.join(NOTE);
         match fs::remove_file(&file) {
@@ -112,7 +113,7 @@ impl DataDir {
         write_whole(&self.path, NOTE, &text)
     }
 
-    /// Finds a new name for the engine, if there is one.
+    /// Returns the first unused name `engine.aside-N`, or `None` if the engine's directory is empty.
     fn name_aside(&self) -> Result<Option<String>, DirError> {
         let engine = self.engine();
         let mut entries = fs::read_dir(&engine).map_err(DirError::io("read", &engine))?;

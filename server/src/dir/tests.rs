@@ -99,7 +99,7 @@ fn one_process_cannot_open_a_directory_twice() {
     open(dir.path()).expect("free again");
 }
 
-/// The other process is this test, run again by name.
+/// The test starts its own binary as a second process, which holds the lock.
 #[test]
 fn two_processes_do_not_share_it() {
     const VARIABLE: &str = "STATOR_TEST_HOLD_DIRECTORY";

@@ -20,7 +20,7 @@ pub(super) fn write(
     answer: &Answer,
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
-    // Only batches can use several tables.
+    // Operations other than batches use one table, so they have at most one entry.
     let consumed_capacity = consumed.first().map(Consumed::new);
     match answer {
         Answer::GetItem(answer) => serde_json::to_vec(&GetItemBody {
@@ -143,7 +143,7 @@ pub(super) fn encoded(items: &[EncodedItem]) -> Vec<Encoded<'_>> {
     items.iter().map(Encoded).collect()
 }
 
-/// An item, which is decoded when it is written.
+/// A stored item that is decoded only when it is serialized to JSON.
 pub(super) struct Encoded<'a>(pub(super) &'a EncodedItem);
 
 impl Serialize for Encoded<'_> {

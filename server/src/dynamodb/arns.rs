@@ -11,8 +11,8 @@ use stator_model::api::{Answer, ConsumedCapacity};
 pub(super) struct TableArns(BTreeMap<String, String>);
 
 impl TableArns {
-    /// Takes a table's ARN, and returns the name in it. Returns `None` for another text: the ARN of an index or a stream is then refused as an
-    /// invalid name.
+    /// If `text` is a table's ARN, remembers it and returns the table's name. Otherwise returns `None`, so the ARN of
+    /// an index or stream is later refused as an invalid name.
     pub(super) fn take_name(&mut self, text: &str) -> Option<String> {
         let path = text.strip_prefix("arn:").and_then(|arn| arn.split_once(":table/"));
         let name = path.map(|(_, path)| path).filter(|path| !path.contains('/'))?;
@@ -20,7 +20,7 @@ impl TableArns {
         Some(name.to_owned())
     }
 
-    /// Names the tables in an answer as the request did.
+    /// Replaces table names in an answer with the ARNs that the request used.
     pub(super) fn restore(&self, answer: &mut Answer) {
         match answer {
             Answer::BatchGetItem(answer) => {
@@ -36,7 +36,7 @@ impl TableArns {
         }
     }
 
-    /// Names the tables in the consumed capacity as the request did.
+    /// Replaces table names in the consumed capacity with the ARNs that the request used.
     pub(super) fn restore_consumed(&self, consumed: &mut [ConsumedCapacity]) {
         for consumed in consumed {
             if let Some(arn) = self.0.get(&consumed.table_name) {

@@ -7,7 +7,7 @@ use stator_model::{Error, Result};
 use super::fields::Fields;
 use super::schema;
 
-/// Units for reads and for writes.
+/// Capacity units, as `[read, write]`.
 pub(super) type Units = [i64; 2];
 
 /// The initial warm throughput of an on-demand table.
@@ -21,7 +21,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Capacity {
-    /// `None` in on-demand mode.
+    /// The provisioned capacity units, or `None` in on-demand mode.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) provisioned: Option<Units>,
     /// The throughput limits in on-demand mode.
@@ -32,9 +32,9 @@ pub(super) struct Capacity {
     increased_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     decreased_ms: Option<u64>,
-    /// The number of decreases on the day of `decreased_ms`.
+    /// The number of times that the provisioned capacity was decreased on the day of `decreased_ms`.
     decreases: u32,
-    /// Members that later versions have added.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -54,7 +54,7 @@ pub(super) enum CapacityOwner<'a> {
     Index(&'a str),
 }
 
-/// The maximum number of units that a request can name.
+/// The maximum read or write capacity units that a request may provision.
 const UNITS_MAX: i64 = 1_000_000_000_000;
 
 fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
@@ -62,7 +62,7 @@ fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
 }
 
 impl CapacityChange {
-    /// Takes the members of a request or of an index in it.
+    /// Removes and parses the provisioned, on-demand and warm throughput parameters of a table or an index.
     pub(super) fn take(fields: &mut Fields<'_>) -> Self {
         let mut units = |name: &str, members: [&str; 2]| {
             let mut fields = fields.structure(name).unwrap_or_default();
@@ -79,10 +79,10 @@ impl CapacityChange {
         }
     }
 
-    /// Refuses more units than a request can name.
+    /// Refuses provisioned capacity above `UNITS_MAX`.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if the read or write units are too high.
     pub(super) fn check_bounds(&self, owner: CapacityOwner<'_>) -> Result<()> {
         let units = PROVISIONED.into_iter().zip(self.provisioned.into_iter().flatten());
         let Some((name, units)) = units.into_iter().find(|(_, units)| *units > UNITS_MAX) else {
@@ -98,7 +98,7 @@ impl CapacityChange {
     /// Refuses provisioned units that equal the current ones.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if neither the read nor the write units change.
     pub(super) fn check_changes(&self, old: Option<Units>, owner: CapacityOwner<'_>) -> Result<()> {
         let Some([read, write]) = self.provisioned.filter(|_| self.provisioned == old) else {
             return Ok(());
@@ -115,12 +115,12 @@ impl CapacityChange {
         )))
     }
 
-    /// Whether it asks for warm throughput.
+    /// Whether the request asks for warm throughput.
     pub(super) const fn has_warm(&self) -> bool {
         self.warm[0].is_some() || self.warm[1].is_some()
     }
 
-    /// Whether it sets provisioned units or on-demand limits.
+    /// Whether the request sets provisioned units or on-demand limits.
     pub(super) const fn has_others(&self) -> bool {
         let [read, write] = self.on_demand_max;
         self.provisioned.is_some() || read.is_some() || write.is_some()
@@ -128,21 +128,21 @@ impl CapacityChange {
 }
 
 impl Capacity {
-    /// A capacity that was never changed.
+    /// Creates a capacity with the given provisioned units and no history of changes.
     pub(super) fn provisioned(units: Option<Units>) -> Self {
         Self { provisioned: units, ..Self::default() }
     }
 
-    /// The warm throughput.
+    /// Returns the warm throughput, which is at least the provisioned capacity, or `INITIAL` in on-demand mode.
     fn warm(&self) -> Units {
         let floor = self.provisioned.unwrap_or(INITIAL);
         [self.warm[0].max(floor[0]), self.warm[1].max(floor[1])]
     }
 
-    /// Returns the capacity after a change. Without provisioned units, it is on demand.
+    /// Returns the capacity after a change. `provisioned` is `None` for on-demand mode.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if an on-demand limit is out of range or set in provisioned mode, or if the warm throughput is too low.
     pub(super) fn with(
         &self,
         change: &CapacityChange,
@@ -207,12 +207,13 @@ impl Capacity {
         Ok(new)
     }
 
-    /// Whether more warm throughput was asked for than there is by default.
+    /// Whether a warm throughput is stored. For a new table or index, this means that its request set one.
     pub(super) const fn has_warm(&self) -> bool {
         self.warm[0] > 0 || self.warm[1] > 0
     }
 
-    /// The capacity in the answer to the change: the old units and the new times.
+    /// Returns the capacity that UpdateTable's answer shows: the old provisioned units, but the new times of the last
+    /// increase and decrease.
     pub(super) fn while_changing(&self, old: &Self, change: &CapacityChange, now_ms: u64) -> Self {
         let mut shown = self.clone();
         if self.provisioned.is_some() && old.provisioned.is_some() {

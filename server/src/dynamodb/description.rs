@@ -62,7 +62,7 @@ pub(super) fn describe(table: &TableDescription) -> Value {
     description
 }
 
-/// The attributes of all keys, each once.
+/// Builds `AttributeDefinitions`: the key attributes of the table and its indexes, without duplicates.
 fn definitions(table: &TableDescription) -> Value {
     let schema = &table.key_schema;
     let local = schema.local_indexes.iter().map(|index| &index.sort);
@@ -104,7 +104,7 @@ fn local_index(table: &TableDescription, index: &LocalIndex, arn: &str) -> Value
     })
 }
 
-/// `is_new` says whether the table is being created with the index.
+/// Describes a global index. `is_new` is true while the table itself is being created, when no backfill is reported.
 fn global_index(description: &GlobalIndexDescription, is_new: bool, arn: &str) -> Value {
     let index = &description.index;
     let mut written = json!({

@@ -14,17 +14,17 @@ const DEFAULT_KEY: &str = "alias/aws/dynamodb";
 /// The encryption that a request asks for.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Encryption {
-    /// With a key that belongs to DynamoDB. Tables are not described as encrypted then.
+    /// DynamoDB's own key. The table's description has no `SSEDescription`.
     Default,
-    /// With a key of KMS. `None` is the default one.
+    /// A KMS key. `None` selects `DEFAULT_KEY`.
     Kms(Option<String>),
 }
 
 impl Encryption {
-    /// Takes `SSESpecification`.
+    /// Removes and parses the request's `SSESpecification`, if it has one.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if its fields contradict each other, or if `SSEType` is `AES256`.
     pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>> {
         let Some(mut specification) = fields.structure("SSESpecification") else { return Ok(None) };
         let is_enabled = specification.boolean("Enabled").unwrap_or_default();
@@ -41,10 +41,10 @@ impl Encryption {
         Err(invalid(problem))
     }
 
-    /// The ARN of the table's key after this change. `old` is the one before.
+    /// Returns the ARN of the table's encryption key after this change. `old` is the current key's ARN.
     ///
     /// # Errors
-    /// `ValidationException` if a table has that key already, or if it has one and the request names none.
+    /// `ValidationException` if the table already has a KMS key, and the request names the same key or no key.
     pub(super) fn key_after(&self, old: Option<&str>) -> Result<Option<String>> {
         let Self::Kms(key) = self else { return Ok(None) };
         let new = key_arn(key.as_deref().unwrap_or(DEFAULT_KEY));
@@ -62,7 +62,7 @@ impl Encryption {
 fn key_arn(key: &str) -> String {
     let (account, key) = key.rsplit_once(':').unwrap_or((ACCOUNT, key));
     match key.strip_prefix("alias/") {
-        // Only KMS knows the key behind an alias. Each alias gets an id of its own here.
+        // Only KMS could resolve an alias, so derive a key id from the alias's hash.
         Some(alias) => {
             let id = hash64(alias.as_bytes()) >> 16;
             format!("{account}:key/00000000-0000-4000-8000-{id:012x}")

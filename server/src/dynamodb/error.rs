@@ -19,7 +19,7 @@ pub(crate) enum Refusal {
     Serialization(Cow<'static, str>),
     /// The body is longer than 16 MB.
     TooLarge,
-    /// An exception that only this API has.
+    /// The name and message of an exception that only DynamoDB's API has.
     Named(&'static str, String),
     /// The request is not signed with one of the node's access keys.
     Denied(Denial),
@@ -55,7 +55,7 @@ impl Refusal {
         }
     }
 
-    /// The body.
+    /// Encodes the error as DynamoDB's JSON response body.
     #[must_use]
     pub(crate) fn body(&self) -> Vec<u8> {
         let mut body = Map::new();
@@ -86,7 +86,7 @@ impl Refusal {
                     add("message", error.message());
                 }
                 if let Some(Ok(item)) = error.item().map(stator_model::EncodedItem::decode) {
-                    // Writing to a tree in memory does not fail.
+                    // Converting an item to a JSON value cannot fail.
                     let item = serde_json::to_value(TypedItem(&item)).unwrap_or_default();
                     body.insert("Item".to_owned(), item);
                 }
@@ -96,7 +96,7 @@ impl Refusal {
     }
 }
 
-/// The beginning of a text that is too long for a message.
+/// Truncates a text after about `MESSAGE_BYTES_MAX` bytes, and marks the cut with `...`.
 fn shortened(text: &str) -> Cow<'_, str> {
     match text.char_indices().find(|(at, _)| *at >= MESSAGE_BYTES_MAX) {
         Some((at, _)) => format!("{}...", &text[..at]).into(),
@@ -110,7 +110,7 @@ fn exception(kind: ErrorKind) -> String {
         ErrorKind::Validation => ("com.amazon.coral.validate", kind.name()),
         ErrorKind::UnknownOperation => ("com.amazon.coral.service", kind.name()),
         ErrorKind::Throttling => ("com.amazon.coral.availability", kind.name()),
-        // DynamoDB has one name for all of these.
+        // DynamoDB has no such error kinds, and reports `InternalServerError` instead.
         ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Uncertain => {
             ("com.amazonaws.dynamodb.v20120810", ErrorKind::InternalServerError.name())
         }
@@ -142,7 +142,7 @@ pub(super) fn of_request(operation: &str, error: Error) -> Error {
     if operation == "BatchWriteItem"
         && let Some(message) = error.message().strip_suffix(" numeric value: ")
     {
-        // BatchWriteItem does not repeat an empty number.
+        // For an empty number, BatchWriteItem's message has no trailing colon.
         let message = format!("{message} numeric value");
         return error.with_message(message);
     }

@@ -1,4 +1,4 @@
-//! The members of a request that has passed the check of its shape, so that each has its declared type.
+//! Typed access to the fields of a request. The request has been checked against its schema (`Shape`), so each field has its declared type.
 
 use stator_model::api::{Names, Values};
 use stator_model::shape::{Document, Field};
@@ -9,7 +9,7 @@ use super::value::is_unreadable;
 pub(super) const NAMES: &str = "ExpressionAttributeNames";
 pub(super) const VALUES: &str = "ExpressionAttributeValues";
 
-/// The members of a structure, each of which can be taken once.
+/// The fields of a JSON object in a request. Most accessors remove the field that they return.
 #[derive(Debug, Default)]
 pub(super) struct Fields<'a>(Vec<Field<'a>>);
 
@@ -81,12 +81,12 @@ impl<'a> Fields<'a> {
         self.take(name).map(Self::of)
     }
 
-    /// The members of a structure in a list or map.
+    /// Returns the fields of an object, or no fields if `document` is not an object.
     pub(super) fn of(document: Document<'a>) -> Self {
         if let Document::Map(fields) = document { Self(fields) } else { Self::default() }
     }
 
-    /// The entries of a map.
+    /// Removes the map field `name` and returns its entries.
     pub(super) fn map(&mut self, name: &str) -> Vec<Field<'a>> {
         self.structure(name).unwrap_or_default().0
     }
@@ -100,7 +100,7 @@ impl<'a> Fields<'a> {
         self.0.iter().any(|(other, value)| other == name && *value == Document::List(Vec::new()))
     }
 
-    /// A list of texts.
+    /// Removes the list field `name` and returns its strings.
     pub(super) fn texts(&mut self, name: &str) -> Vec<String> {
         let texts = self.list(name).into_iter().filter_map(|value| match value {
             Document::Text(text) => Some(text.into_owned()),
@@ -109,7 +109,7 @@ impl<'a> Fields<'a> {
         texts.collect()
     }
 
-    /// A list of structures. Null elements count as empty ones.
+    /// Removes the list field `name` and returns its objects. A null element becomes an empty object.
     pub(super) fn structures(&mut self, name: &str) -> impl Iterator<Item = Self> + use<'a> {
         self.list(name).into_iter().map(Self::of)
     }
@@ -128,7 +128,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A list of attribute values.
+    /// Removes the list field `name` and returns its attribute values.
     pub(super) fn value_list(&mut self, name: &str) -> Result<Option<Vec<AttributeValue>>> {
         let Some(Document::List(list)) = self.take(name) else { return Ok(None) };
         let values = list.into_iter().map(|value| match value {
@@ -138,7 +138,7 @@ impl<'a> Fields<'a> {
         values.collect::<Result<_>>().map(Some)
     }
 
-    /// `ExpressionAttributeNames`.
+    /// Removes and returns `ExpressionAttributeNames`, which may be absent but not empty.
     pub(super) fn names(&mut self) -> Result<Names> {
         if !self.has(NAMES) {
             return Ok(Names::new());
@@ -150,7 +150,7 @@ impl<'a> Fields<'a> {
         not_empty(NAMES, names.collect())
     }
 
-    /// `ExpressionAttributeValues`.
+    /// Removes and returns `ExpressionAttributeValues`, which may be absent but not empty.
     pub(super) fn values(&mut self) -> Result<Values> {
         match self.take(VALUES) {
             Some(Document::Item(Ok(values))) => not_empty(VALUES, values),

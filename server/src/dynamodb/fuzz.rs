@@ -1,4 +1,4 @@
-//! Requests for the fuzzer.
+//! The fuzzing entry point for parsing DynamoDB requests.
 
 use super::Call;
 

@@ -11,7 +11,7 @@ use stator_model::{Error, Result};
 
 use super::fields::Fields;
 
-/// The legacy parameters of all operations, in the order of DynamoDB's errors.
+/// The legacy parameters of all operations, in the order in which DynamoDB's error messages list them.
 const LEGACY: [&str; 7] = [
     "AttributesToGet",
     "AttributeUpdates",
@@ -21,7 +21,7 @@ const LEGACY: [&str; 7] = [
     "ConditionalOperator",
     "KeyConditions",
 ];
-/// The expressions of all operations, in the same order.
+/// The expression parameters of all operations, in the order in which DynamoDB's error messages list them.
 const EXPRESSIONS: [&str; 5] = [
     "ProjectionExpression",
     "UpdateExpression",
@@ -30,7 +30,7 @@ const EXPRESSIONS: [&str; 5] = [
     "KeyConditionExpression",
 ];
 
-/// Refuses legacy parameters beside expressions. DynamoDB reports this before invalid values.
+/// Refuses a request that has both legacy parameters and expressions. DynamoDB reports this before invalid values.
 pub(super) fn refuse_mixing(fields: &Fields<'_>) -> Result<()> {
     let has_key_expression = fields.has("KeyConditionExpression");
     // KeyConditions can be combined with other expressions.
@@ -52,7 +52,7 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<LegacyParameters> {
         expected: by_attribute(fields, "Expected", expected)?,
         filter: by_attribute(fields, filter, condition)?,
         key_conditions: by_attribute(fields, "KeyConditions", condition)?,
-        // An unknown operator is refused after the conditions.
+        // Use the default for an unknown operator here. `order::unknown_choice` refuses it, but errors in the conditions take precedence.
         conditional_operator: operator
             .map(|name| ConditionalOperator::from_name(&name).unwrap_or_default()),
     })
@@ -71,7 +71,7 @@ pub(super) fn convert(request: &mut Request, legacy: &LegacyParameters) -> Resul
     }
 }
 
-/// A parameter that has a structure for each attribute.
+/// Removes a parameter that maps attribute names to objects, and parses each object with `read`.
 fn by_attribute<'a, T>(
     fields: &mut Fields<'a>,
     name: &str,

@@ -9,10 +9,10 @@
 //! 3. `items`, `legacy` and `streams` convert it to a request of [`stator_model::api`]. `partiql` does so with statements, once it has their table.
 //!    The node answers that request as it answers gRPC: `Inner::answer`.
 //! 4. `table_call` does the operations on a table, which has settings and tags that the typed API does not have. `tables` and `schema` read
-//!    what they ask for, and `changing` words the answers to changes.
+//!    their parameters, and `changing` adjusts the table description in the answer to a change.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
 //!
-//! `operations` lists what is answered, reported as disabled, and refused.
+//! `operations` lists which operations are supported, which report a disabled feature, and which are refused.
 //!
 //! `docs/guide/dynamodb-api.md` lists what works.
 
@@ -57,7 +57,7 @@ use self::table_call::TableCall;
 use crate::context::CallContext;
 use crate::node::Inner;
 
-/// A request that was read.
+/// A parsed DynamoDB request.
 #[derive(Debug)]
 pub(crate) struct Call<'a> {
     operation: &'a str,
@@ -66,20 +66,20 @@ pub(crate) struct Call<'a> {
     legacy: LegacyParameters,
     /// Whether the answer reports the consumed capacity.
     pub(crate) capacity: ReturnConsumedCapacity,
-    /// The answer contains these ARNs instead of table names.
+    /// The table ARNs that the request used. The answer repeats them instead of the table names.
     arns: TableArns,
 }
 
 /// Facts about the client, from the HTTP headers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientInfo<'a> {
-    /// The address that it uses for this endpoint.
+    /// The address that the client uses for this endpoint.
     pub(crate) host: &'a str,
-    /// The region that it signs requests for.
+    /// The region that the client signs requests for.
     pub(crate) region: &'a str,
 }
 
-/// The task of a call.
+/// The work needed to answer a call.
 #[derive(Debug)]
 enum Work {
     /// An answer that needs no database.
@@ -100,7 +100,7 @@ impl<'a> Call<'a> {
     pub(crate) fn read(target: Option<&'a str>, body: &[u8]) -> Result<Self, Refusal> {
         let (operation, shape) = match operations::named(target) {
             Ok(found) => found,
-            // DynamoDB looks at the body first.
+            // DynamoDB reports invalid JSON before an unknown operation.
             Err(_) if !body.is_empty() && !reader::is_json(body) => return Err(reader::not_json()),
             Err(error) => return Err(error.into()),
         };
@@ -131,7 +131,7 @@ impl<'a> Call<'a> {
     /// Executes the request and writes the answer.
     ///
     /// # Errors
-    /// DynamoDB's error.
+    /// The operation fails. The error has DynamoDB's wording.
     pub(crate) async fn answer(
         &self,
         node: &Inner,
@@ -178,7 +178,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Runs a request. The filter of a secondary index has other rules than in the typed API.
+/// Runs a request. A filter on a secondary index follows DynamoDB's rules here, which differ from the typed API's.
 async fn run(request: &Request, node: &Inner, bytes: usize, cx: &CallContext) -> Result<Answer> {
     if let Request::Scan(scan) = request
         && scan.index_name.is_some()
@@ -200,13 +200,14 @@ async fn run(request: &Request, node: &Inner, bytes: usize, cx: &CallContext) ->
     Ok(answer)
 }
 
-/// The error of an item that cannot be read.
+/// Converts a failure to serialize the answer, such as an undecodable item, to an internal error.
 #[expect(clippy::needless_pass_by_value, reason = "map_err passes it by value")]
 fn unwritable(error: serde_json::Error) -> Error {
     Error::internal(format!("The answer cannot be written: {error}"))
 }
 
-/// Converts a request. Returns its legacy parameters, too. The checks have DynamoDB's order.
+/// Converts a request's fields to `Work`, and also returns its legacy parameters. The checks run in DynamoDB's order,
+/// so that the same error comes first.
 fn convert(operation: &str, mut fields: Fields<'_>) -> Result<(Work, LegacyParameters)> {
     order::check_written(operation, &fields)?;
     legacy::refuse_mixing(&fields)?;

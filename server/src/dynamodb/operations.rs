@@ -1,7 +1,8 @@
 //! The operations of DynamoDB and DynamoDB Streams, and whether Stator supports them.
 //!
-//! It answers an operation whose shape it knows ([`Shape::of_request`]). Some of these report that a feature is disabled. It refuses all others
-//! by name. `docs/guide/dynamodb-operations.md` lists them; a test compares it with `manual`.
+//! Stator answers each operation that has a request schema ([`Shape::of_request`]). Some of these report that a feature
+//! is disabled. It refuses all others by name. `docs/guide/dynamodb-operations.md` lists them; a test compares it with
+//! `manual`.
 
 use serde_json::{Value, json};
 use stator_model::schema::TableDescription;
@@ -66,10 +67,10 @@ pub(super) fn named(target: Option<&str>) -> Result<(&str, &'static Shape)> {
     Ok((name, Shape::of_request(name).ok_or_else(|| refused(name))?))
 }
 
-/// Why an operation is refused.
+/// Returns the error for an unknown or unsupported operation, with an alternative if there is one.
 pub(super) fn refused(name: &str) -> Error {
     let text = if !stator_model::shape::OPERATIONS.contains(&name) {
-        // DynamoDB has no message for it.
+        // DynamoDB sends no message for an unknown operation.
         String::new()
     } else {
         let instead = INSTEAD.iter().find(|(names, _)| names.contains(&name));
@@ -182,7 +183,7 @@ All operations of DynamoDB and DynamoDB Streams, and what Stator does with them 
 mod tests {
     use super::*;
 
-    /// `STATOR_WRITE_MANUAL=1` writes the page.
+    /// Run this test with `STATOR_WRITE_MANUAL=1` to regenerate `docs/guide/dynamodb-operations.md`.
     #[test]
     fn the_manual_lists_every_operation() {
         const PAGE: &str =

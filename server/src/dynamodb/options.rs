@@ -1,7 +1,8 @@
 //! The settings of a table that Stator stores and returns, but that have no effect: billing, capacity, table class, encryption and tags.
 //!
-//! They are JSON in the table's record of the catalog (`TableRecord::options`), which only this module reads. Members that this version does not
-//! know stay there (the fields `rest`), and those that a record lacks have their defaults, so that nodes of several versions can write it.
+//! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which only this module
+//! reads. Unknown fields are kept in `rest`, and missing ones get defaults, so that nodes of different versions can
+//! update the same record.
 
 mod change;
 
@@ -18,7 +19,7 @@ use super::schema;
 use super::tags::Tags;
 use crate::catalog::records::TableRecord;
 
-/// The options of a table. Without any it is on demand.
+/// The stored options of a table. The default is on-demand billing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Options {
@@ -26,17 +27,17 @@ pub(super) struct Options {
     /// The capacity of global indexes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<String, Capacity>,
-    /// When the table last became on demand, if that was after its creation.
+    /// When the table last entered on-demand mode. `None` if its billing mode has never changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     on_demand_since_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     class: Option<Class>,
-    /// The ARN of the encryption key, if the request that set it asked for one of KMS.
+    /// The ARN of the table's KMS key. `None` with the default encryption.
     #[serde(skip_serializing_if = "Option::is_none")]
     encryption_key: Option<String>,
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub(super) tags: Tags,
-    /// Members that later versions have added.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -45,10 +46,10 @@ pub(super) struct Options {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Class {
     name: String,
-    /// When it was changed, unless the table was created with it.
+    /// When the table class was last changed. `None` if it was set at creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_ms: Option<u64>,
-    /// Members that later versions have added.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -67,7 +68,7 @@ impl Options {
     /// The options in a table's record.
     ///
     /// # Errors
-    /// `InternalServerError` if they cannot be read.
+    /// `InternalServerError` if the stored JSON is invalid.
     pub(super) fn of(record: &TableRecord) -> Result<Self> {
         let Some(json) = &record.options else { return Ok(Self::default()) };
         serde_json::from_str(json).map_err(|error| {
@@ -81,7 +82,7 @@ impl Options {
     /// Encodes the options for a table's record.
     ///
     /// # Errors
-    /// None: a structure of numbers, texts and maps with text keys is always JSON.
+    /// Serialization fails, which cannot happen with these field types.
     pub(super) fn to_json(&self) -> Result<String> {
         serde_json::to_string(self).map_err(|error| Error::internal(error.to_string()))
     }
@@ -89,7 +90,8 @@ impl Options {
     /// Returns the options after a change. `indexes` are the table's global indexes after it.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if the change is invalid for the table's current options. `ResourceNotFoundException` if
+    /// it names an unknown index.
     pub(super) fn with(
         &self,
         change: &OptionsChange,
@@ -193,7 +195,7 @@ impl Options {
         old.with(requested, provisioned, (is_new, CapacityOwner::Index(name)), now_ms)
     }
 
-    /// The options in the answer to a change: mostly the old ones.
+    /// Returns the options that UpdateTable's answer shows. As in DynamoDB, most still have their values from before the change.
     pub(super) fn while_changing(&self, old: &Self, change: &OptionsChange, now_ms: u64) -> Self {
         let mut shown = self.clone();
         shown.table = self.table.while_changing(&old.table, &change.table, now_ms);
@@ -229,7 +231,7 @@ impl Options {
             .is_some_and(Capacity::has_warm)
     }
 
-    /// The capacity of an index. Without one of its own, it has that of the table.
+    /// Returns the capacity of an index, or the table's provisioned capacity if none is stored for the index.
     fn index(&self, name: &str) -> Capacity {
         let of_table = || Capacity::provisioned(self.table.provisioned);
         self.indexes.get(name).cloned().unwrap_or_else(of_table)
@@ -239,7 +241,7 @@ impl Options {
     /// created.
     pub(super) fn describe(&self, created_ms: Option<u64>, written: &mut Value, now_ms: u64) {
         self.table.describe(written, now_ms);
-        // A table that was always provisioned has no summary.
+        // A table that was always provisioned has no `BillingModeSummary`.
         if self.is_on_demand() || self.on_demand_since_ms.is_some() {
             let mode = if self.is_on_demand() { "PAY_PER_REQUEST" } else { "PROVISIONED" };
             // DynamoDB reports the mode in two members.

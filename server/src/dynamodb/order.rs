@@ -1,4 +1,4 @@
-//! Checks whose errors DynamoDB reports earlier or later than others of the same request.
+//! Checks that run early or late, so that a request with several mistakes gets the same error as from DynamoDB.
 
 use stator_model::api::refuse_useless_placeholders;
 use stator_model::shape::Document;
@@ -7,7 +7,7 @@ use stator_model::{Error, Result};
 use super::fields::{Fields, NAMES, VALUES};
 use super::value::is_unreadable;
 
-/// The expressions that can use values.
+/// The expressions that can use `ExpressionAttributeValues`.
 const EXPRESSIONS: [&str; 4] =
     ["KeyConditionExpression", "FilterExpression", "UpdateExpression", "ConditionExpression"];
 
@@ -41,10 +41,11 @@ pub(super) fn check_placeholders(fields: &Fields<'_>) -> Result<()> {
     )
 }
 
-/// Takes an `ExclusiveStartKey` with an invalid value. Report the returned error after those of the expressions.
+/// Removes `ExclusiveStartKey` if it has an invalid value, and returns its error. The caller reports this error only if
+/// the expressions are valid.
 ///
 /// # Errors
-/// If the key contains something that is not an attribute value. Report this error before those of the expressions.
+/// The key contains something that is not an attribute value. This error takes precedence over errors in expressions.
 pub(super) fn take_invalid_start_key(fields: &mut Fields<'_>) -> Result<Option<Error>> {
     const NAME: &str = "ExclusiveStartKey";
     let Some(Document::Item(Err(_))) = fields.get(NAME) else { return Ok(None) };

@@ -32,7 +32,7 @@ const PARTS_PER_PAGE: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Execution {
     statement: Statement,
-    /// The hash of the statement and its parameters. A `NextToken` must have the same.
+    /// The hash of the statement and its parameters. A `NextToken` is only valid if it contains this hash.
     hash: u64,
     options: ReadOptions,
     /// Whether the error of a failed condition contains the item.
@@ -83,7 +83,7 @@ impl Execution {
         Ok((table, plan))
     }
 
-    /// Runs the statement and writes the answer. The request's body has this many bytes.
+    /// Runs the statement and writes the answer. `bytes` is the size of the request's body.
     pub(super) async fn answer(
         &self,
         node: &Inner,
@@ -102,7 +102,7 @@ impl Execution {
         serde_json::to_vec(&executed).map_err(unwritable)
     }
 
-    /// Runs the parts of the statement until a page is full. Returns where the next one starts.
+    /// Runs the statement's requests one by one until a page is full. Returns the items, and the start of the next page if there is one.
     async fn run(
         &self,
         node: &Inner,
@@ -115,7 +115,7 @@ impl Execution {
         let mut space = node.admission.answer_space();
         let mut is_late = node.service.expiry(cx);
         loop {
-            // The catalog may have to be asked for the table, which takes time.
+            // Hold an admission permit while planning, which may have to wait for the catalog.
             let permit = node.admission.admit_call(bytes)?;
             let (_, plan) = self.plan(&options, node, cx).await?;
             drop(permit);

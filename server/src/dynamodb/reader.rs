@@ -20,13 +20,13 @@ use super::value;
 /// The key under which `serde_json` returns the text of a number that is not a 64-bit integer.
 const NUMBER: &str = "$serde_json::private::Number";
 
-/// DynamoDB's message for an unexpected array, and for text that is not JSON: none.
+/// The empty error message that DynamoDB sends for an unexpected array or invalid JSON.
 const SILENT: &str = "";
 
 /// Reads a request with this shape. Returns its members, and the ARNs by which it names tables.
 ///
 /// # Errors
-/// `SerializationException`.
+/// `SerializationException` if the body is not JSON, or has a value of the wrong type, a duplicate key or too many elements.
 pub(super) fn read<'a>(
     shape: &'static Shape,
     body: &'a [u8],
@@ -59,7 +59,7 @@ const VALUES_MAX: usize = 1_000_000;
 /// The state while a request is read.
 #[derive(Default)]
 pub(super) struct ReadState {
-    /// Why a value cannot be read. `serde_json` would add a line number to the text.
+    /// The message of the parse error. It is kept here because `serde_json` would append a line number to it.
     text: Cell<Cow<'static, str>>,
     arns: RefCell<TableArns>,
     elements: Cell<usize>,
@@ -67,12 +67,12 @@ pub(super) struct ReadState {
 }
 
 impl ReadState {
-    /// Counts a member or an element.
+    /// Counts an object field or list element against `ELEMENTS_MAX`.
     fn count<E: serde::de::Error>(&self) -> Result<(), E> {
         self.count_in(&self.elements, ELEMENTS_MAX)
     }
 
-    /// Counts an attribute or an element of the items.
+    /// Counts an attribute, or an element inside one, against `VALUES_MAX`.
     pub(super) fn count_value<E: serde::de::Error>(&self) -> Result<(), E> {
         self.count_in(&self.values, VALUES_MAX)
     }
@@ -85,7 +85,7 @@ impl ReadState {
         Ok(())
     }
 
-    /// Ends the request with this error.
+    /// Aborts parsing with a `SerializationException` that has this message.
     pub(super) fn raise<T, E: serde::de::Error>(
         &self,
         text: impl Into<Cow<'static, str>>,
@@ -154,7 +154,7 @@ impl Token {
                 format!("{} cannot be converted to {scalar}", token.name()).into()
             }
             (_, Parent::Structure) => "Unexpected field type".into(),
-            // Elements that are structures are refused with a text, lists and maps without.
+            // Inside a list or map, DynamoDB sends a message if it expected a structure, but not if it expected another list or map.
             _ if matches!(expected, Kind::Value | Kind::Structure(_)) => {
                 "Unexpected value type in payload".into()
             }
@@ -280,7 +280,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
 }
 
 impl Seed<'_> {
-    /// Returns the name of a table, whose ARN the request may contain instead.
+    /// Returns the table name in `text`, which is either a name or a table's ARN.
     fn table_name<'de>(self, text: Cow<'de, str>) -> Cow<'de, str> {
         self.state.arns.borrow_mut().take_name(&text).map_or(text, Cow::Owned)
     }

@@ -1,4 +1,4 @@
-//! Keys and indexes in requests. Errors come in the order of DynamoDB.
+//! Parses the key schemas and indexes in requests. The checks run in the same order as in DynamoDB.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ fn invalid_schema(problem: &str) -> Error {
     Error::validation(format!("Invalid KeySchema: {problem}"))
 }
 
-/// `AttributeDefinitions`, with whether a key schema uses each.
+/// The request's `AttributeDefinitions`. Each has a flag that is set once a key schema uses it.
 pub(super) struct Definitions(Vec<(KeyAttribute, bool)>);
 
 impl Definitions {
@@ -56,7 +56,7 @@ impl Definitions {
         Ok(KeySchema::new(partition, sort))
     }
 
-    /// Takes the keys of a table or a local index, which have one attribute each.
+    /// Parses the `KeySchema` of a table or local index: one partition key attribute and an optional sort key attribute.
     fn pair(&mut self, fields: &mut Fields<'_>) -> Result<(KeyAttribute, Option<KeyAttribute>)> {
         let keys = self.keys(fields)?;
         match keys.as_slice() {
@@ -107,7 +107,7 @@ impl Definitions {
         }
     }
 
-    /// Takes a local index of a table with this partition key.
+    /// Parses a local index. Its partition key must equal `table`, the table's partition key.
     pub(super) fn local_index(
         &mut self,
         fields: &mut Fields<'_>,
@@ -128,7 +128,7 @@ impl Definitions {
         Ok(LocalIndex { name, sort, projection: projection(fields)? })
     }
 
-    /// Takes the rest of a global index of this name.
+    /// Parses the key schema and projection of the global index `name`.
     pub(super) fn global_index(
         &mut self,
         name: String,
@@ -152,7 +152,7 @@ impl Definitions {
             }
         }
         let (mut partition, mut sort) = (part(true), part(false));
-        // `keys` refuses a schema without one.
+        // This cannot fail: `keys` has already refused a schema without a partition key.
         let first = partition.next().ok_or_else(|| Error::internal("an index without a key"))?;
         Ok(GlobalIndex {
             name,
@@ -202,7 +202,7 @@ fn projection(fields: &mut Fields<'_>) -> Result<IndexProjection> {
     }
 }
 
-/// The first duplicate.
+/// Returns the first string that repeats an earlier one.
 pub(super) fn first_duplicate<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let mut seen = BTreeSet::new();
     texts.into_iter().find(|text| !seen.insert(*text))

@@ -51,10 +51,11 @@ fn is_stream_arn(text: &str) -> bool {
 }
 
 pub(super) fn describe_stream(mut fields: Fields<'_>) -> DescribeStream {
-    // A filter asks for the children of a shard. Partitions do not split, so no shard has any: nothing follows the last possible one.
+    // `ShardFilter` asks for a shard's children, but partitions never split. Return an empty list by starting after the
+    // highest possible shard id.
     let filter = fields.structure("ShardFilter").is_some_and(|filter| filter.has("ShardId"));
     let start = fields.text("ExclusiveStartShardId");
-    // As in DynamoDB, nothing follows an invalid shard id either.
+    // As in DynamoDB, an invalid `ExclusiveStartShardId` also gives an empty list.
     let is_invalid = start.as_ref().is_some_and(|id| id.parse::<ShardId>().is_err());
     let start = if filter || is_invalid { Some(ShardId(u64::MAX).to_string()) } else { start };
     DescribeStream {
@@ -104,7 +105,7 @@ pub(super) fn get_records(mut fields: Fields<'_>) -> GetRecords {
     }
 }
 
-/// The view's name, as DynamoDB has it.
+/// Returns DynamoDB's `StreamViewType` for a view.
 pub(super) const fn view_name(view: StreamView) -> &'static str {
     match view {
         StreamView::ImagesAndConflicts => StreamView::NewAndOldImages.name(),
@@ -157,7 +158,7 @@ fn shard(shard: &Shard) -> Value {
     written
 }
 
-/// Writes the records of a stream with this view for a client in this region.
+/// Encodes the answer of GetRecords, without conflict records. Each record reports `view` as `StreamViewType` and `region` as `awsRegion`.
 pub(super) fn write_records(
     answer: &GetRecordsAnswer,
     view: Option<StreamView>,
@@ -195,7 +196,7 @@ struct Event<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Change<'a> {
-    /// In whole seconds.
+    /// The time of the change, in whole seconds since the Unix epoch.
     approximate_creation_date_time: u64,
     keys: Encoded<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -208,7 +209,7 @@ struct Change<'a> {
     stream_view_type: Option<&'static str>,
 }
 
-/// The service that deletes expired items.
+/// The `userIdentity` of a stream record, which marks a deletion by expiry.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Identity {

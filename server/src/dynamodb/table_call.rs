@@ -39,10 +39,10 @@ enum Change {
 }
 
 impl TableCall {
-    /// Reads a request. Returns `None` for other operations.
+    /// Parses a request on a single table. Returns `None` if the operation is of another kind.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// A parameter is invalid or unsupported. Most such errors are a `ValidationException`.
     pub(super) fn read(operation: &str, fields: &mut Fields<'_>) -> Result<Option<Self>> {
         let call = |request, change| Self { request, change, arn: None };
         Ok(Some(match operation {
@@ -98,7 +98,7 @@ impl TableCall {
     /// Executes the request and writes the answer.
     ///
     /// # Errors
-    /// DynamoDB's errors.
+    /// The operation fails, for example because the table does not exist or is being changed.
     pub(super) async fn answer(
         &self,
         operation: &str,
@@ -129,7 +129,7 @@ impl TableCall {
         Ok(answer.to_string().into_bytes())
     }
 
-    /// Describes the table as the answer to this request does. `before` are the options that the request has changed.
+    /// Builds the table description for this request's answer. For an update, `before` holds the previous options.
     pub(super) fn describe(
         &self,
         table: &TableDescription,
@@ -174,7 +174,7 @@ impl TableCall {
                 let Change::Create(options) = &self.change else {
                     return Err(Error::internal("a table without options"));
                 };
-                // The typed API would answer that the table exists.
+                // If a table of this name is being created or deleted, report that. The typed API would only report that it exists.
                 let other = node.service.table_record(&create.table_name, cx).await?;
                 if let Some(other) = other.filter(is_busy) {
                     return Err(busy(&other, "changed"));
@@ -245,7 +245,7 @@ pub(super) fn check_settled(record: &TableRecord) -> Result<()> {
 }
 
 impl Change {
-    /// The options in a table's record after the change. `record` has the other changes of the request.
+    /// Returns the table's options after the change, as JSON. `record` already includes the request's other changes, such as a new index.
     fn apply(&self, record: &TableRecord, now_ms: u64) -> Result<Option<String>> {
         let mut options = Options::of(record)?;
         match self {

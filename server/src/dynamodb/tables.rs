@@ -1,7 +1,7 @@
 //! Requests about tables.
 //!
-//! They become requests of the typed API, and [options](super::options) for what only this API has. A request that
-//! needs a feature which Stator does not have is refused.
+//! Each becomes a request of the typed API, plus [options](super::options) for the settings that only DynamoDB's API
+//! has. A request that needs a feature which Stator does not have is refused.
 
 use std::collections::BTreeSet;
 
@@ -17,19 +17,19 @@ use super::options::{Options, OptionsChange};
 use super::schema::{Definitions, first_duplicate, invalid};
 use super::tags;
 
-/// Changes that UpdateTable accepts only alone.
+/// UpdateTable parameters that must be the only change in a request, each with its name in error messages.
 const ALONE: [(&str, &str); 5] = [
     ("SSESpecification", "Server-Side Encryption modification"),
     ("TableClass", "TableClass modification"),
     ("DeletionProtectionEnabled", "DeletionProtection modification"),
     ("ReplicaUpdates", "Replica modification"),
-    // This one may be combined with index updates.
+    // As an exception, `WarmThroughput` may be combined with index updates.
     ("WarmThroughput", "WarmThroughput"),
 ];
 const INDEX_UPDATES: &str = "GlobalSecondaryIndexUpdates";
 /// The actions on an index.
 const ACTIONS: [&str; 3] = ["Update", "Create", "Delete"];
-/// Changes that UpdateTable combines with some others.
+/// UpdateTable parameters that may appear together, subject to `check_combination`.
 const COMBINED: [&str; 5] = [
     "BillingMode",
     "ProvisionedThroughput",
@@ -37,7 +37,7 @@ const COMBINED: [&str; 5] = [
     "StreamSpecification",
     INDEX_UPDATES,
 ];
-/// Parameters that ask for a feature that is missing.
+/// Parameters for features that Stator does not support.
 const UNSUPPORTED: [&str; 6] = [
     "VectorIndexes",
     "VectorIndexUpdates",
@@ -161,7 +161,7 @@ fn check_combination(fields: &Fields<'_>) -> Result<()> {
 /// A change of an index: the action, the index's name, and the other members.
 type IndexAction<'a> = (&'static str, String, Fields<'a>);
 
-/// Takes what a request does to indexes, one action for each.
+/// Parses `GlobalSecondaryIndexUpdates`, which may have only one action per index.
 fn index_actions<'a>(fields: &mut Fields<'a>) -> Result<Vec<IndexAction<'a>>> {
     if fields.list_is_empty(INDEX_UPDATES) {
         return Err(invalid(format_args!("List of {INDEX_UPDATES} is empty")));
@@ -194,7 +194,7 @@ fn index_actions<'a>(fields: &mut Fields<'a>) -> Result<Vec<IndexAction<'a>>> {
     Ok(updates.into_iter().flatten().collect())
 }
 
-/// Takes the change of a replica, of which there can be one.
+/// Parses `ReplicaUpdates`, which may add or remove at most one region.
 fn replica_update(fields: &mut Fields<'_>) -> Result<Option<ReplicaUpdate>> {
     let region = |mut fields: Fields<'_>| fields.text("RegionName").unwrap_or_default();
     let mut updates = Vec::new();
@@ -266,7 +266,7 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
         replica_update: replica_update(fields)?,
         global_index_update: indexes.pop(),
     };
-    // The typed API has no request that only changes options.
+    // Skip validation if only options change: the typed API does not know them, and would refuse the update as empty.
     let has_options = options != OptionsChange::default();
     let nothing = UpdateTable { table_name: update.table_name.clone(), ..UpdateTable::default() };
     if update != nothing || !has_options {

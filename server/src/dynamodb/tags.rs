@@ -18,7 +18,7 @@ pub(super) type Tags = BTreeMap<String, String>;
 /// Takes the tags of a request.
 ///
 /// # Errors
-/// `ValidationException` for the first invalid one.
+/// `ValidationException` if a tag is invalid or duplicated, or if there are too many.
 pub(super) fn take(fields: &mut Fields<'_>) -> Result<Tags> {
     let mut tags = Tags::new();
     for mut tag in fields.structures("Tags") {
@@ -42,7 +42,7 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<Tags> {
 /// Takes the keys of tags to delete.
 ///
 /// # Errors
-/// `ValidationException` for the first invalid one.
+/// `ValidationException` if a key is invalid, or if there are no keys or too many.
 pub(super) fn take_keys(fields: &mut Fields<'_>) -> Result<BTreeSet<String>> {
     let keys = fields.texts("TagKeys");
     if keys.is_empty() {
@@ -109,7 +109,7 @@ pub(super) fn take_arn(fields: &mut Fields<'_>) -> Result<(String, String)> {
     match table.map(|(_, path)| path.split('/').collect::<Vec<_>>()).as_deref() {
         Some([name]) if !name.is_empty() => {
             let table = DescribeTable { table_name: (*name).to_owned() };
-            // The catalog has the entries of global indexes under names that no table can have.
+            // Report an invalid name as not found, so that an ARN cannot reach the internal table of a global index.
             table.validate().map_err(|_| not_found(&arn))?;
             Ok((table.table_name, arn.clone()))
         }

@@ -26,7 +26,7 @@ fn read(operation: &str, body: &str) -> Result<Request, Refusal> {
     })
 }
 
-/// The error of a request.
+/// Returns the exception type and message with which a request is refused.
 #[track_caller]
 fn refusal(operation: &str, body: &str) -> (String, Option<String>) {
     let refusal = read(operation, body).expect_err(body);
@@ -184,7 +184,7 @@ fn every_value_round_trips() {
     let Ok(Request::PutItem(request)) = read("PutItem", &put(item)) else { panic!("refused") };
     let read = request.item.decode().expect("an item");
     assert_eq!(serde_json::to_string(&TypedItem(&read)).expect("JSON"), item);
-    // Numbers are canonical.
+    // Numbers are normalized: `1.50e1` becomes `15`.
     let Ok(Request::PutItem(request)) = self::read("PutItem", &put(r#"{"n":{"N":"1.50e1"}}"#))
     else {
         panic!("refused")

@@ -88,7 +88,7 @@ pub(super) fn read<'de, A: MapAccess<'de>>(
     ))))
 }
 
-/// Reads what follows the name of a type. `None` if that is null.
+/// Reads the value after a type key such as `"S"` or `"N"`. Returns `None` if it is JSON null.
 fn read_typed<'de, A: MapAccess<'de>>(
     seed: Seed<'_>,
     name: &str,
@@ -103,7 +103,7 @@ fn read_typed<'de, A: MapAccess<'de>>(
         "L" => &Shape::VALUES,
         _ => &Shape::ITEM,
     };
-    // A list or map on the last level is refused, so that the level of its contents does not matter.
+    // At the nesting limit, keep the current level for the contents. The list or map is refused below anyway.
     let level = deeper(seed.level);
     let inner = *level.as_ref().unwrap_or(&seed.level);
     let document =
@@ -122,7 +122,7 @@ fn read_typed<'de, A: MapAccess<'de>>(
                 Document::Value(value) => value,
                 _ => Err(Error::validation("The supplied Item contains a null AttributeValue")),
             });
-            // Invalid contents come before too many levels.
+            // Report an invalid element before reporting that the nesting is too deep.
             values.collect::<Result<_>>().and_then(|list| level.map(|_| AttributeValue::L(list)))
         }
         Document::List(list) => set(seed.state, name, list)?,
@@ -176,7 +176,7 @@ fn binary<E: Raised>(state: &ReadState, text: &str) -> Result<Bytes, E> {
         Err(_) if !length.is_multiple_of(4) => state.raise(format!(
             "Base64 encoded length is expected a multiple of 4 bytes but found: {length}"
         )),
-        // The spelling is DynamoDB's.
+        // The typo "dectected" is in DynamoDB's message too.
         Err(_) if has_surplus_bits(text) => {
             state.raise("Invalid last non-pad Base64 character dectected")
         }

@@ -11,8 +11,9 @@ use crate::node::Inner;
 use crate::node::gauges::gather;
 use crate::status::cluster::describe_cluster;
 
-/// How long a count of the copies may take, and the shortest pause between two counts.
+/// The timeout for asking the other nodes about their replicas, for the metrics.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shortest pause between two counts of the cluster's replicas.
 const COUNT_PAUSE: Duration = Duration::from_secs(1);
 
 struct Source {
@@ -21,7 +22,8 @@ struct Source {
 }
 
 impl Source {
-    /// Counts the copies after each scrape, for the next one. So a scrape never waits for other nodes, and a node without scrapes sends nothing.
+    /// Counts the cluster's replicas after each metrics scrape; the next scrape reports the result. So a scrape never
+    /// waits for other nodes, and a node that is not scraped never asks them.
     async fn count_copies_after_scrapes(&self) {
         let Inner { service, membership, status, metrics, .. } = &*self.node;
         loop {

@@ -25,13 +25,12 @@ use crate::admission::Limit;
 use crate::node::Inner;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 
-/// Checks calls before anything of them is decoded. Authentication of clients, and the certificates of `[tls]` once it
-/// is supported, belong here.
+/// Accepts or refuses a call before its body is decoded. Authentication of clients belongs here.
 pub(super) trait Admission: Clone + Send + Sync + 'static {
-    /// Admits a call. If it adds an [`Outgoing`] to the call, that is moved to the response.
+    /// Admits a call. If this method adds an [`Outgoing`] to the call's extensions, `WithAdmission` moves it to the response.
     ///
     /// # Errors
-    /// The status to return instead of calling the service.
+    /// The call is refused. The client receives this status, and the service is not called.
     fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status>;
 }
 
@@ -85,7 +84,7 @@ where
 /// The response to an admitted call.
 pub(super) struct AdmittedCall<F> {
     answered: F,
-    /// Kept with the response until it is sent.
+    /// The permits of a streaming call. The response holds them until it is sent.
     outgoing: Option<Arc<Outgoing>>,
 }
 
@@ -120,8 +119,8 @@ impl Admission for ClientAdmission {
     }
 }
 
-/// Limits the streams of the standard gRPC services for reflection and health. Their answers are small and are not
-/// counted.
+/// Limits the streams of the standard gRPC services for reflection and health. Their answers are small and do not count
+/// against `AnswerBudget`.
 #[derive(Clone)]
 pub(super) struct StreamAdmission {
     clients: ClientAdmission,
@@ -141,7 +140,7 @@ const REFLECTIONS_MAX: usize = 16;
 const REFLECTION_TIME: Duration = Duration::from_secs(15);
 
 impl StreamAdmission {
-    /// Reflection streams are few and short.
+    /// Creates the limits for gRPC reflection: at most `REFLECTIONS_MAX` streams, each open for at most `REFLECTION_TIME`.
     pub(super) fn of_reflection(clients: ClientAdmission) -> Self {
         Self {
             clients,
@@ -151,8 +150,8 @@ impl StreamAdmission {
         }
     }
 
-    /// Streams that watch the node's health have no time limit, because a client can select its nodes by them. There
-    /// can be one for each connection.
+    /// Creates the limits for streams that watch the node's health: at most `max_connections` streams. They have no
+    /// time limit, because clients keep them open to choose a healthy node.
     pub(super) fn of_health(clients: ClientAdmission) -> Self {
         let permits = Arc::new(Semaphore::new(clients.node.config.max_connections));
         Self { clients, path: "/grpc.health.v1.Health/Watch", permits, time_max: None }
@@ -192,9 +191,9 @@ pub(super) struct PeerAdmission {
     pub(super) global: Arc<RequestBudget>,
 }
 
-/// The call of a node that is not a member yet.
+/// The only method of the peer service that a node may call before it is a member.
 const JOIN: &str = "/stator.peer.v1.Peer/Join";
-/// The streams between nodes. Their receivers limit what arrives.
+/// The streaming methods between nodes. They bypass `RequestBudget`, because their handlers limit the incoming data themselves.
 const STREAMS: [&str; 2] = ["/stator.peer.v1.Peer/Messages", "/stator.peer.v1.Peer/SendSnapshot"];
 
 impl Admission for PeerAdmission {
@@ -222,8 +221,8 @@ impl Admission for PeerAdmission {
 /// Returns the connection of a call.
 ///
 /// # Errors
-/// The call comes from a web page. Otherwise, any page could write to the database of the person who opens it. Browsers
-/// send `Origin` with every request that can change something. SDKs and gRPC clients do not.
+/// The call has an `Origin` header, which browsers send with every request that can write, and SDKs do not. This keeps
+/// a web page from writing to its visitor's database.
 fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     if call.headers().contains_key(ORIGIN) {
         return Err(refusal(&Error::validation("Requests from web pages are refused")));
@@ -232,11 +231,12 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     conn.cloned().ok_or_else(|| Status::internal("the request belongs to no connection"))
 }
 
-/// Checks the identity of a node that calls, and whether the call is for this node. A node that has just joined is
-/// looked up in the local replica of the catalog. If there is none, this node soon reads the catalog's list of nodes.
+/// Checks that the caller is a member of the cluster, and that the call is for this node. An unknown caller may have
+/// just joined, so it is looked up in the local catalog replica. If that fails, the list of nodes is refreshed in the
+/// background.
 ///
 /// # Errors
-/// Why the call is rejected.
+/// The caller is not a known member, its identity does not match, or the call is for another node.
 pub(super) fn admit(node: &Inner, caller: &CallerIdentity<'_>) -> Result<(), Rejection> {
     let Some(peers) = &node.peers else { return Err(Rejection::NotAMember(caller.node)) };
     let Err(rejection) = peers.admit(caller) else { return Ok(()) };

@@ -4,17 +4,18 @@
 //! complete until the operating system has taken its last byte, against the share of its connection and against the
 //! limit for all connections.
 //!
-//! HTTP/2 takes a whole piece of the response as soon as the client accepts one byte of it. So reservations belong to
-//! the bytes themselves, and an answer is sent in small pieces. Each piece frees its space when it is gone, which also
-//! shows that the client reads.
+//! HTTP/2 buffers a whole piece of a response as soon as the client accepts one byte of it. So an answer is sent in
+//! small pieces that each own their reservation. A piece frees its space once it is sent, which also shows that the
+//! client is reading.
 //!
-//! An answer over the limit is dropped and refused if the request only read. A page of a stream is read only once there
-//! is space for it. A write is always answered, but its connection is closed when the answers exceed twice its share.
-//! When complete answers use more than half of the limit, connections are closed whose clients have read nothing for a
-//! while. Space held while the server builds a page does not count as slow reading.
+//! If an answer exceeds the limit, a read is refused, and a stream waits for space before it reads the next page. A
+//! write is always answered, but its connection is closed at twice its share. When complete answers use more than half
+//! of the limit, the node disconnects clients that have read nothing for `STALL_TIME`. Space held while the server
+//! builds a page does not count as slow reading.
 //!
-//! Requests of streams can use half of the limit, pages that are still being read three quarters, and complete answers
-//! all of it, so that each step leaves space for the next one. The same holds for the share of a connection.
+//! A stream reserves space in three steps, and each leaves space for the next: its request may fill the budget to one
+//! half, a page being built to three quarters, and a complete answer fully. These fractions apply to the node's limit
+//! and to each connection's share.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -40,14 +41,14 @@ const SMALL: usize = 1 << 10;
 const LARGEST: usize = 17 << 20;
 /// Answers are sent in pieces of this size, which is the frame size of most HTTP/2 clients.
 const PIECE: usize = 16 << 10;
-/// How long a client may read nothing while space is short.
+/// A client counts as stuck if answers wait for it and it has read nothing for this long.
 const STALL_TIME: Duration = Duration::from_secs(5);
 
 /// Limits the waiting answers of all connections together.
 #[derive(Debug)]
 pub(super) struct AnswerBudget {
     held: AtomicUsize,
-    /// The part reserved for pages that are still being read.
+    /// The bytes of `held` that are reserved for pages that the node is still building.
     reserved: AtomicUsize,
     max: usize,
     begun: Instant,
@@ -59,7 +60,7 @@ pub(super) struct AnswerBudget {
 #[derive(Debug)]
 pub(super) struct ConnectionAnswers {
     held: AtomicUsize,
-    /// The part that the client has to read.
+    /// The bytes of `held` that are freed only if the client reads.
     unread: AtomicUsize,
     /// When the client last read something or had nothing to read, in milliseconds.
     progress_ms: AtomicU64,
@@ -74,14 +75,14 @@ pub(super) struct Reservation {
     answers: Arc<ConnectionAnswers>,
 }
 
-/// What reserved space waits for.
+/// The state of a reservation. Only space in the state `Client` counts as unread by the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WaitsFor {
     /// The answer is not complete yet.
     Later,
     /// The node uses the space.
     Node,
-    /// The client has to read it.
+    /// The space stays reserved until the client reads.
     Client,
 }
 
@@ -98,12 +99,12 @@ impl AnswerBudget {
         })
     }
 
-    /// Adds a connection.
+    /// Registers a connection, so that `sweep` checks it.
     pub(super) fn enter(&self, conn: &Arc<ConnectionState>) {
         lock(&self.conns).push(Arc::downgrade(conn));
     }
 
-    /// Closes connections whose clients read nothing, if space is short.
+    /// Closes the connections of stuck clients if complete answers use more than half of the limit.
     pub(super) fn sweep(&self) {
         self.sweep_at(self.now_ms());
     }
@@ -133,7 +134,7 @@ impl ConnectionAnswers {
         Arc::new(Self { held, unread, progress_ms, global: global.clone() })
     }
 
-    /// The share of the connection. The largest answer always fits if there are no others.
+    /// Returns the connection's share in bytes: a quarter of the node's limit, but enough for the largest answer.
     fn max(&self) -> usize {
         (self.global.max / 4).max(LARGEST)
     }
@@ -143,16 +144,15 @@ impl ConnectionAnswers {
         self.held(0).complete(bytes)
     }
 
-    /// Reserves space for an answer that is not complete yet. `None` if there is not enough. If the answer can be
-    /// larger than a reservation, this reserves the most, and [`Reservation::complete`] tries to get the rest.
+    /// Reserves space for an answer that is not built yet, or returns `None` if there is not enough. It reserves at
+    /// most three quarters of the connection's share; [`Reservation::complete`] tries to get the rest.
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (own_max, global_max) = (self.max() / 4 * 3, self.global.max / 4 * 3);
         let bytes = bytes.min(own_max);
         self.grow(bytes, own_max, global_max).then(|| self.held(bytes).waiting_for(WaitsFor::Later))
     }
 
-    /// Reserves space for the request of a stream of pages, which waits for the client until it asks for the first
-    /// page.
+    /// Reserves space to keep the request of a page stream in memory. The space counts as unread until the client asks for the first page.
     pub(super) fn take_request(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let bytes = counted_bytes(bytes);
         let (own_max, global_max) = (self.max() / 2, self.global.max / 2);
@@ -220,13 +220,14 @@ impl ConnectionAnswers {
     }
 }
 
-/// How many bytes count for an answer of this size.
+/// Returns the bytes that an answer counts against the budget: its size, or 0 if it is small.
 const fn counted_bytes(bytes: usize) -> usize {
     if bytes <= SMALL { 0 } else { bytes }
 }
 
 impl Reservation {
-    /// The answer is complete, has this size, and waits for the client. `None` if there is no space for it.
+    /// Resizes the reservation to the complete answer's size, and marks it as unread by the client. Returns `None` if
+    /// the answer does not fit.
     pub(super) fn complete(mut self, bytes: usize) -> Option<Self> {
         self.set_waits_for(WaitsFor::Node);
         let (bytes, answers) = (counted_bytes(bytes), &self.answers);
@@ -289,22 +290,21 @@ impl Drop for Reservation {
     }
 }
 
-/// The answers of one response: a single one, or page after page.
+/// The reservations and permits that a response holds until it is sent. A response is one answer or a stream of pages.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     /// The space of answers that were not sent yet.
     held: Mutex<Option<Reservation>>,
-    /// The space of the request of a stream.
+    /// The space reserved to keep a page stream's request in memory.
     request: Mutex<Option<Reservation>>,
-    /// The permits for a stream.
+    /// Permits that count this response against the limits on open streams.
     _permits: Vec<OwnedSemaphorePermit>,
-    /// The task that closes the connection after some time.
+    /// The timer task of `close_after`. Dropping it cancels the timer.
     end: Option<JoinSet<()>>,
 }
 
 impl Outgoing {
-    /// Creates the answers of a stream of pages. The permits and the space are released when the last byte or the
-    /// connection is gone.
+    /// Holds a stream's permits and its request's reservation until the last byte is sent or the connection closes.
     pub(super) fn stream(permits: Vec<OwnedSemaphorePermit>, request: Option<Reservation>) -> Self {
         Self { request: Mutex::new(request), _permits: permits, ..Self::default() }
     }
@@ -330,14 +330,15 @@ impl Outgoing {
         }
     }
 
-    /// Sets whether the next page waits for the client or for the node. The request of the stream waits for the same.
+    /// Records whether the stream is waiting for the client to read (true) or for the node to build a page (false).
+    /// Only in the first case can its request's reservation make the client count as stuck.
     pub(super) fn set_unread(&self, is_unread: bool) {
         if let Some(request) = &mut *lock(&self.request) {
             request.set_waits_for(if is_unread { WaitsFor::Client } else { WaitsFor::Node });
         }
     }
 
-    /// Takes the space of the next bytes to be sent. The last bytes take all that is left.
+    /// Splits off the reservation for the next piece to send. The last piece gets all remaining space.
     fn piece(&self, bytes: usize, is_last: bool) -> Option<Reservation> {
         let mut held = lock(&self.held);
         if is_last { held.take() } else { held.as_mut().map(|held| held.split(bytes)) }
@@ -348,7 +349,7 @@ fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Counts the answers of a response, if it has any, until all their bytes are gone.
+/// Wraps the body of a response that carries an `Outgoing`, so that its reserved space is freed piece by piece as it is sent.
 pub(super) fn counted(mut response: Response<Body>) -> Response<Body> {
     match response.extensions_mut().remove::<Arc<Outgoing>>() {
         Some(outgoing) => {

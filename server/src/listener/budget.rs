@@ -1,13 +1,11 @@
 //! Limits how many bytes of requests are being received.
 //!
-//! Admission control weighs complete requests. Before that, a request is bytes that arrive in pieces, on many streams
-//! at once. They are counted here, for each connection and for all together. Requests over the limit are refused at
-//! once, and their bytes are dropped.
+//! The node's admission control only sees complete requests. This module counts the bytes of incomplete ones, for each
+//! connection and for the node. A request over a limit is refused at once, and its bytes are dropped.
 //!
 //! Large requests leave a quarter of the space to small ones, and the small requests of one connection use at most an
-//! eighth of it. So a connection that never completes its requests does not block the others. Many such connections
-//! could: when all space is used, the requests that have been arriving for the longest time are refused, but each has
-//! at least half a second.
+//! eighth of it. So a connection that never completes its requests does not block the others. If many such connections
+//! use all the space, the oldest incomplete requests are refused, once they are half a second old.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -32,9 +30,9 @@ use crate::metrics::Metrics;
 
 /// How long the bytes of a request may take to arrive.
 const TIME_MAX: Duration = Duration::from_secs(10);
-/// For this long, a request is not refused to make space for others.
+/// A request younger than this is never refused to make space for others.
 const GRACE_TIME: Duration = Duration::from_millis(500);
-/// Requests up to this size are small.
+/// Requests up to this size count as small, and may use the last quarter of the budget.
 const SMALL: usize = 64 << 10;
 /// The largest message, with its frame.
 const LARGEST: usize = MESSAGE_BYTES_MAX + 64;
@@ -70,8 +68,8 @@ impl RequestBudget {
         slow.push_back(Arc::downgrade(call));
     }
 
-    /// Refuses the request that has been arriving for the longest time, unless it is too recent. Returns whether there
-    /// was one. Its bytes no longer count.
+    /// Refuses the oldest incomplete request and frees its space, unless it is younger than `GRACE_TIME`. Returns
+    /// whether a request was refused.
     fn end_slowest(&self) -> bool {
         let mut slow = self.lock();
         while let Some(call) = slow.front() {
@@ -95,9 +93,9 @@ impl RequestBudget {
 struct Call {
     budget: Arc<ConnectionBudget>,
     started: Instant,
-    /// How many bytes of it are counted.
+    /// The bytes reserved for the request so far.
     bytes: AtomicUsize,
-    /// Whether it was refused to make space for others.
+    /// Whether the request was refused to make space for others.
     is_ended: AtomicBool,
     reader: AtomicWaker,
 }
@@ -122,7 +120,7 @@ impl Call {
         taken
     }
 
-    /// Refuses the request, on any thread. If its reader is counting bytes at this moment, the reader releases them.
+    /// Refuses the request and frees its space. Any thread may call this: bytes that the reader reserves concurrently are freed on drop.
     fn end(&self) {
         self.is_ended.store(true, Ordering::Release);
         self.release();
@@ -148,7 +146,7 @@ pub(super) struct ConnectionBudget {
 }
 
 impl ConnectionBudget {
-    /// Enough for one large request at a time, or many small ones.
+    /// Creates the budget of a connection, which fits one request of the maximum size or many small ones.
     pub(super) fn of_connection(global: &Arc<RequestBudget>) -> Self {
         Self { held: AtomicUsize::new(0), global: global.clone() }
     }
@@ -186,12 +184,12 @@ impl ConnectionBudget {
     }
 }
 
-/// A partly received call of a lane. All its bytes count once its length is known.
+/// The reservation for a partly received call on a lane. It covers the call's full length from the start.
 #[derive(Debug)]
 pub(super) struct ArrivingCall(Arc<Call>);
 
 impl ArrivingCall {
-    /// `None` if there is not enough space.
+    /// Reserves `bytes` for a call. Returns `None` if there is not enough space.
     pub(super) fn begin(budget: &Arc<ConnectionBudget>, bytes: usize) -> Option<Self> {
         let call = Call::begin(budget.clone());
         if !call.take(bytes) {
@@ -214,7 +212,7 @@ pub(super) fn counted(call: Request<Body>, budget: Arc<ConnectionBudget>) -> Req
     call.map(|body| Body::new(CountedBody { body, call: Call::begin(budget), end: None }))
 }
 
-/// Converts an error, with the limit for error details that every client accepts.
+/// Converts an error to a gRPC status whose details are small enough for every client.
 pub(super) fn refusal(error: &Error) -> Status {
     to_status(error, None, DETAIL_BYTES_DEFAULT)
 }
@@ -222,7 +220,7 @@ pub(super) fn refusal(error: &Error) -> Status {
 struct CountedBody {
     body: Body,
     call: Arc<Call>,
-    /// When the rest must have arrived. Not needed for most requests, which arrive at once.
+    /// The deadline for the rest of the body. It is only set if the body does not arrive at once.
     end: Option<Pin<Box<Sleep>>>,
 }
 

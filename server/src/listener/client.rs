@@ -1,4 +1,4 @@
-//! The gRPC service for clients. It decodes requests, has them processed like any other, and encodes the answers.
+//! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,12 +30,12 @@ use crate::verify::VERIFY_TIME_MAX;
 
 mod pages;
 
-/// The part of a request's timeout that is kept for sending the error.
+/// Processing ends up to this long before the client's timeout, to leave time for sending an error.
 const ERROR_TIME: Duration = Duration::from_millis(10);
 /// The maximum number of streams of pages on all connections. Each can keep its request and two pages in memory for a slow client.
 const PAGE_STREAMS_MAX: usize = 256;
-/// The maximum number of concurrent descriptions of the cluster. Each asks all nodes for all their replicas, and can list ten
-/// thousand partitions.
+/// The maximum number of concurrent `DescribeCluster` calls. Each asks all nodes for all their replicas, and can list
+/// ten thousand partitions.
 const DESCRIPTIONS_MAX: usize = 8;
 
 pub(crate) struct ClientService {
@@ -92,7 +92,8 @@ impl ClientService {
         }
     }
 
-    /// Processes a request that is not one of the operations, with the same limits.
+    /// Processes a request that is not a `WireOperation`, such as `DescribeCluster`. Admission control and the limit on
+    /// unread answers still apply.
     pub(super) async fn answer_other<Q: prost::Message, A: prost::Message>(
         &self,
         request: tonic::Request<Q>,
@@ -137,7 +138,7 @@ impl ClientService {
     }
 }
 
-/// Creates a response whose answer counts until it is sent.
+/// Creates a response that holds the answer's reservation until it is sent.
 pub(super) fn response<A>(answer: A, held: Option<Reservation>) -> Response<A> {
     let mut response = Response::new(answer);
     if let Some(held) = held {
@@ -162,7 +163,7 @@ fn add_request_id(metadata: &mut MetadataMap, cx: &CallContext) {
     }
 }
 
-/// Processes a request whose message has this many bytes.
+/// Executes a request on the node. `bytes` is its encoded size, for admission control.
 async fn call<O: Operation>(
     node: &Inner,
     request: O,
@@ -202,8 +203,8 @@ const fn effect<O: WireOperation>() -> Effect {
     Effect::of_operation(O::OPERATION)
 }
 
-/// The timeout for processing: a little less than the client's, because gRPC ends the call without our error when that
-/// is over.
+/// Returns the time allowed for processing. It is a little less than the client's timeout, so that the node can send
+/// its own error before gRPC cancels the call.
 fn time(metadata: &MetadataMap) -> Option<Duration> {
     timeout(metadata).map(processing_time)
 }

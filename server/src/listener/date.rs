@@ -3,7 +3,7 @@
 use tonic::codegen::http::header::DATE;
 use tonic::codegen::http::{HeaderValue, Response};
 
-/// Adds the time of a simulated machine. On a real one, hyper adds the time of the system's clock.
+/// In a simulation, sets the `date` header to the simulated time. On a real machine, hyper sets the header.
 pub(super) fn add_simulated_date<B>(response: &mut Response<B>) {
     if let Some(machine) = stator_machine::simulated()
         && let Some(date) = format(machine.wall_ms())

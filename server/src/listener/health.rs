@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The names that clients can ask for: the whole server, and the API.
 const SERVICES: [&str; 2] = ["", SERVICE_NAME];
 
-/// Reports the state until the node stops, and then that it does not serve.
+/// Keeps the gRPC health status up to date, and sets it to `NotServing` when the node stops.
 pub(super) async fn report(node: Arc<Inner>, health: HealthReporter) {
     let mut reported = false;
     while !node.state.is_stopping() {

@@ -1,12 +1,12 @@
 //! DynamoDB's API on the client port, over HTTP/1.1 and HTTP/2, and on a port of its own. [`crate::dynamodb`]
 //! translates requests and answers.
 //!
-//! They pass the same admission control as gRPC calls: a connection needs a client's permit, a body counts while it arrives, and an answer
-//! until the client has read it.
+//! HTTP requests pass the same admission control as gRPC calls: the limits on client connections, on bytes being
+//! received, and on unread answers.
 //!
 //! - `connection` serves HTTP/1.1. Requests of HTTP/2 come from tonic, which serves gRPC on the same connections.
 //! - [`crate::signature`] verifies who sent a request, if the node has access keys.
-//! - `coding` is gzip, `cors` lets web pages in.
+//! - `coding` handles gzip, and `cors` handles requests from web pages.
 
 mod coding;
 mod connection;
@@ -51,12 +51,12 @@ const JSON: &str = "application/x-amz-json-1.0";
 const PLAIN_JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 const XML: &str = "application/xml";
-/// A longer body is hashed on a thread of its own, because other requests would wait for it.
+/// A body of more bytes than this is hashed on a blocking thread, so that it does not delay other requests.
 const QUICK_MAX: usize = 256 << 10;
 /// The maximum number of long bodies that are hashed at the same time.
 static HASHING: Semaphore = Semaphore::const_new(4);
 
-/// Adds the endpoint to those of gRPC.
+/// Adds DynamoDB's endpoint, `/`, to the gRPC routes.
 pub(super) fn add_to(routes: Routes, clients: ClientAdmission) -> Routes {
     let respond = move |request: Request<axum::body::Body>| {
         let clients = clients.clone();
@@ -94,7 +94,7 @@ async fn respond(clients: &ClientAdmission, mut request: Request<Body>) -> Respo
     let answer = answer(clients, request, &id, page.is_some(), json).await;
     let answer = answer.unwrap_or_else(|refusal| {
         let (status, body) = (refusal.status(), refusal.body());
-        // The answer may contain an item. An error for lack of memory is short.
+        // An error can contain an item, so reserve space for it. If there is no space, send a short throttling error instead.
         let held = reserve_answer(&clients.node, conn.as_ref(), Effect::Read, body.len());
         let (status, body, held) = match held {
             Ok(held) => (status, body, held),
@@ -144,14 +144,14 @@ async fn answer(
     match parts.method {
         _ if parts.uri.path() != "/" => return Ok(Answer::not_found()),
         Method::POST => {}
-        // With a space at the end, as in DynamoDB.
+        // DynamoDB's health answer also ends with a space.
         Method::GET => return Ok(Answer::ok(TEXT, format!("healthy: {} ", host(&parts)))),
         // A browser's CORS preflight request.
         Method::OPTIONS if is_from_page => return Ok(Answer::ok(TEXT, "")),
         _ => return Ok(Answer::not_found()),
     }
     let body = read(body).await?;
-    // An empty body has no type.
+    // Only a non-empty body needs a JSON content type.
     if json.is_none() && !body.is_empty() {
         return Ok(Answer::not_found());
     }
@@ -161,7 +161,7 @@ async fn answer(
     let body = coding::decompress(&parts.headers, body).await?;
     drop(held);
     let call = Call::read(text(&parts.headers, TARGET), &body)?;
-    // JSON is longer than what it contains, and an answer has to fit into the node's memory: SDKs request the rest by themselves.
+    // Limit the answer's size, because it grows when encoded as JSON and must fit into memory. SDKs request the remaining items themselves.
     let cx = node.context(id.clone(), None).with_message_bytes_max(ANSWER_BYTES_DEFAULT);
     let cx = cx.with_capacity(call.capacity);
     let body_bytes = body.len();
@@ -173,14 +173,14 @@ async fn answer(
     Ok(Answer { held, ..Answer::ok(json.unwrap_or(PLAIN_JSON), answer) })
 }
 
-/// The type of a request's body, which is that of the answer. `None` if it is not one that DynamoDB accepts.
+/// Returns the request's content type, which the answer uses too. `None` if DynamoDB does not accept the type.
 fn json_type(headers: &HeaderMap) -> Option<&'static str> {
     let given = text(headers, header::CONTENT_TYPE.as_str())?;
     let given = given.split(';').next().unwrap_or_default().trim();
     [JSON, PLAIN_JSON].into_iter().find(|known| given.eq_ignore_ascii_case(known))
 }
 
-/// Verifies a request, and returns it with its body.
+/// Verifies a request's signature if the node has access keys. Returns the request with any `aws-chunked` framing removed from its body.
 async fn open(node: &Arc<Inner>, parts: Parts, body: Bytes) -> Result<(Parts, Bytes), Refusal> {
     let is_quick = body.len() <= QUICK_MAX || node.config.access_keys.is_empty();
     let node = node.clone();
@@ -226,7 +226,7 @@ fn host(parts: &Parts) -> &str {
 fn region(headers: &HeaderMap) -> &str {
     let signature = text(headers, header::AUTHORIZATION.as_str());
     let credential = signature.and_then(|signature| signature.split_once("Credential="));
-    // KEY/DATE/REGION/SERVICE/aws4_request
+    // The credential has the form `KEY/DATE/REGION/SERVICE/aws4_request`.
     let region = credential.and_then(|(_, credential)| credential.split('/').nth(2));
     region.filter(|region| !region.is_empty()).unwrap_or("local")
 }

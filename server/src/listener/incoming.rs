@@ -51,8 +51,8 @@ pub(super) struct Shared {
     pub(super) global: Arc<RequestBudget>,
 }
 
-/// Returns the HTTP/2 connections until the node stops. The receiver gets a message once all other connections, which
-/// are served here, have ended.
+/// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic, and a receiver that
+/// is notified once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
     node: Arc<Inner>,
     listener: TcpListener,
@@ -142,7 +142,8 @@ async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
                 stream.read_exact(&mut start).await.map(|_| Protocol::Lane(start))
             }
             read if read.starts_with(PREFACE) => Ok(Protocol::Http2),
-            // It may still become `POST`. `peek` does not wait for more bytes than there are.
+            // Too few bytes have arrived to distinguish `PRI` from `POST`. Sleep before retrying, because `peek` would
+            // return the same bytes at once.
             read if PREFACE.starts_with(read) => {
                 tokio::time::sleep(PREFACE_PAUSE).await;
                 continue;
@@ -204,7 +205,7 @@ impl Connection {
         self.unread = unread;
     }
 
-    /// Waits for bytes to read. False if there will be none.
+    /// Waits for bytes to read. Returns false if the connection is closed.
     #[cfg(feature = "server")]
     pub(super) async fn has_bytes(&self) -> bool {
         if !self.unread.is_empty() {
@@ -217,8 +218,8 @@ impl Connection {
         }
     }
 
-    /// Returns the stream, or an error once the connection was closed from outside. Both reads and writes check this:
-    /// HTTP/2 does not read while an answer waits to be written.
+    /// Returns the stream, or an error once `cut_off` has been called. Both reads and writes check this: HTTP/2 does
+    /// not read while an answer waits to be written.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.conn.poll_cut(cx).is_ready() {
             return Err(io::ErrorKind::ConnectionAborted.into());

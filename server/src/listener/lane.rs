@@ -36,15 +36,15 @@ use crate::node::Inner;
 
 /// No more calls are read while this many bytes of answers wait.
 const UNSENT_MAX: usize = lane::FRAME_BYTES_MAX;
-/// How long a client may send nothing.
+/// The interval between liveness checks. A lane is closed if its client sent nothing during a whole interval.
 const SILENCE_MAX: Duration = ALIVE_EVERY.saturating_mul(3);
-/// How much is read at once: some small calls. An idle connection keeps a buffer of this size.
+/// The minimum size of the read buffer, enough for several small calls. An idle connection keeps a buffer of this size.
 const READ_BYTES: usize = 8 << 10;
 /// How long answers are collected before they are written and other tasks can run.
 const TURN: Duration = Duration::from_millis(1);
 /// How long calls in flight, and sending their answers, may take when the node stops.
 const STOPPING_MAX: Duration = Duration::from_secs(1);
-/// How long a client may take to close the connection after the goodbye.
+/// How long a client may take to close the connection after the node has sent `Goodbye`.
 const HANG_UP_TIME: Duration = Duration::from_millis(500);
 
 /// Serves a client's connection until the client closes it or the node stops.
@@ -59,7 +59,7 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
         () = async { node.state.stopping().await; sleep(STOPPING_MAX).await } => {
             Err(io::ErrorKind::TimedOut.into())
         }
-        // Last, because a busy client uses up the task's cooperative budget.
+        // Poll this branch last: a busy client uses up tokio's cooperative budget, which would starve later branches.
         ended = answer_all(&node, &mut lane_conn) => ended,
     };
     if let Err(error) = ended {
@@ -68,7 +68,7 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
     // Allow the node to be dropped.
     drop(node);
     if lane_conn.sent_goodbye {
-        // Closing a socket with unread input makes the client lose answers that it has not read.
+        // Drain the input first: closing a socket with unread input resets the connection, and the client could lose answers.
         let _ = timeout(HANG_UP_TIME, lane_conn.drain()).await;
     }
 }
@@ -83,7 +83,7 @@ async fn answer_all(node: &Arc<Inner>, lane_conn: &mut LaneConnection) -> io::Re
             if lane_conn.conn.poll_cut(cx).is_ready() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
-            // This is the only sign that a client is gone without closing the connection.
+            // Close a silent lane. Silence is the only sign of a client that has failed without closing the connection.
             while silence.poll_tick(cx).is_ready() {
                 if !std::mem::take(&mut lane_conn.has_received) {
                     return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
@@ -184,9 +184,9 @@ struct LaneConnection {
     /// Answers that wait until `writing` is written.
     unsent: Outgoing,
     writing: Outgoing,
-    /// The size of `writing` at the start.
+    /// The size of `writing` before any of it was written.
     writing_bytes: usize,
-    /// Whether the goodbye was sent.
+    /// Whether `Goodbye`, which announces that the node is stopping, has been queued for the client.
     sent_goodbye: bool,
 }
 
@@ -281,12 +281,12 @@ impl LaneConnection {
         }
     }
 
-    /// Ready once everything is written.
+    /// Writes the queued answers to the socket. Ready once all are written.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             if self.writing.bytes.is_empty() {
                 self.writing.held.clear();
-                // Free the memory of many large answers.
+                // Free the buffer if large answers have made it grow.
                 if std::mem::take(&mut self.writing_bytes) > 2 * UNSENT_MAX {
                     self.writing.bytes = BytesMut::new();
                 }

@@ -1,4 +1,4 @@
-//! Receives the messages of other nodes for the hosts here, from a gRPC stream or from the lane beside it.
+//! Receives Raft messages from other nodes, over a gRPC stream or its lane, and passes them to this node's hosts.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use stator_replicas::disk_space::Full;
 const FLOODED_PAUSE: Duration = Duration::from_millis(1);
 /// How long the ticket of a lane may take to arrive.
 const TICKET_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a lane may be silent. The stream beside it does not show whether the lane still works.
+/// A lane is closed after this long without data. It needs its own timeout, because it can fail while its gRPC stream still works.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How much is read from a lane at once.
 const READ_BYTES: usize = 64 << 10;
@@ -35,7 +35,7 @@ pub(super) struct MessageReceiver {
     pub(super) peers: Arc<Peers>,
     pub(super) from: NodeId,
     pub(super) incarnation: u64,
-    /// When the hosts were last informed that the node is alive.
+    /// When the hosts were last informed that the sending node is alive.
     pub(super) pinged_ns: u64,
 }
 
@@ -43,15 +43,14 @@ impl MessageReceiver {
     /// Passes a batch to the hosts. Returns false if this node no longer accepts messages from the sender.
     pub(super) async fn receive(&mut self, batch: wire::MessageBatch) -> bool {
         let Self { node, peers, from, .. } = self;
-        // The sender's data directory may have been replaced meanwhile. Then its messages must not count as the node's
-        // (R8).
+        // Reject the batch if the sender's node id has meanwhile been given to another data directory (R8), or if this node has failed.
         if node.state.has_failed() || peers.incarnation(*from) != Some(self.incarnation) {
             return false;
         }
         let now_ns = node.service.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();
         if is_due {
-            // Before the messages: a replica that becomes a leader through them needs the cluster's time.
+            // Record the sender's clock before delivering its messages: they can make a replica the leader, which needs the cluster's time.
             node.service.time.hear(*from, batch.wall_ms);
         }
         node.service.router.liveness.record_contact(*from, now_ns);
@@ -59,7 +58,7 @@ impl MessageReceiver {
         for message in batch.messages {
             take(node, *from, message);
         }
-        // After all messages, so that each host processes them in one turn.
+        // Wake the hosts only after queuing all messages, so that each host processes them in one turn.
         node.resources.replicas.ring_hosts();
         // Hosts count silence in ticks, so it is enough to wake them once per tick.
         if is_due {
@@ -74,7 +73,7 @@ impl MessageReceiver {
     }
 }
 
-/// Serves the lane of a stream that this node has accepted.
+/// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream that this node has accepted.
 pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
     let ticket = tokio::select! {
@@ -96,8 +95,7 @@ pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<Con
         () = std::future::poll_fn(|cx| conn.poll_cut(cx)) => {}
         () = taken.left.notified() => {}
         () = node.state.stopping() => {}
-        // Last, because a busy reader uses up the task's cooperative budget.
-        // An error ends the lane like any other end.
+        // Poll this branch last, because a busy reader uses up tokio's cooperative budget. Errors are ignored: the lane ends either way.
         _ = listen(receiver, stream) => {}
     }
     taken.over.notify_one();
@@ -125,7 +123,7 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
     }
 }
 
-/// Passes a message to the host of its group, if its sender has the replica that it names.
+/// Passes a message to the host of its Raft group. Drops it if the sending replica does not belong to the node `from`.
 fn take(node: &Inner, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
     let Some(replica) = node.resources.replicas.get(message.group) else { return };
@@ -151,7 +149,7 @@ const fn full(batch: &wire::MessageBatch) -> Option<Full> {
     }
 }
 
-/// Decodes a message. `None` for a class that is not sent in this way.
+/// Decodes a message. Returns `None` if its class is unspecified or unknown.
 fn peer_message(message: wire::GroupMessage) -> Option<PeerMessage> {
     let class = match message.message_class() {
         wire::MessageClass::Control => Class::Control,

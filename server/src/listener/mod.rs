@@ -45,13 +45,12 @@ use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 
 /// The maximum number of concurrent requests on a connection.
 const STREAMS_PER_CONNECTION: u32 = 512;
-/// How many bytes a client may send before they are read, on a stream and on a connection. This is enough for a fast
-/// network. Every connection can use this much memory, whatever admission control allows.
+/// The HTTP/2 flow-control window of a stream, in bytes. It is large enough for a fast network.
 const STREAM_WINDOW: u32 = 1 << 20;
+/// The HTTP/2 flow-control window of a connection. Each connection can buffer this many bytes, regardless of admission control.
 const CONNECTION_WINDOW: u32 = 2 << 20;
-/// The maximum number of cancelled calls that may wait on a connection. One more closes the connection, with the calls of everyone
-/// who shares it. They only wait when the node does not read: after a pause, it finds all calls that clients have sent
-/// and cancelled meanwhile.
+/// The maximum number of cancelled calls that may queue up on a connection before HTTP/2 closes it. The limit is high,
+/// because after a pause the node finds all calls that clients have sent and cancelled meanwhile.
 const PENDING_RESETS_MAX: usize = 32 << 10;
 /// The largest headers of a call, in bytes.
 const HEADERS_MAX: u32 = 16 << 10;
@@ -68,7 +67,7 @@ pub(crate) async fn serve(node: Arc<Inner>, listener: TcpListener, http: Option<
     let (connections, others_ended) = incoming::connections(node.clone(), listener, shared.clone());
     #[cfg(feature = "server")]
     let http_ended = http.map(|http| incoming::serve_http(node.clone(), http, shared.clone()));
-    // Without the feature `server`, there is no such port.
+    // Without the feature `server`, DynamoDB's API is not served.
     #[cfg(not(feature = "server"))]
     let http_ended = http.map(|_| std::future::ready(()));
     drop(shared);
@@ -85,7 +84,7 @@ pub(crate) async fn serve(node: Arc<Inner>, listener: TcpListener, http: Option<
     // Open connections must not prevent a stopping node from ending.
     let all_served = async {
         let result = served.await;
-        // An error means that their task has ended, so there is nothing to wait for.
+        // An error means that the task that accepts connections has ended, so there is nothing to wait for.
         let _ = others_ended.await;
         if let Some(http_ended) = http_ended {
             let _ = http_ended.await;
@@ -122,7 +121,7 @@ async fn routes(node: &Arc<Inner>) -> Result<(Routes, HealthReporter), String> {
         .build_v1()
         .map_err(|error| format!("cannot load the API's descriptors: {error}"))?;
     let service = Arc::new(client::ClientService::new(node.clone()));
-    // Deliveries may be compressed. This limits their decompressed size, and admission control their compressed size.
+    // Requests from other regions may be compressed. Limit their decompressed size here; admission control limits the compressed size.
     let region = RegionServer::from_arc(service.clone())
         .accept_compressed(CompressionEncoding::Gzip)
         .max_decoding_message_size(REGION_MESSAGE_BYTES_MAX);

@@ -95,7 +95,7 @@ impl Peer for PeerService {
                 }
             }
             receiver.peers.full.update(from, None);
-            // Dropping this ends the other direction, and with it the stream.
+            // Dropping the sender ends the response stream, and so the whole call.
             drop(end);
         });
         let nothing = tokio_stream::wrappers::ReceiverStream::new(ended);
@@ -343,7 +343,7 @@ impl PeerService {
             let _permit = self.node.admission.admit(&request, message.request.len())?;
             let begun = Instant::now();
             let answer = self.node.call(&request, &cx).await;
-            // The request is counted on the node that received it, but both nodes log it if it is slow.
+            // Only the node that the client called counts the request in its metrics, but both nodes log a slow request.
             let (outcome, took) = (Outcome::of(&answer), begun.elapsed());
             self.node.slow_log.ended(&cx.request_id, &request, outcome, took);
             encode_answer(answer?)
@@ -374,8 +374,8 @@ fn check_replica_count(count: usize) -> Result<(), Status> {
     )))
 }
 
-/// Whether a request concerns the items of a partition. Every node serves the others itself, and forwards only the
-/// reads and writes of the catalog that they need.
+/// Whether a request may be forwarded, which holds for those that access a partition's data. A node serves other
+/// requests, such as `CreateTable`, itself.
 const fn is_forwardable(request: &Request) -> bool {
     matches!(
         request,

@@ -40,9 +40,9 @@ impl std::fmt::Display for CallFailure {
 pub(crate) struct Failed {
     /// The gRPC status code and the message.
     pub(super) shown: String,
-    /// The message.
+    /// The error message without the status code.
     pub(crate) message: String,
-    /// The reason why the node rejects this node's identity, as the value of the header `PEER_REFUSED`.
+    /// The reason why the called node rejects this node's identity, as the value of the header `PEER_REFUSED`.
     pub(super) refusal: Option<String>,
     /// Whether a node sent this error, and not a proxy or the connection.
     pub(super) from_stator: bool,
@@ -50,12 +50,12 @@ pub(crate) struct Failed {
     pub(super) never_served: bool,
     /// Whether the request itself is invalid.
     pub(crate) is_invalid: bool,
-    /// What the error means for a write.
+    /// The failure as an API error, assuming that the call was a write.
     pub(crate) error: Error,
 }
 
 impl Failed {
-    /// No answer arrived in time.
+    /// Creates the failure of a call that got no answer in time.
     pub(super) fn silence() -> Self {
         let message = "no answer in time".to_owned();
         let shown = format!("DeadlineExceeded: {message}");
@@ -141,13 +141,13 @@ impl Peers {
         match tokio::time::timeout_at(deadline, send(client)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(failed)) if failed.refusal.is_some() => {
-                // The node did not process the request. The address may now belong to another node than the one that is
-                // connected.
+                // The request was rejected without being processed. Reconnect for the next call, because the address
+                // may have moved to another node.
                 self.disconnect(node, &pending);
                 Err(CallFailure::NotSent(self.record_failure(node, &failed)))
             }
             Ok(Err(failed)) => {
-                // The connection works if the node itself sent the error.
+                // Keep the connection if the called node itself sent the error, because then the connection works.
                 if !failed.from_stator {
                     self.disconnect(node, &pending);
                 }
@@ -157,7 +157,7 @@ impl Peers {
                 Err(CallFailure::Lost(failed))
             }
             Err(_) => {
-                // A short timeout does not mean that the connection has failed.
+                // Reconnect only after a long timeout. A short one does not show that the connection has failed.
                 if timeout >= CONNECT_TIMEOUT {
                     self.disconnect(node, &pending);
                 }
@@ -252,7 +252,7 @@ impl Peers {
         self.call(node, timeout, |client| client.compare_partition(request)).await
     }
 
-    /// Gets the checksum of a node's replica at an entry.
+    /// Gets the checksum of a node's replica at a given log index.
     ///
     /// # Errors
     /// The call failed. The error says whether the request was sent.
@@ -265,7 +265,7 @@ impl Peers {
         self.call(node, timeout, |client| client.sum_replica(request)).await
     }
 
-    /// Sends the result of a comparison to a node.
+    /// Sends the result of comparing a partition's replicas to a node.
     ///
     /// # Errors
     /// The call failed. The error says whether the request was sent.

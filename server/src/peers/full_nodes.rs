@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use stator_replicas::disk_space::Full;
 
-/// How long a report counts. It is repeated with every ping.
+/// How long a report of a full disk or log stays valid. A node repeats its report with every ping.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct FullNodes {
 }
 
 impl FullNodes {
-    /// Records what is full on a node, if anything.
+    /// Records that a node's disk or log is full, or clears its report if `full` is `None`.
     pub(crate) fn update(&self, node: NodeId, full: Option<Full>) {
         if full.is_none() && !self.any.load(Ordering::Relaxed) {
             return;
@@ -47,8 +47,8 @@ impl FullNodes {
         self.any.store(!reports.is_empty(), Ordering::Relaxed);
     }
 
-    /// Whether a majority of these nodes, which have the replicas of a partition, cannot accept entries that are
-    /// refused at this level.
+    /// Whether so many of a partition's `members` are full that the rest are not a majority. With `Full::Log`, only
+    /// full logs count; with `Full::Disk`, full disks count too.
     pub(crate) fn block_majority(&self, members: impl Iterator<Item = NodeId>, full: Full) -> bool {
         if !self.any.load(Ordering::Relaxed) {
             return false;

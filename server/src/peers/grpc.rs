@@ -36,7 +36,7 @@ pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(5))
-        // Otherwise keep-alives may never cover a call that begins while the connection is idle.
+        // Send keep-alives on idle connections too. Otherwise a call that starts on an idle connection may get no keep-alive checks.
         .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
@@ -135,7 +135,7 @@ impl Client {
         into_result(self.0.tell_comparison(request).await)
     }
 
-    /// Sends a snapshot, or the part that is ready.
+    /// Streams the frames of a snapshot, or of a part of it, and returns the receiver's receipt.
     pub(crate) async fn send_snapshot(
         mut self,
         frames: impl Stream<Item = wire::SnapshotFrame> + Send + 'static,
@@ -161,7 +161,7 @@ pub(super) struct Incoming {
     /// The node that accepted the stream, and the incarnation of its data directory. `None` if the server is not a
     /// node.
     pub(super) from: Option<(NodeId, u64)>,
-    /// The ticket for a lane, if the node supports lanes.
+    /// The ticket that this node must present to open a lane. `None` if the other node does not support lanes.
     pub(super) ticket: Option<u64>,
     /// The node's wall clock when it answered, in milliseconds since the Unix epoch; 0 if unknown.
     pub(super) wall_ms: u64,
@@ -271,7 +271,7 @@ impl Credentials {
         }
     }
 
-    /// For calls to a node, whose incarnation may be unknown.
+    /// Sets the node that the calls are for, and the incarnation of its data directory if it is known.
     pub(super) fn to(self, node: NodeId, incarnation: Option<u64>) -> Self {
         let to_incarnation = incarnation.and_then(|known| format!("{known:x}").parse().ok());
         Self { to: Some(node.0.into()), to_incarnation, ..self }

@@ -14,13 +14,13 @@ use std::fmt;
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
 
-/// How many founders a node stores in its data directory: those that hold the catalog.
+/// How many founders' addresses a node stores in its data directory. These first founders have the catalog's replicas.
 const STORED_FOUNDERS: usize = 3;
 
 /// The sender belongs to another cluster.
 pub(super) const OTHER_CLUSTER: &str = "other-cluster";
 
-/// The node has lost its data, or another node has its id.
+/// Rejection reason: the sender's id belongs to another data directory. The sender has lost its data, or two nodes share an id.
 pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 
 /// The call has reached another node than the one it is for.
@@ -64,7 +64,8 @@ pub(crate) struct CallerIdentity<'a> {
 }
 
 impl<'a> CallerIdentity<'a> {
-    /// Reads the first frame of a stream. The headers of the stream have already named its receiver.
+    /// Reads the sender's identity from the first frame of a stream. `to` stays empty, because the receiver was already
+    /// checked from the headers.
     pub(crate) fn of_hello(hello: &'a wire::Hello) -> Self {
         Self {
             cluster_id: &hello.cluster_id,
@@ -85,7 +86,7 @@ pub(crate) enum Rejection {
     OtherCluster { theirs: String, ours: String },
     /// The sender was started with another list of founders.
     OtherFounders { theirs: String, ours: String },
-    /// The catalog, or this node's own file, knows another data directory for the sender's id.
+    /// The catalog or this node's `node.toml` records a different data directory for the sender's id.
     OtherDirectory(NodeId),
     /// Another node has already connected with this id, and the catalog does not know yet which one is right.
     Twin(NodeId),
@@ -98,7 +99,7 @@ pub(crate) enum Rejection {
 }
 
 impl Rejection {
-    /// The reason in the header of the rejection.
+    /// Returns the reason as a short name, for the `PEER_REFUSED` header.
     pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Nameless => "nameless",
@@ -149,7 +150,8 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// Whether two lists of founders are equal. A node that has stored only the first founders compares those.
+/// Whether two lists of founders match. A list of exactly `STORED_FOUNDERS` addresses may be truncated, so it also
+/// matches a longer list that starts with it.
 pub(crate) fn same_founders(one: &str, other: &str) -> bool {
     let count = |list: &str| list.split(',').count();
     let first =

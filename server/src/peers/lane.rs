@@ -1,7 +1,7 @@
-//! The lane to another node: see [`PEER_HELLO`].
+//! A lane: a plain TCP connection that carries Raft messages to another node. See [`PEER_HELLO`].
 //!
 //! A host writes its messages itself if the connection accepts them at once, because waking a task costs more than the
-//! write. The task of the link writes the rest, and until then no host writes.
+//! write. After a partial write, the `Link` task writes the rest, and hosts do not write until it has finished.
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +25,7 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    /// Opens a lane with its ticket.
+    /// Opens a lane, presenting the ticket that the other node issued when it accepted the gRPC stream.
     pub(super) async fn open(address: &str, ticket: u64) -> io::Result<Self> {
         let opening = async {
             let mut connection = TcpStream::connect_to(address).await?;
@@ -50,7 +50,7 @@ impl Lane {
             return false;
         }
         put(&mut unsent, next().as_ref());
-        // The link's task will get the same error.
+        // Ignore a write error here: the `Link` task retries the write and handles the error.
         self.flush(&mut unsent).unwrap_or(false)
     }
 
@@ -74,7 +74,7 @@ impl Lane {
         }
     }
 
-    /// Returns whether the connection accepted everything.
+    /// Writes as much of `unsent` as possible without blocking. Returns whether everything was written.
     fn flush(&self, unsent: &mut BytesMut) -> io::Result<bool> {
         while !unsent.is_empty() {
             match self.connection.try_write(unsent) {

@@ -17,14 +17,15 @@ use stator_replicas::disk_space::Full;
 /// The version of the format between nodes.
 pub(crate) const PEER_FORMAT: u32 = 1;
 
-/// The shortest and the longest pause between attempts to connect.
+/// The first pause before reconnecting. It doubles after each failed attempt.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest pause between attempts to connect.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How long the node may take to accept the stream. A proxy can accept the connection of a node that is down.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often an idle connection sends a ping and checks whether it is still needed.
 const PING_EVERY: Duration = Duration::from_secs(1);
-/// The maximum number of frames between this task and the connection.
+/// The maximum number of frames queued for the gRPC stream.
 const FRAMES_MAX: usize = 4;
 
 /// The task that keeps a stream to a node open. It ends when `peers` is dropped.
@@ -44,7 +45,7 @@ impl Link {
             if let Some(peers) = self.peers.upgrade() {
                 peers.mark_disconnected(self.node);
             }
-            // From here on nobody writes to the lane.
+            // Remove the lane, so that hosts stop writing to it.
             self.peer.set_lane(None);
             if self.peer.queue.close() || connected {
                 let Some(peers) = self.peers.upgrade() else { return };
@@ -124,7 +125,7 @@ impl Link {
                         return true;
                     }
                 }
-                // The other node sends nothing on this stream, so this is its end.
+                // The other node has closed the stream, or the connection has failed.
                 () = incoming.end() => return true,
                 // Check regularly whether this link is still needed, and show that this node is alive.
                 () = tokio::time::sleep(PING_EVERY) => queue.ping(),
@@ -178,7 +179,7 @@ pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
     }
 }
 
-/// Encodes messages, together with what is full on this node and its wall clock.
+/// Builds a batch of messages. It also carries this node's wall clock, and whether its disk or log is full.
 pub(super) fn batch(
     messages: Vec<PeerMessage>,
     full: Option<Full>,

@@ -1,7 +1,7 @@
 //! The other nodes: their addresses, identities and connections.
 //!
-//! Each node has one stream of messages ([`link`]) with a bounded queue. Messages that do not fit are dropped and
-//! reported (R9). Everything else is a call ([`calls`]). Each call names its sender and its receiver
+//! Raft messages to each node use one stream ([`link`]) with a bounded queue. Messages that do not fit are dropped and
+//! reported (R9). All other traffic uses gRPC calls ([`calls`]), which name their sender and receiver
 //! ([`introduction`]).
 
 mod calls;
@@ -52,36 +52,36 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Peers {
     own: OwnIdentity,
     cluster_id: RwLock<Option<String>>,
-    /// The headers of every call.
+    /// The headers that identify this node in every call.
     credentials: RwLock<Credentials>,
     nodes: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
     /// Addresses from the configuration that replace those that the nodes advertise.
     address_overrides: BTreeMap<NodeId, String>,
     /// Limits the bytes that wait in all queues together.
     queues: Arc<Pool>,
-    /// The incarnations of the nodes' data directories, from the catalog or from this node's own file.
+    /// The incarnations of the nodes' data directories, from the catalog or from `node.toml`.
     expected: RwLock<BTreeMap<NodeId, u64>>,
-    /// The incarnations of founders that are not in `expected` yet. The latest one wins until `founders_fixed` is set.
+    /// The incarnation that each founding node has presented, used until `expected` has one. A new value replaces the
+    /// old one until `founders_fixed` is set.
     founders_seen: Mutex<BTreeMap<NodeId, u64>>,
-    /// Whether this node may have counted a vote. From then on, a founder with another data directory is another node
-    /// (R8).
+    /// Set once this node may have counted a Raft vote. After that, a founding node is rejected if its data directory changes (R8).
     founders_fixed: AtomicBool,
     /// The connected nodes that accept this node's identity.
     connected: Mutex<BTreeSet<NodeId>>,
     /// Nodes that reject this node's identity, or whose addresses belong to another server, with the last error of
     /// each.
     identity_errors: Mutex<BTreeMap<NodeId, String>>,
-    /// Whether a node knows another data directory for this node's id, from the catalog or its own file.
+    /// Whether another node has rejected this one because this node's id belongs to a different data directory.
     id_taken: AtomicBool,
-    /// Notified when an unknown node calls: the catalog may know it by now.
+    /// Notified when an unknown node calls, so that the list of nodes is read from the catalog again.
     pub(crate) unknown_callers: Notify,
     /// Reports to the hosts that the connection to a node has failed.
     unreachable: Box<dyn Fn(NodeId) + Send + Sync>,
     /// Tickets for lanes, for the streams that this node has accepted.
     pub(crate) tickets: Tickets,
-    /// Orders for the task that sends snapshots.
+    /// Queues requests for the task that sends snapshots.
     snapshots: Orders,
-    /// Whether this node has space for entries. The other nodes are informed.
+    /// Whether this node's disk or log is full. Each batch of messages reports this to its receiver.
     disk_space: Arc<DiskSpace>,
     /// The nodes that have no space for entries.
     pub(crate) full: FullNodes,
@@ -100,7 +100,7 @@ pub(crate) struct PeerContext {
     pub(crate) clock: Arc<ClusterClock>,
     /// Addresses from the configuration that replace those that the nodes advertise.
     pub(crate) address_overrides: BTreeMap<NodeId, String>,
-    /// The maximum number of bytes of entries that may wait for all nodes together.
+    /// The maximum bytes of Raft entries in the send queues of all peers together.
     pub(crate) queue_bytes_max: usize,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -166,8 +166,8 @@ impl Peers {
         *self.cluster_id.write().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
     }
 
-    /// Records an error of a call: the node rejects this node's identity, the address belongs to another node, or
-    /// nobody answered. Returns the error to report.
+    /// Stores the error of a failed call if it is an identity rejection, and otherwise clears the node's stored
+    /// identity error. Returns the text to report.
     fn record_failure(&self, node: NodeId, failed: &Failed) -> String {
         let why = &failed.message;
         let identity_errors = failed.refusal.as_deref().map(|reason| match reason {
@@ -195,11 +195,10 @@ impl Peers {
         }
     }
 
-    /// Checks who has accepted a stream. Returns whether messages for the node may be sent there.
+    /// Checks that the server that accepted a stream is `node`. If so, marks the node as connected and returns true.
     ///
-    /// Only the node itself counts as connected: if its address leads to another node, that node's incarnation must not
-    /// be stored for this id. Another node has usually rejected the stream already, but not if it is a founder whose
-    /// data directory is not known yet.
+    /// The address may lead to a different node, whose incarnation must not be stored for this id. Such a node usually
+    /// rejects the stream itself, but it cannot if it has the same id and the call names no incarnation.
     fn check_acceptor(&self, node: NodeId, address: &str, from: Option<(NodeId, u64)>) -> bool {
         let acceptor = match from {
             Some((other, _)) if other != node => format!("node {other}"),
@@ -218,7 +217,7 @@ impl Peers {
         false
     }
 
-    /// Whether a data directory belongs to a node. If none is known for a founder, this one is accepted.
+    /// Whether `incarnation` identifies the data directory of `node`. If no incarnation is expected yet, `accept_founder` decides.
     fn has_directory(&self, node: NodeId, incarnation: u64) -> bool {
         match self.expected(node) {
             Some(known) => known == incarnation,
@@ -226,7 +225,7 @@ impl Peers {
         }
     }
 
-    /// The connection to a node has ended. Its next connection is checked again.
+    /// Marks a node as disconnected, until a new connection passes `check_acceptor`.
     fn mark_disconnected(&self, node: NodeId) {
         self.connected.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
     }
@@ -236,14 +235,14 @@ impl Peers {
         self.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
-    /// Fixes the founders' data directories as they were last seen.
+    /// Pins each founding node to the incarnation that it last presented, so that a different one is rejected.
     pub(crate) fn fix_founders(&self) {
-        // Hold the lock, so that no directory is replaced that another thread has already used.
+        // Hold the lock, so that a concurrent `accept_founder` cannot replace an incarnation after this returns.
         let _guard = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         self.founders_fixed.store(true, Ordering::Release);
     }
 
-    /// Whether a node knows another data directory for this node's id.
+    /// Whether another node has rejected this one because this node's id belongs to a different data directory.
     pub(crate) fn is_id_taken(&self) -> bool {
         self.id_taken.load(Ordering::Acquire)
     }
@@ -277,12 +276,12 @@ impl Peers {
         self.runtime.spawn(link);
     }
 
-    /// Sets the incarnation of a node's data directory, as the catalog or this node's own file knows it.
+    /// Sets the incarnation of a node's data directory, as the catalog or `node.toml` knows it.
     pub(crate) fn set_incarnation(&self, node: NodeId, incarnation: u64) {
         self.expected.write().unwrap_or_else(PoisonError::into_inner).insert(node, incarnation);
     }
 
-    /// The incarnation from the catalog or this node's own file, if either knows it.
+    /// Returns the incarnation of a node's data directory as recorded in the catalog or `node.toml`.
     fn expected(&self, node: NodeId) -> Option<u64> {
         self.expected.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
@@ -290,14 +289,14 @@ impl Peers {
     /// Checks the identity of a node that calls, and whether the call is for this node.
     ///
     /// # Errors
-    /// Why the call is rejected.
+    /// The caller is not a known member, its identity does not match, or the call is for another node.
     pub(crate) fn admit(&self, caller: &CallerIdentity<'_>) -> Result<NodeId, Rejection> {
         let node = caller.node;
         let theirs = caller.cluster_id;
         match self.cluster_id().filter(|_| !theirs.is_empty()) {
             Some(ours) if ours == theirs => {}
             Some(ours) => return Err(Rejection::OtherCluster { theirs: theirs.to_owned(), ours }),
-            // One of the two is a founder that does not know the cluster's id yet.
+            // The caller or this node does not know the cluster's id yet, so compare their lists of founding nodes.
             None if same_founders(self.own.founders_text(), caller.founders) => {}
             None => {
                 return Err(Rejection::OtherFounders {
@@ -325,7 +324,8 @@ impl Peers {
         }
     }
 
-    /// Accepts any data directory of a founder until votes may have been counted. After that, only the catalog can change it.
+    /// Records a founding node's incarnation, and returns whether it is accepted. After `fix_founders`, it must match
+    /// the one already recorded.
     fn accept_founder(&self, node: NodeId, incarnation: u64) -> bool {
         let mut founders_seen = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         let known = founders_seen.entry(node).or_insert(incarnation);
@@ -365,7 +365,7 @@ impl Peers {
     }
 }
 
-/// The hosts send their messages through this.
+/// Sends the hosts' Raft messages to other nodes.
 impl Outbound for Peers {
     fn send(&self, node: NodeId, message: PeerMessage) -> bool {
         let pushed = self.peer(node).map_or(Pushed::Closed, |peer| peer.queue.push(message));
@@ -387,7 +387,6 @@ impl Outbound for Peers {
         }
     }
 
-    // Errors do not matter: the receiver is dropped only when the node stops.
 
     fn order_snapshot(&self, order: Order) {
         // This fails only while the node is stopping.

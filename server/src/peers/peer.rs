@@ -20,7 +20,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Creates a node at this address. It is not connected yet.
+    /// Creates the state for a peer at `address`, without connecting.
     pub(super) fn new(address: &str, queue: Queue) -> Self {
         let (lane, connection) = Default::default();
         Self { address: Mutex::new(address.to_owned()), queue, lane, connection }
@@ -30,7 +30,7 @@ impl Peer {
         *self.lane.write().unwrap_or_else(PoisonError::into_inner) = lane;
     }
 
-    /// Returns the next batch, together with what is full on this node and its wall clock.
+    /// Takes the next batch from the queue, and adds this node's wall clock and whether its disk or log is full.
     pub(super) fn next(&self, full: Option<Full>, wall_ms: u64) -> Option<wire::MessageBatch> {
         self.queue.take().map(|messages| link::batch(messages, full, wall_ms))
     }
@@ -43,7 +43,7 @@ impl Peer {
         let lane = self.lane.read().unwrap_or_else(PoisonError::into_inner);
         let next = || self.next(full, clock.machine_ms());
         let is_sent = lane.as_ref().is_some_and(|lane| lane.write_now(next));
-        // The task sends further batches, so that the host can continue.
+        // Leave the remaining messages to the `Link` task, so that the host does not wait.
         if !is_sent || !self.queue.is_empty() {
             self.queue.wake();
         }

@@ -12,7 +12,7 @@ const FRAME_BYTES: usize = 1 << 20;
 /// The maximum number of heartbeats, votes and similar messages that may wait.
 const CONTROL_MAX: usize = 16 * 1024;
 
-/// The bytes of entries that wait for all nodes together.
+/// Counts and limits the bytes of Raft entries in the send queues of all peers together.
 #[derive(Debug)]
 pub(crate) struct Pool {
     held: AtomicUsize,
@@ -55,8 +55,7 @@ struct Waiting {
 }
 
 impl Queue {
-    /// Creates a queue. It always accepts the entries of one frame. It accepts more while the pool is not full, up to
-    /// half of the pool.
+    /// Creates a queue. It can always hold `FRAME_BYTES` of entries, and up to half of the shared pool while the pool has space.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
         Self { waiting: Mutex::default(), wakeup: Notify::new(), pool: pool.clone() }
     }
@@ -66,7 +65,7 @@ impl Queue {
         entry_bytes < FRAME_BYTES || (held < max && entry_bytes < max / 2)
     }
 
-    /// Adds a message, if there is a connection and space. It is sent after the next [`Queue::take_needs_send`], or earlier.
+    /// Queues a message if the connection is open and there is space. This does not start sending: see [`Queue::take_needs_send`].
     pub(crate) fn push(&self, message: PeerMessage) -> Pushed {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if !waiting.open {
@@ -169,7 +168,7 @@ mod tests {
         }
     }
 
-    /// The most that one queue may hold, from a pool for two.
+    /// The byte limit of one queue in these tests: half of the pool.
     const ENTRY_BYTES_MAX: usize = 16 << 20;
 
     fn queue() -> Queue {

@@ -207,7 +207,8 @@ async fn a_message_to_an_unknown_node_is_refused() {
     assert!(!peers().send(NodeId(7), message(7)));
 }
 
-/// Accepts one stream of messages as this node, and ends it on request. Returns the receiver that the stream names.
+/// Acts as `node`: accepts one message stream and keeps it open until `end` fires. Returns the node id and incarnation
+/// that the stream was addressed to.
 async fn one_stream(
     node: u64,
     listener: TcpListener,
@@ -338,7 +339,7 @@ async fn a_stream_that_breaks_is_reported() {
     end.send(()).expect("it waits");
     let meant = other.await.expect("no panic");
     assert_eq!(meant, [Some("2".to_owned()), None], "its incarnation is unknown");
-    // Messages in flight may be lost (R9).
+    // The broken stream must be reported, because messages in flight may be lost (R9).
     wait_until(|| reported.lock().expect("no panic").contains(&NodeId(2))).await;
 }
 

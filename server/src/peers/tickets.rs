@@ -1,5 +1,5 @@
-//! Tickets for lanes between nodes: each allows one connection for the batches of a stream. See
-//! [`stator_proto::lane::PEER_HELLO`].
+//! Tickets for lanes between nodes: a node issues one when it accepts a gRPC message stream, and the sender presents it
+//! to open a lane. See [`stator_proto::lane::PEER_HELLO`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +25,7 @@ pub(crate) struct Stream {
     pub(crate) left: Notify,
 }
 
-/// A ticket. It is valid until this is dropped.
+/// Allows the sender of a stream to open one lane. Dropping the ticket revokes it and ends the lane.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     pub(crate) name: u64,
@@ -45,7 +45,7 @@ impl Tickets {
         Ticket { name, stream, tickets: self.0.clone() }
     }
 
-    /// Returns the stream of a ticket, which can be used once.
+    /// Redeems a ticket and returns its stream. Returns `None` if the ticket is unknown or already used.
     pub(crate) fn take(&self, name: u64) -> Option<Arc<Stream>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&name)
     }

@@ -99,7 +99,7 @@ impl<'a> Authorization<'a> {
             }
             value
         };
-        // In the order of DynamoDB.
+        // Read the parameters in the order in which DynamoDB's error lists missing ones.
         let algorithm = take(IN_QUERY);
         let credential = take("X-Amz-Credential");
         let signature = take("X-Amz-Signature");

@@ -4,11 +4,11 @@ use axum::http::header::HOST;
 use axum::http::request::Parts;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
-/// All but the characters that are never encoded.
+/// The characters to percent-encode: all except letters, digits and `-_.~`.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Builds the canonical request. `None` if the names of the signed headers are not in ascending order. So it contains each header at most once, and
-/// is not much longer than the request.
+/// Builds the canonical request. Returns `None` unless the signed header names are strictly ascending, which keeps
+/// repeated names from inflating the result.
 pub(super) fn request(parts: &Parts, signed_headers: &str, hash: &str) -> Option<Vec<u8>> {
     let names = || signed_headers.split(';');
     if names().zip(names().skip(1)).any(|(one, next)| one >= next) {
@@ -22,7 +22,7 @@ pub(super) fn request(parts: &Parts, signed_headers: &str, hash: &str) -> Option
         let mut is_first = true;
         let values = parts.headers.get_all(name);
         let values = values.iter().map(axum::http::HeaderValue::as_bytes);
-        // In HTTP/2, the host is part of the address.
+        // HTTP/2 sends the host in `:authority` instead of a `Host` header.
         let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
         let is_host = name == HOST.as_str() && !parts.headers.contains_key(HOST);
         for value in values.chain(authority.filter(|_| is_host)) {
@@ -48,7 +48,7 @@ fn push_trimmed(text: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// The parameters in ascending order, encoded in one way. The signature of a presigned URL cannot cover itself.
+/// Returns the canonical query string: the parameters sorted and uniformly percent-encoded, without `X-Amz-Signature` itself.
 fn query(query: &str) -> String {
     let encode = |text: &str| {
         let bytes: Vec<u8> = percent_decode_str(text).collect();

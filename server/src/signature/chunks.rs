@@ -15,11 +15,11 @@ use sha2::{Digest, Sha256};
 
 use super::{Denial, hex, mac, unhex};
 
-/// The longest line: the length of a chunk and its signature, or a header.
+/// The maximum length of a chunk's header line or a trailer line, in bytes.
 const LINE_BYTES_MAX: usize = 1024;
 const TRAILER_LINES_MAX: usize = 16;
 
-/// Verifies the signatures of chunks. Each one covers the previous one.
+/// Verifies the signatures of chunks. Each signature covers its chunk and the previous signature.
 pub(super) struct Chain {
     signing_key: [u8; 32],
     /// The time and the scope, which are part of each text to sign.
@@ -68,7 +68,7 @@ pub(super) fn join(mut body: &[u8], mut chain: Option<Chain>) -> Result<Bytes, D
     Ok(joined.into())
 }
 
-/// Reads the headers behind the last chunk.
+/// Checks the trailing headers after the last chunk, and their signature if `chain` is given.
 fn check_trailer(mut body: &[u8], chain: Option<Chain>) -> Result<(), Denial> {
     let (mut headers, mut signature) = (String::new(), None);
     for _ in 0..=TRAILER_LINES_MAX {

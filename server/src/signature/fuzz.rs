@@ -11,13 +11,13 @@ use crate::config::AccessKeys;
 pub(super) const KEYS: &str = "aws_access_key_id = AKIDEXAMPLE\n\
                                aws_secret_access_key = wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY\n\
                                aws_session_token = TOKEN/a+b==\n";
-/// 2026-12-22T18:00:00Z.
+/// The current time in tests: 2026-12-22T18:00:00Z.
 pub(super) const NOW_MS: u64 = 1_797_962_400_000;
 
 /// Verifies a request, once with an access key and once without keys. The data is a request of HTTP/1.1. Invalid headers are ignored.
 ///
 /// # Panics
-/// If the two bodies differ.
+/// If a request passes verification, but yields a different body without access keys.
 pub fn fuzz_signature(data: &[u8]) -> Option<Bytes> {
     let (parts, body) = request(data);
     let keys = AccessKeys::parse(KEYS).unwrap_or_default();
@@ -27,7 +27,7 @@ pub fn fuzz_signature(data: &[u8]) -> Option<Bytes> {
     verified
 }
 
-/// Reads a request.
+/// Parses the text of an HTTP/1.1 request into its head and body.
 pub(super) fn request(data: &[u8]) -> (Parts, Bytes) {
     let end = data.windows(2).position(|pair| pair == b"\n\n").unwrap_or(data.len());
     let (head, body) = data.split_at(end);
@@ -41,7 +41,7 @@ pub(super) fn request(data: &[u8]) -> (Parts, Bytes) {
         let name = HeaderName::from_bytes(&line[..colon]);
         let value = HeaderValue::from_bytes(line[colon + 1..].trim_ascii());
         if let (Ok(name), Ok(value)) = (name, value) {
-            // A map of headers has a limit, which requests over a socket never reach.
+            // Ignore headers beyond the capacity of `HeaderMap`. Real requests never have so many.
             let _ = parts.headers.try_append(name, value);
         }
     }

@@ -9,9 +9,9 @@
 //! The signature is in the header `Authorization` or, with a presigned URL, in the query string.
 //!
 //! # Caveats
-//! - A node has no region of its own, so it accepts all.
-//! - As with DynamoDB, a request that is sent again within 15 minutes, or the time of its presigned URL, has a valid signature. Only encryption
-//!   prevents that.
+//! - A node has no AWS region, so it accepts signatures for any region.
+//! - As with DynamoDB, a captured request can be replayed for 15 minutes, or until its presigned URL expires. Only
+//!   encryption prevents that.
 
 mod authorization;
 mod canonical;
@@ -88,13 +88,13 @@ impl Denial {
 /// How a body is signed and sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// In one piece, whose hash is signed.
+    /// The body is sent in one piece, and its hash is signed.
     Whole,
-    /// In one piece, which is not signed.
+    /// The body is sent in one piece, and is not signed.
     Unsigned,
-    /// In chunks with signatures, each of which covers the one before.
+    /// The body is sent in signed chunks. Each signature also covers the previous one.
     SignedChunks,
-    /// In chunks without signatures.
+    /// The body is sent in unsigned chunks.
     UnsignedChunks,
 }
 
@@ -111,11 +111,11 @@ impl Form {
     }
 }
 
-/// Verifies a request, and returns its body without the frames of chunks. If the node has no keys, requests may have any complete credentials, or
-/// none.
+/// Verifies a request's signature, and returns its body without `aws-chunked` framing. A node without access keys
+/// accepts unsigned requests, and any signature that has all its fields.
 ///
 /// # Errors
-/// Why the request is refused.
+/// The signature is missing, incomplete, expired or wrong, the access key is unknown, or the chunks are malformed.
 pub(crate) fn open(
     keys: &AccessKeys,
     parts: &Parts,
@@ -152,7 +152,7 @@ fn verify(
     if !authorization.signed_headers.split(';').any(|name| name.eq_ignore_ascii_case("host")) {
         return Err(unsigned("'Host' or ':authority'"));
     }
-    // This header decides what the request does.
+    // `X-Amz-Target` must be signed, because it selects the operation.
     if !authorization.signed_headers.split(';').any(|name| name == "x-amz-target") {
         return Err(unsigned("'X-Amz-Target'"));
     }
@@ -236,7 +236,7 @@ struct Credential<'a> {
     region: &'a str,
     service: &'a str,
     terminator: &'a str,
-    /// The rest, without the id of the access key.
+    /// The credential without the access key's id: `DATE/REGION/SERVICE/aws4_request`.
     scope: &'a str,
 }
 
@@ -252,7 +252,7 @@ impl<'a> Credential<'a> {
         Ok(Self { id, date, region, service, terminator, scope })
     }
 
-    /// Compares the scope with the request.
+    /// Checks the credential's region, service and terminator, and that its date matches the request's `time`.
     fn check(&self, time: &str) -> Result<(), Denial> {
         let mut wrong = Vec::new();
         if self.region.is_empty() {

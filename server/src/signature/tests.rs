@@ -1,4 +1,4 @@
-//! Signatures that AWS has published, and some of boto3.
+//! Tests with AWS's published example signatures, and with requests signed by boto3.
 
 use bytes::Bytes;
 use hmac::Mac as _;
@@ -9,8 +9,9 @@ use super::fuzz::{KEYS, NOW_MS, fuzz_signature, request};
 use super::{Authorization, Chain, Credential, canonical, chunks, hex, mac, open, unhex};
 use crate::config::AccessKeys;
 
-/// The secret keys of AWS's examples. The S3 examples use a different one.
+/// The secret key of AWS's general examples.
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
+/// The secret key of AWS's S3 examples.
 const SECRET_OF_S3: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 
 /// PutItem as boto3 1.43 sends it.
@@ -133,7 +134,7 @@ fn the_published_examples_of_chunks() {
             || Some(Chain::new(key, "20130524T000000Z", scope, &unhex(seed).expect("a hash")));
         let joined = chunks::join(body.as_bytes(), chain()).expect("signed");
         assert_eq!(joined, "a".repeat(66560));
-        // Each part is covered: the data, its order, and the trailer.
+        // A flipped bit must be detected in either chunk, and in the last signature.
         for at in [100, 65536 + 300, body.len() - 10] {
             let mut changed = body.clone().into_bytes();
             changed[at] ^= 1;
@@ -379,7 +380,7 @@ proptest! {
         prop_assert_eq!(chunks::join(&body, None).expect("valid"), parts.concat());
     }
 
-    /// No header and no body makes the verifier panic, or passes it by chance.
+    /// Random headers and bodies are refused, and never cause a panic.
     #[test]
     fn random_input_is_refused(header in "AWS4-HMAC-SHA256 [ -~]{0,80}", body in any::<Vec<u8>>()) {
         let mut data = format!("POST /\nAuthorization: {header}\nX-Amz-Date: 20261222T180000Z\n\n").into_bytes();

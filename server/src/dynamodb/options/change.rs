@@ -1,4 +1,4 @@
-//! The options in a request.
+//! Parses and validates the table options in CreateTable and UpdateTable requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::dynamodb::tags::Tags;
 /// The options that a request sets or changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::dynamodb) struct OptionsChange {
-    /// Whether the table is to be on demand.
+    /// Whether the requested `BillingMode` is `PAY_PER_REQUEST`. `None` if the request has no billing mode.
     pub(super) on_demand: Option<bool>,
     pub(super) table: CapacityChange,
     pub(super) indexes: BTreeMap<String, CapacityChange>,
@@ -25,7 +25,7 @@ pub(in crate::dynamodb) struct OptionsChange {
 }
 
 impl OptionsChange {
-    /// Takes the members of a request, apart from its indexes.
+    /// Removes and parses the table-level options of a request. `add_index` handles the options of indexes.
     ///
     /// # Errors
     /// `ValidationException` if a value is invalid.
@@ -48,7 +48,7 @@ impl OptionsChange {
     /// Takes the capacity of an index that the request creates or updates.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if the capacity is too high, or if an update combines warm throughput with another change.
     pub(in crate::dynamodb) fn add_index(
         &mut self,
         name: &str,
@@ -75,7 +75,7 @@ impl OptionsChange {
         change.is_some_and(CapacityChange::has_warm)
     }
 
-    /// Whether an index is new, or gets another capacity. `None` if neither.
+    /// Returns `Some(true)` if the request creates the index, `Some(false)` if it updates its capacity, and `None` otherwise.
     pub(in crate::dynamodb) fn is_new_index(&self, name: &str) -> Option<bool> {
         self.indexes.contains_key(name).then(|| self.new_indexes.contains(name))
     }
@@ -93,7 +93,7 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity in the same update.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too high.
     pub(in crate::dynamodb) fn check_update(&self) -> Result<()> {
         let problem = match (self.on_demand, self.table.provisioned) {
             (Some(true), Some(_)) => "cannot be specified when BillingMode is PAY_PER_REQUEST",
@@ -106,7 +106,7 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity of a new table.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too high.
     pub(in crate::dynamodb) fn check_billing(&self) -> Result<()> {
         match (self.on_demand == Some(true), self.table.provisioned) {
             (true, Some(_)) => {
@@ -122,7 +122,7 @@ impl OptionsChange {
     /// The options of a new table.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's message.
+    /// `ValidationException` if the capacity of the table or an index is out of range or does not match the billing mode.
     pub(in crate::dynamodb) fn create(&self, tags: Tags) -> Result<Options> {
         self.check_billing()?;
         let on_demand = self.on_demand == Some(true);

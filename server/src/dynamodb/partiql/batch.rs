@@ -19,7 +19,7 @@ use crate::dynamodb::fields::Fields;
 use crate::dynamodb::unwritable;
 use crate::node::Inner;
 
-/// The statements. An invalid one does not keep the others from running.
+/// The statements of a batch. An invalid one does not keep the others from running.
 #[derive(Debug)]
 pub(crate) struct Batch(Vec<Result<Execution>>);
 
@@ -41,19 +41,19 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Whether a statement reads. Then all do.
+    /// Whether the batch only reads. Checking for any read is enough, because a batch cannot mix reads and writes.
     pub(in crate::dynamodb) fn is_read(&self) -> bool {
         self.0.iter().flatten().any(Execution::is_read)
     }
 
-    /// Runs the statements concurrently and writes the answer. The request's body has this many bytes.
+    /// Runs the statements concurrently and writes the answer. `bytes` is the size of the request's body.
     pub(in crate::dynamodb) async fn answer(
         &self,
         node: &Inner,
         bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
-        // The catalog may have to be asked for the tables, which takes time.
+        // Hold an admission permit while planning, which may have to wait for the catalog.
         let permit = node.admission.admit_call(bytes)?;
         let planned = self.plan(node, cx).await?;
         drop(permit);
@@ -62,7 +62,7 @@ impl Batch {
             limit_items(&mut outcomes, cx.answer_bytes_max());
         }
         let responses = outcomes.iter().map(Response::new).collect();
-        // As in DynamoDB, a table is left out if all its statements have failed.
+        // As in DynamoDB, a table is left out of `ConsumedCapacity` if all its statements have failed.
         let succeeded = outcomes.iter().filter(|outcome| outcome.item.is_ok());
         let tables: BTreeSet<_> = succeeded.map(|outcome| outcome.table_name).collect();
         let counted = outcomes.iter().filter(|outcome| tables.contains(&outcome.table_name));
@@ -71,7 +71,7 @@ impl Batch {
         serde_json::to_vec(&Executed { responses, consumed_capacity }).map_err(unwritable)
     }
 
-    /// Plans the statements. Two for the same item are refused.
+    /// Plans the statements. Refuses the whole batch if two of them access the same item.
     async fn plan(&self, node: &Inner, cx: &CallContext) -> Result<Vec<Result<Planned<'_>>>> {
         let mut all = Vec::with_capacity(self.0.len());
         let mut items = BTreeSet::new();
@@ -117,12 +117,12 @@ fn key_of(plan: &Plan, schema: &KeySchema) -> Result<Key> {
 
 /// The result of a statement.
 struct Outcome<'a> {
-    /// The table that it reached.
+    /// The statement's table. `None` if parsing or planning failed.
     table_name: Option<&'a str>,
     item: Result<Option<EncodedItem>>,
     /// The consumed capacity. A write with a failed condition consumes some, too.
     consumed: Vec<ConsumedCapacity>,
-    /// Reserved for the item until the answer is written.
+    /// Memory reserved for the item until the answer is serialized.
     _space: AnswerSpace,
 }
 
@@ -134,7 +134,7 @@ async fn run<'a>(planned: &'a Result<Planned<'a>>, node: &Inner, cx: &CallContex
             let answer = node.answer(&plan.request, request_bytes(&plan.request), &cx).await;
             let mut item = plan.answer(answer).map(|mut answer| answer.items.pop());
             let bytes = item.iter().flatten().map(|item| item.as_bytes().len()).sum();
-            // A write is reported even if the answer is full, because it is done.
+            // If the item does not fit into memory, fail only a read. A write has already been applied, so its result must be returned.
             if !space.reserve(bytes) && matches!(plan.request, Request::GetItem(_)) {
                 item = Err(overloaded());
             }

@@ -58,7 +58,7 @@ fn invalid_requests_are_refused() {
     assert!(why.ends_with("Member must have length less than or equal to 25"), "{why}");
 }
 
-/// The page after the item with this key.
+/// Returns options that resume the statement's `part` after the key `name = 7`.
 fn start(name: &str, part: usize) -> ReadOptions {
     let key = Item::from([(name.to_owned(), AttributeValue::from(7))]);
     ReadOptions { part, exclusive_start_key: Some(key), ..ReadOptions::default() }
@@ -118,7 +118,7 @@ async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
     }
     let select = |id| json!({"Statement": format!("SELECT * FROM music WHERE id = '{id}'"), "ConsistentRead": true});
     let batch = json!({"Statements": (0..5).map(select).collect::<Vec<_>>()});
-    // The limit of items is 128 KiB below that of the message.
+    // The items of an answer may use the message size limit minus 128 KiB.
     for (kib, count) in [(0, 1), (128 + 12, 2), (128 + 40, 5)] {
         let cx = cx().with_message_bytes_max(kib << 10);
         let answer = call(&node, "BatchExecuteStatement", &batch, &cx).await;

@@ -25,7 +25,7 @@ pub(super) fn hash(text: &str, parameters: &[AttributeValue]) -> u64 {
 pub(super) fn write(hash: u64, start: &ReadOptions) -> String {
     let key = start.exclusive_start_key.as_ref().map(EncodedItem::encode);
     let key = key.as_ref().map_or(&[][..], |key| key.as_bytes());
-    // There are 50 parts at most.
+    // A statement has at most 50 parts, so the index fits into a byte.
     let part = u8::try_from(start.part).unwrap_or(u8::MAX);
     let body = [&hash.to_be_bytes(), &[part][..], key].concat();
     BASE64.encode([&crc32fast::hash(&body).to_be_bytes(), &body[..]].concat())

@@ -84,7 +84,7 @@ fn invalid_legacy_parameters_get_dynamodbs_errors() {
     let counted = |text: String| format!("1 validation error detected: {text}");
     let equal = r#"{"ComparisonOperator":"EQ","AttributeValueList":[{"S":"x"}]}"#;
     for (operation, parameters, text) in [
-        // This comes before the invalid values.
+        // Mixing legacy parameters with expressions is reported before invalid values.
         (
             "UpdateItem",
             r#""Key":{"a":{}},"Expected":{"a":{"Value":{}}},"AttributeUpdates":{},"ConditionExpression":"","UpdateExpression":"""#

@@ -19,7 +19,7 @@ const PARTS: [(&str, &str); 8] = [
     ("$W", r#""ExpressionAttributeValues":{":v":{"S":"x"},":w":{"S":"y"}}"#),
 ];
 
-/// The answer if there is no such table.
+/// Returns the error message that a request gets if its table does not exist.
 fn answer(operation: &str, members: &str) -> String {
     let body =
         PARTS.iter().fold(format!("{{{members}}}"), |body, (part, text)| body.replace(part, text));

@@ -11,7 +11,7 @@ use crate::node::Node;
 
 const LONG: Duration = Duration::from_secs(60);
 
-/// The answer, or the message of the error.
+/// Sends a request to the node, and returns its JSON answer or its error message.
 pub(super) async fn send(node: &Node, operation: &str, body: &Value) -> Result<Value, String> {
     let is_of_streams = STREAMS_OPERATIONS.contains(&operation);
     let service = if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" };

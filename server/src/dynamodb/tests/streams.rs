@@ -17,7 +17,7 @@ fn read(operation: &str, body: &Value) -> Result<Request, Refusal> {
     }
 }
 
-/// The message of the error that a request gets, here or from the node.
+/// The message of the error that a request gets from parsing or validation.
 fn refusal(operation: &str, body: &Value) -> String {
     let refusal = match read(operation, body) {
         Ok(request) => request.validate().expect_err("invalid").into(),

@@ -80,7 +80,7 @@ pub(super) fn created(members: &Value) -> Options {
     parse("CreateTable", &body, tables::create_table).expect("options").1
 }
 
-/// The options after an UpdateTable at this time.
+/// Returns the options after applying the UpdateTable request `body` at `now_ms`.
 pub(super) fn updated(
     options: &Options,
     body: &Value,
@@ -347,7 +347,7 @@ fn only_arns_of_tables_have_tags() {
     let arn = "arn:aws:dynamodb:local:000000000000:table/music";
     let found = parse("ListTagsOfResource", &json!({"ResourceArn": arn}), tags::take_arn);
     assert_eq!(found, Ok(("music".to_owned(), arn.to_owned())));
-    // The entries of an index, and a stream.
+    // The ARNs of an index's internal table and of a stream are both reported as not found.
     for rest in [":by-year", "/stream/2026-01-31T08:00:00.000"] {
         let arn = format!("{arn}{rest}");
         let text = format!("Requested resource not found: ResourceArn: {arn} not found");

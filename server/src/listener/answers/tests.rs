@@ -39,7 +39,7 @@ fn writes_are_answered_up_to_twice_the_share() {
     assert!(!own.is_far_over_share());
 }
 
-/// Connections that can be closed.
+/// Creates `N` connections that are registered with `global`, so that its sweep can close them.
 fn conns<const N: usize>(global: &Arc<AnswerBudget>) -> [Arc<ConnectionState>; N] {
     let limits = ConnectionLimits::new(N, global.metrics.clone(), global.clone());
     let read = budget::RequestBudget::new(0, global.metrics.clone());
@@ -224,7 +224,7 @@ async fn a_stream_that_is_not_read_in_time_closes_its_connection() {
             counted(response).into_body()
         })
         .collect();
-    // Bytes that have left the body still have to be read.
+    // Keep a piece of each body, as HTTP/2 does until the client reads it.
     let mut pieces = Vec::new();
     for stream in &mut streams {
         let piece = std::future::poll_fn(|cx| Pin::new(&mut *stream).poll_frame(cx)).await;

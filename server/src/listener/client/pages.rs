@@ -24,25 +24,27 @@ use crate::node::Inner;
 
 /// The space that is reserved before a page is read. Few pages are larger.
 pub(super) const PAGE_SPACE: usize = PAGE_BYTES_MAX + ITEM_BYTES_MAX;
-/// How many pages are read at once for each query thread: the next one is ready when a thread is free.
+/// The number of concurrent page reads per query thread. With two, a thread that finishes a page finds the next read already queued.
 pub(super) const PAGE_READS_PER_THREAD: usize = 2;
-/// How long the first attempt to read a page may take. The timeout doubles after each attempt that needed it.
+/// How long the first attempt to read a page may take. The timeout doubles after each attempt that fails after using at least half of it.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
-/// How often a stream that waits for space checks again, and the longest pause when the node refuses requests.
+/// The pause before a stream retries a page. It doubles after each temporary error of the node, but not while waiting for space.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
+/// The pause between retries of a page doubles up to this limit.
 const PAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How often a stream that watches a table checks for changes, at first and at most.
+/// The first pause before a `Watch` stream polls for changes again. It doubles after each empty page.
 const WATCH_PAUSE: Duration = Duration::from_millis(10);
+/// The longest pause between two polls of a `Watch` stream.
 const WATCH_PAUSE_MAX: Duration = Duration::from_millis(320);
 
-/// What follows a page.
+/// The next step of a stream after it has read a page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// The end of the stream.
     End,
     /// Another page.
     Page,
-    /// Another page later. This one is empty, and is not sent.
+    /// The page is empty: do not send it, and poll again after a pause.
     Later,
 }
 
@@ -90,8 +92,8 @@ impl ClientService {
             let progress = pages.clone();
             async move {
                 let mut request = left?;
-                // HTTP/2 asks for one page ahead, and then does not poll the stream until the client has taken the page
-                // before it. A task continues to read meanwhile, because others wait for its permit.
+                // Read the page in a separate task, because HTTP/2 stops polling this stream until the client has taken
+                // the previous page. A suspended read would hold a permit that other streams need.
                 let mut task = JoinSet::new();
                 task.spawn(async move {
                     progress.set_unread(false);
@@ -131,16 +133,15 @@ impl ClientService {
     }
 }
 
-/// Reads a page once there is a permit and space for it. Returns it, and what follows it. `request` is updated for the
-/// next page.
+/// Reads a page once there is a permit and space for it. Returns the page, its reservation and the stream's next step.
+/// `request` is updated for the next page.
 ///
 /// Permits are given in the order of requests. If there is no space, the node refuses the request, or the partition has
 /// no leader, the stream returns its permit, pauses, and queues for another one. So neither a client that does not read
 /// nor a partition without a leader blocks other streams.
 ///
 /// # Errors
-/// Why the page was refused. Temporary errors are retried while the page has time, the node is not stopping, and the
-/// client reads its answers.
+/// The read fails permanently, or retrying ends because the time is up, the node is stopping, or the client has stopped reading.
 async fn page<O: WireOperation + Clone>(
     node: &Inner,
     page_reads: &Semaphore,
@@ -181,8 +182,8 @@ async fn page<O: WireOperation + Clone>(
                     (Limit::UnreadAnswers, overloaded())
                 }
                 Err(error) if is_temporary(&error) => {
-                    // Searching for a leader ends a little before the timeout. Immediate refusals do not need a longer
-                    // timeout.
+                    // Double the timeout if the attempt used at least half of it: the search for a leader gives up a
+                    // little early. After an immediate refusal, more time would not help.
                     if Duration::from_nanos(now() - began) >= time / 2 {
                         time *= 2;
                     }

@@ -15,7 +15,7 @@ use crate::listener::{answers, budget};
 use crate::node::Node;
 use crate::testing::replace_host;
 
-/// Longer than any test.
+/// A timeout that no test reaches.
 const LONG: Duration = Duration::from_secs(600);
 
 fn parse(text: &str) -> Option<Duration> {
@@ -88,7 +88,7 @@ async fn concurrent_cluster_descriptions_are_limited() {
     let inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
     let service = ClientService::new(node.inner.clone());
     let describe = || service.describe_cluster(tonic::Request::new(v1::DescribeClusterRequest {}));
-    // All of them wait for the catalog.
+    // The catalog does not answer, so all admitted calls are in flight at the same time.
     let received = futures::future::join_all((0..20).map(|_| describe())).await;
     let refused: Vec<_> = received.into_iter().filter_map(Result::err).collect();
     assert_eq!(refused.len(), 20 - DESCRIPTIONS_MAX);
@@ -234,7 +234,7 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
     while reserved() < wanted {
         tokio::task::yield_now().await;
     }
-    // No further stream can start now.
+    // All page-read permits are in use, so no further stream may reserve space.
     tokio::time::sleep(Duration::from_millis(20)).await;
     assert_eq!(reserved(), wanted);
 
@@ -269,7 +269,7 @@ async fn a_refused_page_is_retried_with_growing_pauses() {
     let mut stream = service.query_pages(request).await.expect("begun").into_inner();
     let status = stream.next().await.expect("an answer").expect_err("the node refuses requests");
     assert_eq!(from_status(&status, Effect::Read).error.kind(), ErrorKind::Throttling);
-    // The pauses are 20, 40, 80 ms and so on, so there are about six attempts in a second. Giving up counts once more.
+    // The pauses are 20, 40, 80 ms and so on, so there are about six attempts in a second. The final failure adds one more to the counter.
     assert!((2..=8).contains(&(refused() - before)), "{} times", refused() - before);
 
     let mut stream = service.query_pages(query(None)).await.expect("begun").into_inner();

@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 use crate::dynamodb::Refusal;
 use crate::runtime::run_blocking;
 
-/// A shorter answer is not compressed: it fits into a few packets, and the time to compress it is longer than the time it saves.
+/// The minimum size of an answer to compress. For smaller ones, compression takes more time than it saves.
 const COMPRESSED_MIN: usize = 4 << 10;
-/// A longer answer is compressed on a thread of its own, because other requests would wait for it.
+/// An answer of more bytes than this is compressed on a blocking thread, so that it does not delay other requests.
 const QUICK_MAX: usize = 64 << 10;
 
 /// The maximum number of bodies that are decompressed at the same time.
@@ -25,14 +25,14 @@ static DECOMPRESSING: Semaphore = Semaphore::const_new(4);
 /// Decompresses a request, if it is compressed, to at most 16 MB.
 ///
 /// # Errors
-/// The body is too long or invalid, or has another compression.
+/// The body is too long or invalid, or uses an encoding other than gzip.
 pub(super) async fn decompress(headers: &HeaderMap, body: Bytes) -> Result<Bytes, Refusal> {
     let mut is_compressed = false;
     for value in headers.get_all(header::CONTENT_ENCODING) {
         for coding in value.to_str().unwrap_or("?").split(',') {
             match coding.trim().to_ascii_lowercase().as_str() {
                 "gzip" | "x-gzip" if !is_compressed => is_compressed = true,
-                // `signature` has removed the chunks.
+                // `signature::open` has already decoded `aws-chunked`.
                 "" | "identity" | "aws-chunked" => {}
                 _ => {
                     return Err(Refusal::Serialization(
@@ -45,7 +45,7 @@ pub(super) async fn decompress(headers: &HeaderMap, body: Bytes) -> Result<Bytes
     if !is_compressed {
         return Ok(body);
     }
-    // A small body can become large.
+    // Even a small body can expand to 16 MB, so always take a permit and use a blocking thread.
     let _permit = DECOMPRESSING.acquire().await;
     let decompressed = run_blocking(move || gunzip(&body)).await;
     decompressed.unwrap_or_else(|_| Err(Error::internal("The body was not decompressed").into()))

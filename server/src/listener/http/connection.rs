@@ -27,7 +27,7 @@ use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::node::Inner;
 
-/// A connection counts as idle after one to two times this duration without a request.
+/// The interval between idle checks. A connection is idle if it had no request during a whole interval.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 const IDLE_MAX: Duration = Duration::from_secs(600);
 /// How long the headers of a request may take to arrive.
@@ -42,7 +42,7 @@ const REST_TIME: Duration = Duration::from_secs(2);
 /// Serves a connection until the client or the node ends it.
 pub(in crate::listener) async fn serve(node: Arc<Inner>, mut connection: Connection) {
     while has_request(&node, &mut connection).await {
-        // Boxed, so that it takes no memory while the connection is idle.
+        // Box the future, so that its memory is freed while the connection is idle.
         match Box::pin(serve_requests(&node, connection)).await {
             Served::Idle(idle) => connection = idle,
             Served::Ended(_) if node.state.is_stopping() => return,
@@ -75,7 +75,7 @@ enum Served {
 struct Requests {
     begun: AtomicUsize,
     ended: AtomicUsize,
-    /// Whether the client wants the connection closed after one of them.
+    /// Whether a request has asked to close the connection after its answer.
     is_last: AtomicBool,
 }
 
@@ -130,14 +130,16 @@ async fn serve_requests(node: &Arc<Inner>, connection: Connection) -> Served {
             }
             () = sleep(IDLE_AFTER), if !is_idle && !is_stopping => {
                 let begun = requests.begun.load(Ordering::Relaxed);
-                // If no request has begun, its headers are still arriving, and `HEADERS_TIME` applies.
+                // The connection is not idle while `begun` is 0: the first request's headers are still arriving, and
+                // `HEADERS_TIME` limits that.
                 is_idle = begun > 0 && begun == seen && begun == requests.ended.load(Ordering::Relaxed);
                 seen = begun;
                 if is_idle {
                     std::pin::Pin::new(&mut served).graceful_shutdown();
                 }
             }
-            // A request that has arrived is read first. A busy client can use up the task's cooperative budget, so the stop ignores it.
+            // Check for shutdown after serving, so that a request that has arrived is still read. Use `unconstrained`,
+            // because a busy client can use up tokio's cooperative budget.
             () = unconstrained(node.state.stopping()), if !is_stopping => {
                 (is_stopping, is_idle) = (true, false);
                 std::pin::Pin::new(&mut served).graceful_shutdown();
@@ -157,6 +159,6 @@ async fn hang_up(mut connection: Connection) {
         while connection.read(&mut rest).await? > 0 {}
         Ok::<_, std::io::Error>(())
     };
-    // The connection ends in any case.
+    // Ignore errors and the timeout: the connection is closed either way.
     let _ = timeout(REST_TIME, Box::pin(rest)).await;
 }

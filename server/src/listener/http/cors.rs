@@ -1,16 +1,17 @@
 //! Requests from web pages, which are accepted if the setting `cors` names the page's origin.
 //!
-//! Any web page could otherwise write to the database of a developer who looks at it. Browsers send `Origin` with each such request, and ask with
-//! `OPTIONS` before most of them.
+//! Without this check, any web page could write to its visitor's database. Browsers send `Origin` with each request
+//! that can write, usually after an `OPTIONS` preflight request.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// The headers of an answer that a page may read. The checksum is missing, as in DynamoDB: it belongs to the compressed body.
+/// The response headers that a web page may read. As in DynamoDB, `x-amz-crc32` is left out: it covers the compressed
+/// body, which the page never sees.
 const EXPOSED: &str = "x-amzn-requestid, date";
 /// How long a browser may cache the answer to `OPTIONS`, in seconds.
 const MAX_AGE: &str = "172800";
 
-/// A request from a page that is accepted.
+/// The CORS headers of a request from a web page whose origin is allowed.
 pub(super) struct Page {
     origin: HeaderValue,
     /// The headers that the page wants to send, in a request with `OPTIONS`.
@@ -18,7 +19,7 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Removes an accepted origin from a request's headers. Requests that still have one are refused.
+    /// Removes the `Origin` header if the origin is in `accepted`. Admission control refuses every request that still has the header.
     pub(super) fn take(headers: &mut HeaderMap, accepted: &[String]) -> Option<Self> {
         let origin = headers.get(header::ORIGIN)?;
         if !accepted.iter().any(|accepted| accepted.as_bytes() == origin.as_bytes()) {
