@@ -33,7 +33,7 @@ use crate::schema::{GlobalIndex, KeySchema, LocalIndex};
 const READ_UNIT_BYTES: u64 = 4096;
 /// The size that a write unit covers, in bytes.
 const WRITE_UNIT_BYTES: u64 = 1024;
-/// The half units in a unit.
+/// Capacity is counted in half units, because an eventually consistent read costs half a unit.
 const HALF_UNITS_PER_UNIT: u64 = 2;
 
 /// The number of units for a read of this size.
@@ -46,7 +46,7 @@ const fn write_units(bytes: u64) -> u64 {
     if bytes == 0 { 1 } else { bytes.div_ceil(WRITE_UNIT_BYTES) }
 }
 
-/// The number of half units for these read units.
+/// Converts read units to half units. An eventually consistent read costs half as much as a strongly consistent one.
 const fn at_rate(units: u64, consistent_read: bool) -> u64 {
     units.saturating_mul(if consistent_read { HALF_UNITS_PER_UNIT } else { 1 })
 }
@@ -54,13 +54,13 @@ const fn at_rate(units: u64, consistent_read: bool) -> u64 {
 /// The capacity that a request, or a part of it, consumed in one table and its indexes, in half units.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// The table itself.
+    /// The half units consumed in the table, excluding its indexes.
     pub table: u64,
-    /// Each local index, by name.
+    /// The half units consumed in each local index, by index name.
     pub local_indexes: BTreeMap<String, u64>,
-    /// Each global index, by name.
+    /// The half units consumed in each global index, by index name.
     pub global_indexes: BTreeMap<String, u64>,
-    /// The parts of a page that is not complete yet.
+    /// The amount read so far for an unfinished Query or Scan page. `complete_page` converts it to half units.
     pub page: PageUsage,
 }
 
@@ -73,10 +73,10 @@ pub struct PageUsage {
     pub fetched_units: u64,
 }
 
-/// The source of a page.
+/// The table or index from which a Query or Scan page was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PageSource<'a> {
-    /// The table.
+    /// The page was read from the table, not from an index.
     Table,
     /// The local index with this name.
     LocalIndex(&'a str),
@@ -85,19 +85,19 @@ pub enum PageSource<'a> {
 }
 
 impl Usage {
-    /// A read of an item by its key, with the item's size in bytes. `None` if it does not exist.
+    /// Returns the usage of reading one item by key. `size` is the item's size in bytes, or `None` if the item does not exist.
     #[must_use]
     pub fn of_read(size: Option<u64>, consistent_read: bool) -> Self {
         Self { table: at_rate(read_units(size.unwrap_or(0)), consistent_read), ..Self::default() }
     }
 
-    /// A part of a page.
+    /// Returns the usage of reading part of a Query or Scan page. It is not rounded up until `complete_page` is called.
     #[must_use]
     pub fn of_page(page: PageUsage) -> Self {
         Self { page, ..Self::default() }
     }
 
-    /// A write to a table without indexes, with the item's size before and after it. `None` if it did not exist or was deleted.
+    /// Returns the usage of a write, ignoring indexes. `old` and `new` are the item's sizes before and after the write, or `None` for an absent item.
     #[must_use]
     pub fn of_sizes(old: Option<u64>, new: Option<u64>) -> Self {
         Self {
@@ -106,7 +106,7 @@ impl Usage {
         }
     }
 
-    /// A write of the item with this key, which was `old` before and is `new` after it.
+    /// Returns the usage of a write that changes an item from `old` to `new`, including the changes to indexes.
     ///
     /// # Errors
     /// `InternalServerError` or `ValidationException` if an item is malformed.
@@ -154,7 +154,7 @@ impl Usage {
         }
     }
 
-    /// Rounds up a complete page, and adds it to what it was read from.
+    /// Rounds the bytes of a finished page up to read units, and charges them to the table or index in `source`.
     pub fn complete_page(&mut self, source: PageSource<'_>, consistent_read: bool) {
         let page = std::mem::take(&mut self.page);
         let units = at_rate(read_units(page.bytes), consistent_read);
@@ -172,7 +172,7 @@ impl Usage {
         });
     }
 
-    /// The capacity of a complete request, in the requested detail. `None` if it was not requested.
+    /// Converts the usage of a finished request to the report for the client. Returns `None` if `level` requests no report.
     #[must_use]
     pub fn consumed(
         self,
@@ -225,7 +225,7 @@ impl Entry {
         item: &EncodedItem,
     ) -> Result<Option<Self>> {
         let entry_key = match index.key_of(key, item) {
-            // Written before the index existed, with an attribute that does not fit it.
+            // An item written before the index existed can have an invalid index key. Such an item has no index entry.
             Err(error) if error.kind() == ErrorKind::Validation => None,
             entry_key => entry_key?,
         };
@@ -239,7 +239,7 @@ impl Entry {
     }
 }
 
-/// The units for an index whose entry for an item changes.
+/// Returns the write units for changing an item's index entry from `old` to `new`. If the index key changes, both entries are charged.
 fn entry_units(
     old: Option<Result<Option<Entry>>>,
     new: Option<Result<Option<Entry>>>,

@@ -52,9 +52,9 @@ pub(crate) use decode::{check_name, check_name_length};
 
 /// The field numbers of the messages.
 mod field {
-    /// `Item.attributes`, `Map.entries`.
+    /// The field number of `Item.attributes` and `Map.entries`.
     pub(super) const ENTRIES: u8 = 1;
-    /// `values` of the sets and of `List`.
+    /// The field number of `values` in `List` and in the three set messages.
     pub(super) const VALUES: u8 = 1;
     /// A map entry's key.
     pub(super) const KEY: u8 = 1;
@@ -214,7 +214,7 @@ pub fn key_of_encoded(schema: &KeySchema, item: &EncodedItem) -> Result<Key> {
 /// Returns the key attributes that an encoded item has, without decoding the other attributes.
 ///
 /// # Errors
-/// `ValidationException` if one of them is malformed.
+/// `ValidationException` if a key attribute is malformed.
 pub(crate) fn key_attributes_of_encoded(schema: &KeySchema, item: &EncodedItem) -> Result<Item> {
     let keys = schema.own_keys().chain(&schema.behind);
     let mut names: Vec<&str> = keys.map(|key| key.name.as_str()).collect();

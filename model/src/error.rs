@@ -51,11 +51,11 @@ pub enum ErrorKind {
     InternalServerError,
     /// The item that a PartiQL `INSERT` creates exists already.
     DuplicateItem,
-    // New kinds follow here, because programs can cast them to numbers.
+    // Add new kinds at the end: programs can cast the variants to numbers, which must not change.
 }
 
 impl ErrorKind {
-    /// The name of the exception. Four of them are Stator's own, the others are DynamoDB's.
+    /// Returns the exception's name. Most names are DynamoDB's; four are Stator's own.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -82,22 +82,22 @@ impl ErrorKind {
 /// Whether a failed request may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Applied {
-    /// It was not applied, and never will be.
+    /// The request was not applied, and never will be.
     No,
-    /// Unknown: it may have been applied, or may be applied later.
+    /// The request may have been applied, or may be applied later.
     Unknown,
 }
 
 /// Whether to send the same request again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Retry {
-    /// No: it would fail again.
+    /// Do not retry: the request would fail again.
     Never,
-    /// Yes, at once.
+    /// Retry immediately.
     Now,
-    /// Yes, after a pause of about this length.
+    /// Retry after a pause of about this length.
     After(Duration),
-    /// Yes, to another node.
+    /// Retry on another node.
     Elsewhere,
 }
 
@@ -156,7 +156,7 @@ impl Error {
         Self::new(ErrorKind::Validation, message)
     }
 
-    /// Creates the error of a false condition. `item` is the item, if the request asks for it.
+    /// Creates the error for a write whose condition is false. `item` is the existing item, if the request asked to have it returned.
     #[must_use]
     pub fn conditional_check_failed(item: Option<EncodedItem>) -> Self {
         let mut error =
@@ -177,14 +177,14 @@ impl Error {
         Self::new(ErrorKind::InternalServerError, message)
     }
 
-    /// Replaces the text.
+    /// Replaces the error message.
     #[must_use]
     pub fn with_message(mut self, message: impl Into<String>) -> Self {
         self.0.message = message.into();
         self
     }
 
-    /// Sets the cause.
+    /// Sets the error code, which identifies the cause more precisely than the error kind.
     #[must_use]
     pub fn with_code(mut self, code: ErrorCode) -> Self {
         self.0.code = Some(code);
@@ -218,14 +218,14 @@ impl Error {
         self.0.kind
     }
 
-    /// The cause, where the [`kind`](Self::kind) covers several. `None` for causes that have no code, and from nodes of versions that do not
-    /// send one.
+    /// Returns the error code, which is more specific than the [`kind`](Self::kind). `None` if the cause has no code, or if
+    /// the node is too old to send one.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         self.0.code
     }
 
-    /// The text.
+    /// Returns the human-readable error message.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.0.message

@@ -64,7 +64,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// Returns the key of an item, which can have other attributes (PutItem).
+    /// Extracts the primary key from a whole item, as for PutItem. Other attributes are ignored.
     ///
     /// # Errors
     /// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is empty or too
@@ -79,12 +79,12 @@ impl Key {
         })
     }
 
-    /// Returns the key that consists of exactly these attributes (GetItem, DeleteItem, ExclusiveStartKey).
+    /// Builds a key from a map that must contain the key attributes and nothing else, as in GetItem, DeleteItem and `ExclusiveStartKey`.
     ///
     /// # Errors
     /// `ValidationException` if the names or types differ from the key schema, or if a value is empty or too long.
     pub fn of_key_attributes(schema: &KeySchema, key: &Item) -> Result<Self> {
-        // The index and its table can have key attributes in common.
+        // A global index and its table can share key attributes. Count each attribute only once.
         let others = schema.behind.iter();
         let others = others.filter(|it| schema.own_keys().all(|own| own.name != it.name));
         if key.len() != schema.own_keys().count() + others.count() {
@@ -110,8 +110,8 @@ impl Key {
         rest.is_empty().then(|| Self::new(bytes, partition_len))
     }
 
-    /// Returns the key attributes. Use the key schema with which the key was created. With another one, attributes
-    /// that do not fit the bytes are omitted.
+    /// Decodes the key into its attributes. Pass the schema with which the key was created; with a different schema,
+    /// attributes can be missing from the result.
     #[must_use]
     pub fn to_attributes(&self, schema: &KeySchema) -> Item {
         let mut rest = &self.bytes[..];
@@ -151,7 +151,7 @@ impl Key {
         self.hash
     }
 
-    /// `partition_len` is the length of a valid encoding, so it fits in 32 bits.
+    /// Wraps a valid encoded key and hashes its first `partition_len` bytes. Keys are short, so the length fits in 32 bits.
     fn new(bytes: Bytes, partition_len: usize) -> Self {
         let hash = hash64(&bytes[..partition_len]);
         Self { bytes, partition_len: partition_len as u32, hash }
@@ -194,7 +194,7 @@ pub fn partition_prefix(schema: &KeySchema, values: &[AttributeValue]) -> Result
     Ok(out.into())
 }
 
-/// Checks a value and appends its encoding. The limit of partition keys applies, even if the value is a sort key.
+/// Checks a key value and appends its encoding to `out`. It always applies the length limit of partition keys, even to a sort key.
 ///
 /// # Errors
 /// `ValidationException` if the value has the wrong type, is empty or is too long.
@@ -278,7 +278,7 @@ fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &str, length: usi
     Err(too_long(part))
 }
 
-/// Creates the error for a key that is too long, or for a part of one.
+/// Creates the error for a partition key or sort key that is too long.
 fn too_long(part: KeyPart) -> Error {
     let max = part.bytes_max();
     match part {

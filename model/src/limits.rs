@@ -2,89 +2,87 @@
 
 use crate::error::{Error, Result};
 
-/// The size of an item, including attribute names: 400 KB.
+/// The maximum size of an item, including attribute names: 400 KB.
 pub const ITEM_BYTES_MAX: usize = 400 * 1024;
-/// The length of a partition key's value, in bytes.
+/// The maximum length of a partition key's value, in bytes.
 pub const PARTITION_KEY_BYTES_MAX: usize = 2048;
-/// The length of a sort key's value, in bytes.
+/// The maximum length of a sort key's value, in bytes.
 pub const SORT_KEY_BYTES_MAX: usize = 1024;
-/// The number of nesting levels. A top-level attribute's value has level 1. As in DynamoDB, a scalar can be inside 31
-/// maps, but not inside 32. Even an empty list or map is refused at the last level, because gRPC decoders accept at
-/// most 100 nested messages, which is exactly 31 maps inside a batch.
+/// The maximum number of nesting levels. A top-level attribute's value has level 1. As in DynamoDB, a scalar can be inside
+/// 31 maps, but not inside 32. Even an empty list or map is refused at the last level, because gRPC decoders accept at most
+/// 100 nested messages, which is exactly 31 maps inside a batch.
 pub const NESTING_LEVELS_MAX: usize = 32;
 /// The level of a top-level attribute's value.
 pub const TOP_LEVEL: usize = 1;
-/// The length of an attribute's name, in bytes.
+/// The maximum length of an attribute's name, in bytes.
 pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 65_535;
-/// The length of a key attribute's name, in bytes.
+/// The maximum length of a key attribute's name, in bytes.
 pub const KEY_ATTRIBUTE_NAME_BYTES_MAX: usize = 255;
 /// The minimum length of a table's name, in bytes.
 pub const TABLE_NAME_BYTES_MIN: usize = 3;
 /// The maximum length of a table's name, in bytes.
 pub const TABLE_NAME_BYTES_MAX: usize = 255;
-/// The length of an expression, in bytes: 4 KB.
+/// The maximum length of an expression, in bytes: 4 KB.
 pub const EXPRESSION_BYTES_MAX: usize = 4096;
-/// The length of a placeholder (`#name`, `:value`), in bytes.
+/// The maximum length of a placeholder (`#name`, `:value`), in bytes.
 pub const PLACEHOLDER_BYTES_MAX: usize = 255;
-/// The total size of the names and values for a request's expressions, in bytes: 2 MB.
+/// The maximum total size of the names and values for a request's expressions, in bytes: 2 MB.
 pub const SUBSTITUTIONS_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The number of operators and functions in an expression.
+/// The maximum number of operators and functions in an expression.
 pub const EXPRESSION_OPERATORS_MAX: usize = 300;
-/// The number of operands of `IN`.
+/// The maximum number of operands of `IN`.
 pub const IN_OPERANDS_MAX: usize = 100;
-/// The length of a PartiQL statement, in characters.
+/// The maximum length of a PartiQL statement, in characters.
 pub const STATEMENT_CHARS_MAX: usize = 8192;
-/// The size of the items that a page of Query or Scan reads, before the filter, in bytes: 1 MB.
+/// The maximum size of the items that a page of Query or Scan reads, before the filter, in bytes: 1 MB.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
-/// The number of segments of a parallel scan.
+/// The maximum number of segments of a parallel scan.
 pub const SCAN_SEGMENTS_MAX: u32 = 1_000_000;
-/// The number of keys in a BatchGetItem.
+/// The maximum number of keys in a BatchGetItem.
 pub const BATCH_GET_KEYS_MAX: usize = 100;
-/// The number of writes in a BatchWriteItem.
+/// The maximum number of writes in a BatchWriteItem.
 pub const BATCH_WRITE_REQUESTS_MAX: usize = 25;
-/// The size of a batch request or batch answer, in bytes: 16 MB.
+/// The maximum size of a batch request or batch answer, in bytes: 16 MB.
 pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The size of the items that a BatchGetItem reads from one partition, before the projection, in bytes: 1 MB.
+/// The maximum size of the items that a BatchGetItem reads from one partition, before the projection, in bytes: 1 MB.
 pub const BATCH_GET_PARTITION_BYTES_MAX: usize = 1024 * 1024;
-/// The number of table names in a page of ListTables.
+/// The maximum number of table names in a page of ListTables.
 pub const LIST_TABLES_MAX: usize = 100;
-/// The length of an encoded item, in bytes, and for a stream with both images the total length of the old and the new
-/// item. This limit is Stator's own. It only affects items whose encoding is much longer than their size in
-/// DynamoDB's terms, such as a list of empty strings or of numbers like 1E125.
+/// The maximum length of an encoded item, in bytes. If a stream records both the old and the new item, it applies to their
+/// sum. This limit is Stator's own, and only affects items with an unusually long encoding, such as a list of numbers like
+/// 1E125.
 pub const LOGGED_WRITE_BYTES_MAX: usize = 4 * ITEM_BYTES_MAX;
-/// The number of records in a page of GetRecords.
+/// The maximum number of records in a page of GetRecords.
 pub const GET_RECORDS_MAX: usize = 1000;
-/// The size of the keys and images in a page of GetRecords, in bytes: 1 MB.
+/// The maximum size of the keys and images in a page of GetRecords, in bytes: 1 MB.
 pub const GET_RECORDS_BYTES_MAX: usize = 1024 * 1024;
 /// How long a shard iterator is valid, in milliseconds: 15 minutes.
 pub const SHARD_ITERATOR_MS: u64 = 15 * 60 * 1000;
 /// How long streams keep changes, in milliseconds: 24 hours.
 pub const STREAM_RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
-/// The number of local secondary indexes of a table.
+/// The maximum number of local secondary indexes of a table.
 pub const LOCAL_INDEXES_MAX: usize = 5;
-/// The number of global secondary indexes of a table.
+/// The maximum number of global secondary indexes of a table.
 pub const GLOBAL_INDEXES_MAX: usize = 20;
-/// The size of an item collection in a table with local indexes, in bytes. (CreateTable: `LocalSecondaryIndexes`)
+/// The maximum total size of the items with one partition key in a table with local indexes, in bytes: 10 GB.
 pub const ITEM_COLLECTION_BYTES_MAX: u64 = 10 << 30;
-/// The number of attributes in the partition key of a global index, and in its sort key. (CreateTable:
-/// `GlobalSecondaryIndex`)
+/// The maximum number of attributes in a global index's partition key. The same limit applies separately to its sort key.
 pub const INDEX_KEY_ATTRIBUTES_MAX: usize = 4;
-/// The number of regions that a table can be in.
+/// The maximum number of regions that a table can be in.
 pub const REGIONS_MAX: usize = 5;
-/// The length of a region's name, in bytes.
+/// The maximum length of a region's name, in bytes.
 pub const REGION_NAME_BYTES_MAX: usize = 31;
-/// The length of the replication position that a region stores for another, in bytes. The longest key of an item
-/// fits.
+/// The maximum length of the replication position that a receiver stores for a sender, in bytes. It is large enough to contain any item key.
 pub const PLACE_BYTES_MAX: usize = 8 << 10;
-/// The number of items in a replication request. No region sends as many.
+/// The maximum number of items accepted in one replication request. Senders use smaller batches.
 pub const MERGED_ITEMS_MAX: usize = 4096;
-/// The number of attributes that an index includes besides the keys.
+/// The maximum number of attributes that an index includes besides the keys.
 pub const INCLUDED_ATTRIBUTES_MAX: usize = 20;
-/// The number of attributes that all indexes of a table include together, besides the keys.
+/// The maximum number of attributes that all indexes of a table include together, besides the keys.
 pub const INCLUDED_ATTRIBUTES_IN_ALL_MAX: usize = 100;
-/// The number of tables in a cluster. DynamoDB has the same default for an account and region.
+/// The maximum number of tables in a cluster. DynamoDB has the same default for an account and region.
 pub const TABLES_MAX: usize = 2500;
-/// The number of partitions of a table. This limit is Stator's own: each partition uses memory on three nodes, and
+/// The maximum number of partitions of a table. This limit is Stator's own: each partition uses memory on three nodes, and
 /// one item of the catalog describes all of them.
 pub const TABLE_PARTITIONS_MAX: u32 = 1024;
 /// The default number of partitions of a new table in a cluster, as in DynamoDB.
@@ -94,7 +92,7 @@ pub const TABLE_PARTITIONS_DEFAULT: u32 = 4;
 /// descends.
 ///
 /// # Errors
-/// `ValidationException` if this is the last level.
+/// `ValidationException` if `level` has already reached `NESTING_LEVELS_MAX`.
 pub fn deeper(level: usize) -> Result<usize> {
     if level >= NESTING_LEVELS_MAX {
         return Err(Error::validation(

@@ -108,7 +108,7 @@ impl Number {
         } else if digits > DIGITS_MAX {
             Err(OutOfRange::Precision)
         } else {
-            // Between -130 - 37 and 125, as the conditions above ensure.
+            // The checks above keep the exponent between -167 and 125, so it fits in an i16.
             Ok(Self { negative, coefficient, exponent: exponent as i16 })
         }
     }
@@ -185,7 +185,7 @@ impl Number {
         }
         let unit = 10u128.checked_pow(digits.unsigned_abs());
         let (coefficient, zeros) = strip_zeros(unit.map_or(0, |unit| self.coefficient / unit));
-        // At most 37 zeros were removed.
+        // `zeros` is at most 37, so it fits in an i16.
         let exponent = zeros as i16;
         if coefficient == 0 { Self::ZERO } else { Self { coefficient, exponent, ..*self } }
     }
@@ -207,11 +207,11 @@ impl Number {
         if self.is_zero() { 1 } else { 1 + self.pairs() + usize::from(self.negative) }
     }
 
-    /// The number of base-100 digits from the first to the last that is not zero. 1 for zero.
+    /// Counts the number's base-100 digits, excluding leading and trailing zeros. Returns 1 for zero.
     fn pairs(&self) -> usize {
         let first = self.magnitude().div_euclid(2);
         let last = i32::from(self.exponent).div_euclid(2);
-        // The last digit is not before the first one.
+        // `first >= last`, so the count is positive and the cast is safe.
         (first - last + 1) as usize
     }
 
@@ -234,9 +234,8 @@ impl Number {
         let (high, low) =
             if self.exponent >= other.exponent { (self, other) } else { (other, self) };
         let apart = high.exponent.abs_diff(low.exponent);
-        // With the lower exponent, the coefficient of `high` can overflow 128 bits, which hold values up to 3.4 *
-        // 10^38. In this case the exact sum never fits: the exponents differ, so the sum ends with the last digit of
-        // `low`, which is not zero. The sum therefore needs more than 38 digits.
+        // Scale `high` to the exponent of `low`. If this overflows 128 bits, the sum needs more than 38 significant digits,
+        // because it ends with the nonzero last digit of `low`.
         let high_coefficient =
             scale_up(high.coefficient, u32::from(apart)).ok_or(OutOfRange::Precision)?;
         let (negative, coefficient) = if high.negative == low.negative {
@@ -341,7 +340,7 @@ fn strip_zeros(mut coefficient: u128) -> (u128, i32) {
     if coefficient == 0 {
         return (0, 0);
     }
-    // There are at most 38 zeros, so each power of two is needed at most once.
+    // Remove 32 zeros if possible, then 16, and so on. There are at most 38 zeros, so one pass is enough.
     for step in [32, 16, 8, 4, 2, 1] {
         let power = 10u128.pow(step);
         if coefficient.is_multiple_of(power) {

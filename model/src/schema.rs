@@ -45,17 +45,17 @@ pub struct KeySchema {
     pub more: MoreKeys,
     /// Local secondary indexes: other attributes that order the items.
     pub local_indexes: Vec<LocalIndex>,
-    /// Only for a global index, which is stored as a table of its own: the keys of the indexed table. They follow the index's keys, and
-    /// distinguish entries with equal ones.
+    /// In the schema of a global index, the primary key attributes of the base table; otherwise empty. They are appended to
+    /// the index key to make each entry's key unique.
     pub behind: Vec<KeyAttribute>,
 }
 
-/// The key attributes of a global index after the first ones. An item without one of them is not in the index.
+/// The additional attributes of a global index whose partition key or sort key has several. An item that lacks any of them is not in the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MoreKeys {
-    /// Further attributes of the partition key. The hash covers the values of all.
+    /// The partition key's attributes after the first. All attributes of the partition key are hashed together.
     pub partition: Vec<KeyAttribute>,
-    /// Further attributes of the sort key. Each orders the entries that are equal in the previous ones.
+    /// The sort key's attributes after the first. Each breaks ties in the preceding attributes.
     pub sort: Vec<KeyAttribute>,
 }
 
@@ -85,13 +85,13 @@ impl KeySchema {
         self.sort.iter().chain(&self.more.sort)
     }
 
-    /// The attributes of both keys.
+    /// Returns the attributes of the partition key, followed by the attributes of the sort key.
     pub fn own_keys(&self) -> impl Iterator<Item = &KeyAttribute> {
         self.partition_keys().chain(self.sort_keys())
     }
 
-    /// The key schema by which a local index orders items: the partition key and the index's sort key. The table's keys if `index` is
-    /// `None`.
+    /// Returns the schema that determines the order of a read: the partition key with the sort key of `index`, or with the
+    /// table's sort key if `index` is `None`.
     #[must_use]
     pub fn ordered_by(&self, index: Option<&LocalIndex>) -> Self {
         let Some(index) = index else {
@@ -128,14 +128,14 @@ pub struct GlobalIndex {
     pub partition: KeyAttribute,
     /// The sort key, if any.
     pub sort: Option<KeyAttribute>,
-    /// Further attributes of both keys, up to three each.
+    /// Additional attributes of the partition key and of the sort key, up to three for each.
     pub more: MoreKeys,
     /// The attributes in the index besides the keys.
     pub projection: IndexProjection,
 }
 
 impl GlobalIndex {
-    /// Creates an index with a partition key, which contains whole items.
+    /// Creates an index that projects all attributes, with `attribute` as its partition key and no sort key.
     #[must_use]
     pub fn new(name: impl Into<String>, attribute: impl Into<String>, key_type: KeyType) -> Self {
         let partition = KeyAttribute { name: attribute.into(), key_type };
@@ -148,7 +148,7 @@ impl GlobalIndex {
         }
     }
 
-    /// Adds an attribute to the partition key, which can have four. A query must give the values of all.
+    /// Adds an attribute to the partition key, which can have up to four. A query must give a value for each of them.
     ///
     /// ```
     /// use stator_model::schema::{GlobalIndex, KeyType};
@@ -166,7 +166,7 @@ impl GlobalIndex {
         self
     }
 
-    /// Adds an attribute to the sort key, which can have four. Each orders the entries that are equal in the previous ones.
+    /// Adds an attribute to the sort key, which can have up to four. Each breaks ties in the preceding attributes.
     #[must_use]
     pub fn sorted_by(mut self, attribute: impl Into<String>, key_type: KeyType) -> Self {
         let attribute = KeyAttribute { name: attribute.into(), key_type };
@@ -195,17 +195,17 @@ impl GlobalIndex {
         }
     }
 
-    /// The attributes of its partition key.
+    /// Returns the attributes of the index's partition key.
     pub fn partition_keys(&self) -> impl Iterator<Item = &KeyAttribute> {
         std::iter::once(&self.partition).chain(&self.more.partition)
     }
 
-    /// The attributes of its sort key.
+    /// Returns the attributes of the index's sort key.
     pub fn sort_keys(&self) -> impl Iterator<Item = &KeyAttribute> {
         self.sort.iter().chain(&self.more.sort)
     }
 
-    /// The attributes of both keys.
+    /// Returns the attributes of the partition key, followed by the attributes of the sort key.
     pub fn keys(&self) -> impl Iterator<Item = &KeyAttribute> {
         self.partition_keys().chain(self.sort_keys())
     }
@@ -214,11 +214,11 @@ impl GlobalIndex {
 /// The status of a global index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IndexStatus {
-    /// Being filled. It cannot be read yet.
+    /// The index is being backfilled and cannot be read yet.
     Creating,
-    /// Ready. It follows its table with a short lag.
+    /// The index can be read. It receives the table's writes with a short lag.
     Active,
-    /// Being deleted.
+    /// The index is being deleted.
     Deleting,
 }
 
@@ -240,13 +240,13 @@ impl IndexStatus {
 /// The description of a global index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GlobalIndexDescription {
-    /// The index.
+    /// The index's name, keys and projection.
     pub index: GlobalIndex,
-    /// Its status.
+    /// Whether the index is being created, is ready, or is being deleted.
     pub status: IndexStatus,
     /// The number of entries. While the index is created, this shows the progress.
     pub item_count: u64,
-    /// The size of its entries in bytes.
+    /// The total size of the index's entries, in bytes.
     pub size_bytes: u64,
 }
 
@@ -277,13 +277,13 @@ impl IndexProjection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum TableStatus {
-    /// Its partitions are being created. It does not accept requests yet.
+    /// The table's partitions are being created. The table does not accept requests yet.
     Creating,
-    /// It accepts requests.
+    /// The table accepts requests.
     Active,
-    /// A setting is being changed. It accepts requests.
+    /// A setting is being changed. The table still accepts requests.
     Updating,
-    /// It is being deleted, and does not accept requests.
+    /// The table is being deleted, and does not accept requests.
     Deleting,
 }
 
@@ -303,15 +303,15 @@ impl TableStatus {
 /// Which images of a changed item a stream contains, besides its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamView {
-    /// No image.
+    /// Records contain only the item's key.
     KeysOnly,
     /// The item after the change.
     NewImage,
     /// The item before the change.
     OldImage,
-    /// Both images.
+    /// The item both before and after the change.
     NewAndOldImages,
-    /// Both images, and for tables in several regions also the versions that lost a conflict. DynamoDB has no such view.
+    /// The item before and after the change, plus versions that lost a conflict between regions. DynamoDB has no such view.
     ImagesAndConflicts,
 }
 
@@ -325,7 +325,7 @@ impl StreamView {
         Self::ImagesAndConflicts,
     ];
 
-    /// The view's name: DynamoDB's, if it has the view.
+    /// Returns the view's name. All names except `IMAGES_AND_CONFLICTS` are DynamoDB's.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -343,13 +343,13 @@ impl StreamView {
         Self::ALL.into_iter().find(|view| view.name() == name)
     }
 
-    /// Whether it includes the item before the change.
+    /// Whether stream records include the item as it was before the change.
     #[must_use]
     pub const fn has_old(self) -> bool {
         matches!(self, Self::OldImage | Self::NewAndOldImages | Self::ImagesAndConflicts)
     }
 
-    /// Whether it includes the item after the change.
+    /// Whether stream records include the item as it is after the change.
     #[must_use]
     pub const fn has_new(self) -> bool {
         matches!(self, Self::NewImage | Self::NewAndOldImages | Self::ImagesAndConflicts)
@@ -365,15 +365,15 @@ pub struct TableDescription {
     pub table_id: u32,
     /// The table's status.
     pub status: TableStatus,
-    /// Its primary key.
+    /// The table's primary key and local indexes.
     pub key_schema: KeySchema,
     /// The number of partitions.
     pub partitions: u32,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// When the table was created, in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// The number of items at the last count.
+    /// The number of items when they were last counted. It can be out of date.
     pub item_count: u64,
-    /// The total size of these items in bytes.
+    /// The total size of the table's items when they were last counted, in bytes.
     pub size_bytes: u64,
     /// Whether the table is protected against deletion.
     pub deletion_protection: bool,
@@ -381,18 +381,18 @@ pub struct TableDescription {
     pub latest_stream: Option<LatestStream>,
     /// The table's replicas in other regions.
     pub replicas: Vec<ReplicaDescription>,
-    /// Its global indexes.
+    /// The table's global secondary indexes.
     pub global_indexes: Vec<GlobalIndexDescription>,
 }
 
 /// The description of a table's latest stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LatestStream {
-    /// The stream's ARN, which requests contain.
+    /// The ARN that identifies the stream in requests.
     pub stream_arn: String,
     /// The time when the stream was enabled, which distinguishes the table's streams.
     pub stream_label: String,
-    /// Which images of an item its records contain.
+    /// Whether the stream's records contain the old item, the new item, both, or only the key.
     pub view: StreamView,
     /// Whether the stream is enabled.
     pub is_on: bool,

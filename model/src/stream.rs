@@ -31,8 +31,8 @@ pub struct StreamArn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShardId(pub u64);
 
-/// The position of a record in its shard. Its text always has the same length, so the order of texts is the order of
-/// records. It does not fit in a 64-bit integer.
+/// The position of a record in its shard. It is formatted as 31 digits, so the strings sort in record order. Clients cannot
+/// parse it as a 64-bit integer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SequenceNumber {
     /// The index of the Raft entry that made the change.
@@ -49,9 +49,9 @@ pub struct StartTime(pub u64);
 /// An iterator: a position in a shard of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardIterator {
-    /// The stream.
+    /// The stream that the iterator reads.
     pub stream: StreamArn,
-    /// The shard.
+    /// The shard that the iterator reads.
     pub shard: ShardId,
     /// The position of the next record.
     pub next: SequenceNumber,
@@ -62,11 +62,11 @@ pub struct ShardIterator {
 /// The position of a client that watches a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchPlace {
-    /// The stream.
+    /// The stream of the watched table.
     pub stream: StreamArn,
-    /// While existing items are returned: the encoded key of the last one. Empty before the first one.
+    /// The encoded key of the last existing item returned, or empty before the first item. `None` once the watch returns only changes.
     pub copying: Option<Vec<u8>>,
-    /// The shards that can have further changes, and the next position in each. The first ones are read next.
+    /// The shards that can still have changes, each with its next position, in the order in which they will be read.
     pub shards: Vec<(ShardId, SequenceNumber)>,
 }
 

@@ -34,13 +34,13 @@ pub(crate) use prepare::{check_size, duplicate_keys, refuse_duplicates};
 pub struct PreparedWrite {
     /// The item's primary key.
     pub key: Key,
-    /// The action.
+    /// Whether to put, update or delete the item.
     pub action: Action,
     /// The condition, which the existing item must meet.
     pub condition: Option<Condition>,
     /// Which attributes to return.
     pub return_values: ReturnValues,
-    /// Whether a failed condition returns the item.
+    /// Whether to include the existing item in the error if the condition is false.
     pub return_old_on_condition_failure: bool,
     /// Whether to return the size of the item collection.
     pub return_item_collection_metrics: bool,
@@ -51,7 +51,7 @@ pub struct PreparedWrite {
 pub enum Action {
     /// Replaces the item with this one, which is in canonical form.
     Put(EncodedItem),
-    /// Updates attributes of the item. Without an update, it only creates the item if it does not exist.
+    /// Applies an update expression. With `None`, an existing item stays unchanged, and a missing item is created with only its key.
     Update(Option<Update>),
     /// Deletes the item.
     Delete,

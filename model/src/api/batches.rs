@@ -9,7 +9,7 @@ use crate::value::Item;
 /// Reads up to 100 items by key from one or more tables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchGetItem {
-    /// What to read from each table.
+    /// The keys and attributes to read, by table name.
     pub request_items: BTreeMap<String, KeysAndAttributes>,
 }
 
@@ -18,9 +18,9 @@ pub struct BatchGetItem {
 pub struct KeysAndAttributes {
     /// The items' primary keys.
     pub keys: Vec<Item>,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
     /// Whether the reads must include all earlier acknowledged writes.
     pub consistent_read: bool,
@@ -38,7 +38,7 @@ pub struct BatchGetItemAnswer {
 /// Puts and deletes up to 25 items in one or more tables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchWriteItem {
-    /// What to write to each table.
+    /// The puts and deletes, by table name.
     pub request_items: BTreeMap<String, Vec<WriteRequest>>,
     /// Whether to return the sizes of the item collections.
     pub return_item_collection_metrics: bool,

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 /// Whether an answer reports the consumed capacity, and in which detail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ReturnConsumedCapacity {
-    /// Not at all.
+    /// The answer does not report capacity.
     #[default]
     None,
-    /// Only the total of each table with its indexes.
+    /// The answer reports one total for each table, including its indexes.
     Total,
-    /// Also the capacity of the table alone and of each index.
+    /// The answer reports the total, and the separate capacity of the table and of each index.
     Indexes,
 }
 
@@ -52,7 +52,7 @@ pub struct ConsumedCapacity {
 }
 
 impl ConsumedCapacity {
-    /// The capacity without details.
+    /// Creates a report with only the total units, without a breakdown by index.
     #[must_use]
     pub fn total(table_name: impl Into<String>, capacity_units: f64) -> Self {
         Self { table_name: table_name.into(), capacity_units, ..Self::default() }

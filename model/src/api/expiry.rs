@@ -16,7 +16,7 @@ pub struct UpdateTimeToLive {
 /// The answer of UpdateTimeToLive, which repeats the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateTimeToLiveAnswer {
-    /// The attribute.
+    /// The name of the attribute that contains the expiry time.
     pub attribute_name: String,
     /// Whether items expire.
     pub enabled: bool,
@@ -43,11 +43,11 @@ pub struct DescribeTimeToLiveAnswer {
 /// The status of a table's expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimeToLiveStatus {
-    /// Being enabled.
+    /// Expiry is being enabled.
     Enabling,
     /// Items expire.
     Enabled,
-    /// Being disabled.
+    /// Expiry is being disabled.
     Disabling,
     /// Items do not expire.
     Disabled,

@@ -7,7 +7,7 @@ use crate::value::Item;
 /// Which attributes of the item a write returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum ReturnValues {
-    /// None.
+    /// The write returns no attributes.
     #[default]
     None,
     /// The whole item before the write.
@@ -46,17 +46,17 @@ impl ReturnValues {
 pub struct PutItem {
     /// The table's name.
     pub table_name: String,
-    /// The item.
+    /// The item to store, including its key attributes.
     pub item: EncodedItem,
-    /// The condition of the write.
+    /// A condition that must be true for the write to be applied.
     pub condition_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
-    /// The values that `:values` stand for.
+    /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
     /// Which attributes to return: `None` or `AllOld`.
     pub return_values: ReturnValues,
-    /// Whether a failed condition returns the item.
+    /// Whether to include the existing item in the error if the condition is false.
     pub return_old_on_condition_failure: bool,
     /// Whether to return the size of the item collection.
     pub return_item_collection_metrics: bool,
@@ -82,7 +82,7 @@ pub struct ItemCollectionMetrics {
 }
 
 impl ItemCollectionMetrics {
-    /// The size in gigabytes, rounded down and up, as DynamoDB reports it.
+    /// Returns a lower and an upper bound of the size in whole gigabytes, as DynamoDB reports it.
     #[must_use]
     pub const fn size_estimate_range_gb(&self) -> [f64; 2] {
         let whole = (self.size_bytes >> 30) as f64;
@@ -97,9 +97,9 @@ pub struct GetItem {
     pub table_name: String,
     /// The item's primary key.
     pub key: Item,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
     /// Whether the read must include all earlier acknowledged writes.
     pub consistent_read: bool,
@@ -119,17 +119,17 @@ pub struct UpdateItem {
     pub table_name: String,
     /// The item's primary key.
     pub key: Item,
-    /// The changes. With `None` the item is only created if it does not exist.
+    /// The changes to apply. With `None`, an existing item stays unchanged, and a missing item is created with only its key.
     pub update_expression: Option<String>,
-    /// The condition of the write.
+    /// A condition that must be true for the write to be applied.
     pub condition_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
-    /// The values that `:values` stand for.
+    /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
     /// Which attributes to return.
     pub return_values: ReturnValues,
-    /// Whether a failed condition returns the item.
+    /// Whether to include the existing item in the error if the condition is false.
     pub return_old_on_condition_failure: bool,
     /// Whether to return the size of the item collection.
     pub return_item_collection_metrics: bool,
@@ -151,15 +151,15 @@ pub struct DeleteItem {
     pub table_name: String,
     /// The item's primary key.
     pub key: Item,
-    /// The condition of the delete.
+    /// A condition that must be true for the item to be deleted.
     pub condition_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
-    /// The values that `:values` stand for.
+    /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
     /// Which attributes to return: `None` or `AllOld`.
     pub return_values: ReturnValues,
-    /// Whether a failed condition returns the item.
+    /// Whether to include the existing item in the error if the condition is false.
     pub return_old_on_condition_failure: bool,
     /// Whether to return the size of the item collection.
     pub return_item_collection_metrics: bool,

@@ -152,7 +152,7 @@ operations! {
 }
 
 impl Request {
-    /// The table's name: the first one if there are several, empty if there is none.
+    /// Returns the name of the table that the request is for. A batch returns its first table, and a request without a table returns an empty string.
     #[must_use]
     pub fn table_name(&self) -> &str {
         match self {

@@ -13,7 +13,7 @@ pub enum Select {
     AllProjectedAttributes,
     /// The attributes in the projection expression.
     SpecificAttributes,
-    /// Only their number.
+    /// Only the number of matching items.
     Count,
 }
 
@@ -22,19 +22,19 @@ pub enum Select {
 pub struct Query {
     /// The table's name.
     pub table_name: String,
-    /// The index to read. `None` is the table itself.
+    /// The index to read, or `None` to read the table itself.
     pub index_name: Option<String>,
     /// The condition on the partition key, and optionally on the sort key.
     pub key_condition_expression: String,
     /// The filter for the items to return.
     pub filter_expression: Option<String>,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
-    /// The values that `:values` stand for.
+    /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
-    /// What to return. `None` depends on the projection.
+    /// Whether to return whole items, some attributes or only a count. With `None`, the projection of the request or of the index decides.
     pub select: Option<Select>,
     /// The maximum number of items to read, before the filter.
     pub limit: Option<u32>,
@@ -42,7 +42,7 @@ pub struct Query {
     pub exclusive_start_key: Option<Item>,
     /// Whether to read in ascending order of the sort key, as DynamoDB does by default.
     pub scan_index_forward: bool,
-    /// Whether the page must include all earlier acknowledged writes. `None` is true, except for global indexes, which cannot do that.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which support only eventually consistent reads.
     pub consistent_read: Option<bool>,
 }
 
@@ -83,17 +83,17 @@ pub struct QueryAnswer {
 pub struct Scan {
     /// The table's name.
     pub table_name: String,
-    /// The index to read. `None` is the table itself.
+    /// The index to read, or `None` to read the table itself.
     pub index_name: Option<String>,
     /// The filter for the items to return.
     pub filter_expression: Option<String>,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection_expression: Option<String>,
-    /// The attribute names that `#names` stand for.
+    /// Maps the `#name` placeholders in the expressions to attribute names.
     pub expression_attribute_names: Names,
-    /// The values that `:values` stand for.
+    /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
-    /// What to return. `None` depends on the projection.
+    /// Whether to return whole items, some attributes or only a count. With `None`, the projection of the request or of the index decides.
     pub select: Option<Select>,
     /// The maximum number of items to read, before the filter.
     pub limit: Option<u32>,
@@ -101,7 +101,7 @@ pub struct Scan {
     pub exclusive_start_key: Option<Item>,
     /// The segment of a parallel scan.
     pub segment: Option<Segment>,
-    /// Whether the page must include all earlier acknowledged writes. `None` is true, except for global indexes, which cannot do that.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which support only eventually consistent reads.
     pub consistent_read: Option<bool>,
 }
 

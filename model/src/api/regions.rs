@@ -42,7 +42,7 @@ pub struct MergeItems {
     pub source_partition: u64,
     /// The state of the replication, which the receiver stores.
     pub source: SourceState,
-    /// The versions of items.
+    /// The item versions for the receiver to merge.
     pub versions: Vec<ItemVersion>,
     /// The sender's wall clock in milliseconds since the Unix epoch. 0 if unknown.
     pub wall_ms: u64,
@@ -51,25 +51,26 @@ pub struct MergeItems {
 /// The state of the replication from one partition to another, as the receiver stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceState {
-    /// The epoch of the replication. It starts again from the beginning with a greater epoch.
+    /// The number of the replication attempt. The sender increases it when it restarts replication from the beginning.
     pub epoch: u64,
     /// How many batches of writes the receiver has got in this epoch.
     pub deliveries: u64,
-    /// The receiver has all writes until this time. Later batches may only repeat them. 0 if nothing is guaranteed.
+    /// The receiver has all of the sender's writes up to this timestamp, so any older write in a later batch is a duplicate.
+    /// 0 if nothing is guaranteed.
     pub heard_until: u64,
-    /// The sender has all writes of third regions until this time.
+    /// The timestamp up to which the sender has received all writes from the remaining regions (neither sender nor receiver).
     pub knows_until: u64,
-    /// The sender has all writes of the receiver until this time. 0 if unknown. The receiver does not store this.
+    /// The timestamp up to which the sender has received all of the receiver's writes. 0 if unknown. The receiver does not store this field.
     pub knows_yours_until: u64,
     /// The highest timestamp that the sender has assigned or received. The receiver does not store this.
     pub latest: u64,
-    /// The first hash of the sender's range.
+    /// The lowest key hash that the sending partition owns.
     pub first_hash: u64,
-    /// The last hash of the sender's range, inclusive.
+    /// The highest key hash that the sending partition owns, inclusive.
     pub last_hash: u64,
     /// Whether the initial sync is complete.
     pub is_whole: bool,
-    /// The position at which the sender continues. Only the sender reads it.
+    /// The position from which the sender resumes replication. The receiver stores these bytes without interpreting them.
     pub place: Bytes,
 }
 
@@ -78,11 +79,11 @@ pub struct SourceState {
 pub struct ItemVersion {
     /// The item, or its key if it was deleted.
     pub item: EncodedItem,
-    /// Whether it was deleted.
+    /// Whether this version is a deletion of the item.
     pub is_deleted: bool,
-    /// When it was written, as a hybrid timestamp.
+    /// The hybrid logical timestamp of the write.
     pub time: u64,
-    /// The region that wrote it.
+    /// The region that wrote this version.
     pub region_name: String,
 }
 
@@ -91,16 +92,16 @@ pub struct ItemVersion {
 pub struct MergeItemsAnswer {
     /// The stored state of the replication. `None` if the receiver does not accept versions from this sender, or not yet.
     pub source: Option<SourceState>,
-    /// How many of the versions were processed. The sender must repeat the others.
+    /// The number of item versions that the receiver processed. The sender must send the remaining ones again.
     pub taken: u32,
-    /// How many of them were written concurrently with a version of the receiver, so that one of the two lost.
+    /// The number of processed versions that conflicted with a concurrent version stored by the receiver.
     pub conflicts: u32,
 }
 
 /// A version of an item from another region, checked against the table's key schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PreparedVersion {
-    /// Its primary key.
+    /// The item's primary key.
     pub key: Key,
     /// The item; `None` if it was deleted.
     pub item: Option<EncodedItem>,
@@ -110,7 +111,7 @@ impl MergeItems {
     /// Checks everything that does not depend on the table's key schema.
     ///
     /// # Errors
-    /// `ValidationException` if a region would not send such a request.
+    /// `ValidationException` for an invalid region name, too many items, an oversized position, or a timestamp far in the future.
     pub fn validate(&self) -> Result<()> {
         let invalid = |what: &str| {
             Err(Error::validation(format!(
@@ -127,7 +128,7 @@ impl MergeItems {
         if self.source.place.len() > PLACE_BYTES_MAX {
             return invalid("the sender's position is too long");
         }
-        // With such a timestamp, the receiver could not assign later ones.
+        // Refuse huge timestamps: the receiver must be able to assign later ones without overflow.
         let mut times = self.versions.iter().map(|version| version.time);
         let Self { source: SourceState { heard_until, latest, .. }, .. } = self;
         if *heard_until.max(latest) > u64::MAX / 2 || times.any(|time| time > u64::MAX / 2) {

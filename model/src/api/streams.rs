@@ -6,12 +6,12 @@
 use crate::codec::EncodedItem;
 use crate::schema::{KeySchema, StreamView};
 
-/// Lists the streams that can be read, ordered by table name. They include disabled streams for a day.
+/// Lists the readable streams, ordered by table name. A disabled stream is still listed for one day.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListStreams {
     /// List only the streams of this table.
     pub table_name: Option<String>,
-    /// The maximum number. `None` is 100.
+    /// The maximum number of streams to return. Defaults to 100.
     pub limit: Option<u32>,
     /// Where to continue: the `last_evaluated_stream_arn` of the previous page.
     pub exclusive_start_stream_arn: Option<String>,
@@ -20,16 +20,16 @@ pub struct ListStreams {
 /// The answer of ListStreams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListStreamsAnswer {
-    /// The streams.
+    /// The streams on this page.
     pub streams: Vec<StreamSummary>,
     /// Where the next page starts. `None` after the last page.
     pub last_evaluated_stream_arn: Option<String>,
 }
 
-/// A stream in a list.
+/// One stream in the answer of ListStreams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamSummary {
-    /// The stream's ARN, which requests contain.
+    /// The ARN that identifies the stream in requests.
     pub stream_arn: String,
     /// The table's name.
     pub table_name: String,
@@ -40,9 +40,9 @@ pub struct StreamSummary {
 /// Describes a stream and its shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DescribeStream {
-    /// The stream.
+    /// The ARN of the stream to describe.
     pub stream_arn: String,
-    /// The maximum number of shards. `None` is 100.
+    /// The maximum number of shards to return. Defaults to 100.
     pub limit: Option<u32>,
     /// Where to continue: the `last_evaluated_shard_id` of the previous page.
     pub exclusive_start_shard_id: Option<String>,
@@ -51,20 +51,20 @@ pub struct DescribeStream {
 /// The answer of DescribeStream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeStreamAnswer {
-    /// The stream.
+    /// The stream's description, with one page of its shards.
     pub stream: StreamDescription,
 }
 
 /// The description of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamDescription {
-    /// The stream's ARN, which requests contain.
+    /// The ARN that identifies the stream in requests.
     pub stream_arn: String,
     /// The time when the stream was enabled, which distinguishes the table's streams.
     pub stream_label: String,
     /// Whether the stream is enabled.
     pub status: StreamStatus,
-    /// Which images of an item its records contain.
+    /// Whether the stream's records contain the old item, the new item, both, or only the key.
     pub view: StreamView,
     /// When the stream was enabled, in milliseconds since the Unix epoch.
     pub created_ms: u64,
@@ -72,7 +72,7 @@ pub struct StreamDescription {
     pub table_name: String,
     /// The table's primary key.
     pub key_schema: KeySchema,
-    /// Its shards.
+    /// One page of the stream's shards.
     pub shards: Vec<Shard>,
     /// Where the next page of shards starts. `None` after the last page.
     pub last_evaluated_shard_id: Option<String>,
@@ -81,11 +81,11 @@ pub struct StreamDescription {
 /// The status of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamStatus {
-    /// Being enabled.
+    /// The stream is being enabled.
     Enabling,
-    /// Enabled.
+    /// The stream records the table's changes.
     Enabled,
-    /// Being disabled.
+    /// The stream is being disabled.
     Disabling,
     /// Disabled. Its records can still be read for a day.
     Disabled,
@@ -125,9 +125,9 @@ pub enum ShardIteratorType {
     TrimHorizon,
     /// After the newest record.
     Latest,
-    /// At the record with this sequence number.
+    /// Start at the record with the request's `sequence_number`.
     AtSequenceNumber,
-    /// After the record with this sequence number.
+    /// Start after the record with the request's `sequence_number`.
     AfterSequenceNumber,
 }
 
@@ -147,7 +147,7 @@ impl ShardIteratorType {
         }
     }
 
-    /// Whether it needs a sequence number.
+    /// Whether a request with this iterator type must include a sequence number.
     #[must_use]
     pub const fn needs_sequence_number(self) -> bool {
         matches!(self, Self::AtSequenceNumber | Self::AfterSequenceNumber)
@@ -157,11 +157,11 @@ impl ShardIteratorType {
 /// Returns an iterator for a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GetShardIterator {
-    /// The stream.
+    /// The ARN of the stream to read.
     pub stream_arn: String,
-    /// The shard.
+    /// The id of the shard to read, from DescribeStream.
     pub shard_id: String,
-    /// Where to start.
+    /// Where in the shard to start reading.
     pub shard_iterator_type: ShardIteratorType,
     /// The sequence number at or after which to start, if the type needs one.
     pub sequence_number: Option<String>,
@@ -177,7 +177,7 @@ pub struct GetShardIteratorAnswer {
 /// Reads the next changes of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GetRecords {
-    /// The iterator.
+    /// The position to read from, as returned by GetShardIterator or the previous GetRecords.
     pub shard_iterator: String,
     /// The maximum number of records, from 1 to 1,000. `None` is 1,000.
     pub limit: Option<u32>,
@@ -195,12 +195,12 @@ pub struct GetRecordsAnswer {
 /// Where to start to watch a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum WatchFrom {
-    /// With the existing items, followed by their changes.
+    /// Return the existing items first, then the changes.
     #[default]
     Items,
     /// At the oldest available change.
     Oldest,
-    /// At the present: only later changes.
+    /// Return only changes made after the watch starts.
     Now,
 }
 
@@ -210,7 +210,7 @@ pub enum WatchFrom {
 /// by all changes since the start. So changes that were made while the items were read may already be in the items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watch {
-    /// The table's name. It needs a stream.
+    /// The name of the table to watch. The table must have a stream.
     pub table_name: String,
     /// Where to start, if `place` is `None`.
     pub from: WatchFrom,
@@ -221,15 +221,15 @@ pub struct Watch {
 /// The answer of Watch. It may be empty although later changes follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchAnswer {
-    /// Existing items.
+    /// The next existing items of the table, if the watch started with `WatchFrom::Items`.
     pub items: Vec<EncodedItem>,
-    /// Changes. Those of one item are in order.
+    /// The next changes. Changes to the same item are in the order in which they were made.
     pub records: Vec<Record>,
     /// Where to continue. `None` at the end of the stream.
     pub place: Option<String>,
     /// Whether all items that existed at the start have been returned.
     pub has_all_items: bool,
-    /// Whether there is nothing more at the moment, so that the caller should pause before the next request.
+    /// Whether the watch has caught up. If true, the caller should pause before the next request.
     pub is_all: bool,
 }
 
@@ -267,7 +267,7 @@ pub struct Record {
     pub event_id: String,
     /// The kind of change.
     pub event_name: EventName,
-    /// The approximate time, in milliseconds since the Unix epoch.
+    /// The approximate time of the change, in milliseconds since the Unix epoch.
     pub created_ms: u64,
     /// The item's primary key.
     pub keys: EncodedItem,
@@ -279,7 +279,7 @@ pub struct Record {
     pub sequence_number: String,
     /// The size of keys and images, in bytes.
     pub size_bytes: u64,
-    /// Whether the item expired.
+    /// Whether the item was deleted because it expired.
     pub by_expiry: bool,
     /// The region whose version lost, if two regions wrote the item concurrently. The old image is then the version that lost, and the new
     /// image the one that stays.

@@ -8,15 +8,15 @@ use crate::schema::{GlobalIndex, KeySchema, StreamView, TableDescription};
 pub struct CreateTable {
     /// The table's name: 3 to 255 characters of `a-z A-Z 0-9 _ . -`.
     pub table_name: String,
-    /// Its primary key.
+    /// The table's primary key and local indexes.
     pub key_schema: KeySchema,
     /// The number of partitions. `None` is the node's default.
     pub partitions: Option<u32>,
     /// Whether the table is protected against deletion.
     pub deletion_protection: bool,
-    /// The view of the stream to enable. `None` enables no stream.
+    /// Enables a stream whose records contain these item images. With `None`, the table has no stream.
     pub stream: Option<StreamView>,
-    /// Its global indexes.
+    /// The table's global secondary indexes.
     pub global_indexes: Vec<GlobalIndex>,
 }
 
@@ -37,7 +37,7 @@ pub struct DescribeTable {
 /// The answer of DescribeTable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeTableAnswer {
-    /// The table.
+    /// The table's settings and current status.
     pub table: TableDescription,
 }
 
@@ -46,14 +46,14 @@ pub struct DescribeTableAnswer {
 pub struct ListTables {
     /// Start after this name.
     pub exclusive_start_table_name: Option<String>,
-    /// The maximum number, from 1 to 100. `None` is 100.
+    /// The maximum number of table names to return, from 1 to 100. Defaults to 100.
     pub limit: Option<u32>,
 }
 
 /// The answer of ListTables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListTablesAnswer {
-    /// The names.
+    /// The table names on this page, sorted.
     pub table_names: Vec<String>,
     /// Where the next page starts. `None` after the last page.
     pub last_evaluated_table_name: Option<String>,

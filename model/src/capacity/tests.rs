@@ -1,4 +1,4 @@
-//! The rules as exact numbers, and against a model that works on decoded items.
+//! Tests capacity counting with fixed examples, and against a simple reference implementation.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,7 @@ fn attribute(name: &str, key_type: KeyType) -> KeyAttribute {
     KeyAttribute { name: name.to_owned(), key_type }
 }
 
-/// A table with the key `p`, and a local index by `l` that also contains `x`.
+/// A table with the keys `p` and `s`, and a local index that is sorted by `l` and also projects `x`.
 fn schema() -> KeySchema {
     let mut schema = KeySchema::new(attribute("p", KeyType::S), Some(attribute("s", KeyType::S)));
     schema.local_indexes = vec![LocalIndex {
@@ -22,7 +22,7 @@ fn schema() -> KeySchema {
     schema
 }
 
-/// Indexes by `g`: one with the keys, one with whole items.
+/// Two global indexes with the partition key `g`: one projects only keys, the other all attributes.
 fn global_indexes() -> [GlobalIndex; 2] {
     [
         GlobalIndex::new("keys", "g", KeyType::S).with_projection(IndexProjection::KeysOnly),
@@ -144,7 +144,7 @@ fn pages_are_rounded_up_once() {
         (vec![], PageSource::Table, true, [1.0, 0.0, 0.0, 0.0]),
         (vec![part(3000, 0), part(1000, 0)], PageSource::Table, false, [0.5, 0.0, 0.0, 0.0]),
         (vec![part(3000, 0), part(3000, 0)], PageSource::Table, true, [2.0, 0.0, 0.0, 0.0]),
-        // Four items of 300 bytes, of which the index contains 200.
+        // Four index entries of 200 bytes each, plus one unit for fetching each item from the table.
         (vec![part(800, 4)], PageSource::LocalIndex("local"), true, [4.0, 1.0, 0.0, 0.0]),
         (vec![part(800, 4)], PageSource::LocalIndex("local"), false, [2.0, 0.5, 0.0, 0.0]),
         // Eight entries of 2000 bytes.
@@ -169,7 +169,7 @@ fn answers_have_the_requested_detail() {
     assert_eq!(indexes.global_secondary_indexes, BTreeMap::new());
 }
 
-/// The units for an index with this key attribute, from whole items. `None` contains all attributes.
+/// Computes the expected write units for an index on the attribute `key`. `has` lists its projected non-key attributes; `None` means all.
 fn modelled(key: &str, has: Option<&[&str]>, old: Option<&Item>, new: Option<&Item>) -> u64 {
     let entry = |item: Option<&Item>| {
         let mut item = item.filter(|item| item.contains_key(key))?.clone();

@@ -156,7 +156,7 @@ pub(super) fn members(message: &[u8]) -> impl Iterator<Item = Result<&[u8]>> {
         }
         let member = reader.only_field(u64::from(field::VALUES));
         if member.is_err() {
-            // The bytes after an error cannot be interpreted.
+            // End the iteration, because the bytes after an error cannot be interpreted.
             reader = Reader::new(&[]);
         }
         Some(member)
@@ -174,7 +174,7 @@ fn string_set(message: &[u8]) -> Result<BTreeSet<String>> {
         let shown = shown_collection(message, ", ", show);
         return Err(duplicates(format_args!("{shown} ")));
     }
-    // The two spaces are in DynamoDB's text.
+    // The double space is deliberate: it matches DynamoDB's error message.
     not_empty(set, "An string set  may not be empty")
 }
 
@@ -209,8 +209,8 @@ fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(|_| malformed("a string is not UTF-8"))
 }
 
-/// Formats the elements of a set for its error text: `["a", "b", "a"]`. As in DynamoDB, those before the first duplicate are in the set's
-/// order, and the others in the request's.
+/// Formats a set with duplicates for an error message, such as `["a", "b", "a"]`. As in DynamoDB, the elements before the
+/// first duplicate are sorted, and the rest keep the order of the request.
 fn shown_collection(message: &[u8], separator: &str, show: impl Fn(&[u8]) -> String) -> String {
     let all: Vec<&[u8]> = members(message).flatten().collect();
     let mut seen = BTreeSet::new();

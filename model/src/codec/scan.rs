@@ -106,7 +106,7 @@ fn set<'a, T: Ord>(
 
 /// Parses a number. `None` if the text is not canonical.
 fn number(text: &[u8]) -> Option<Number> {
-    /// Compares the written text with the start of the expected one, and removes it there.
+    /// A writer that compares its output with the expected bytes instead of storing it. A write fails at the first mismatch.
     struct Expected<'a>(&'a [u8]);
     impl std::fmt::Write for Expected<'_> {
         fn write_str(&mut self, text: &str) -> std::fmt::Result {

@@ -167,7 +167,7 @@ fn encoded(bytes: impl Into<Bytes>) -> EncodedItem {
     EncodedItem::from_bytes(bytes.into())
 }
 
-/// The invariants between the functions, for any bytes.
+/// Asserts that `decode`, `scan`, `check` and `canonicalize` agree on these bytes, whether or not the bytes are valid.
 fn assert_consistent(bytes: &Bytes) {
     let item = encoded(bytes.clone());
     match item.decode() {
@@ -235,7 +235,7 @@ proptest! {
     #[test]
     fn scan_and_decode_agree_on_any_bytes(bytes in prop::collection::vec(0..0x60u8, 0..40)) {
         assert_consistent(&bytes.clone().into());
-        // The same bytes as a value, which decoding reads further.
+        // Also wrap the random bytes in a valid map entry, so that they reach the decoder of attribute values.
         let mut entry = Vec::new();
         put_nested(&mut entry, delimited_tag(field::ENTRIES), |out| {
             put_delimited(out, delimited_tag(field::KEY), b"a");
@@ -417,7 +417,7 @@ fn numbers_on_the_wire_are_bounded() {
     }
 }
 
-/// A null inside this number of containers: lists outside, maps inside.
+/// Encodes a null nested in `containers` levels of alternating maps and lists.
 fn nested(containers: usize) -> Vec<u8> {
     let mut value = vec![varint_tag(field::NULL), 1];
     for depth in 0..containers {

@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         self.delimited()
     }
 
-    /// Reads the next byte. `None` if it is a different one.
+    /// Consumes the next byte if it equals `byte`. Otherwise returns `None`.
     pub(super) fn expect_byte(&mut self, byte: u8) -> Option<()> {
         self.rest = self.rest.strip_prefix(&[byte])?;
         Some(())

@@ -1,10 +1,10 @@
-//! The documented causes of errors, as names that programs compare.
+//! Error codes, which let programs identify the cause of an error without parsing its message.
 
 use std::fmt;
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])* $code:ident,)*) => {
-        /// The cause of an error, where its [`ErrorKind`](super::ErrorKind) covers several.
+        /// The specific cause of an error. It distinguishes errors that have the same [`ErrorKind`](super::ErrorKind).
         ///
         /// ```
         /// use stator_model::error::{Error, ErrorCode};
@@ -60,7 +60,7 @@ codes! {
     TimeToLiveAlreadyEnabled,
     /// Items of the table do not expire.
     TimeToLiveAlreadyDisabled,
-    /// Items of the table expire by another attribute: disable that first.
+    /// Expiry is already enabled with a different attribute. Disable expiry first.
     TimeToLiveAttributeDiffers,
     /// The table already has an enabled stream.
     StreamAlreadyEnabled,
@@ -70,7 +70,7 @@ codes! {
     StreamNotFound,
     /// The stream has no such shard.
     ShardNotFound,
-    /// The table, or another one with its name, exists in the region.
+    /// The target region already has a replica of the table, or another table with the same name.
     ReplicaAlreadyExists,
     /// The table is not in the region.
     ReplicaNotFound,

@@ -47,13 +47,13 @@ pub struct Condition {
 /// A step of a condition's program.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
-    /// Sets the result.
+    /// Evaluates the predicate and stores its value as the current result.
     Test(Predicate),
     /// Inverts the result.
     Not,
-    /// Continues at this step if the result is false: `AND`.
+    /// Jumps to the given step if the current result is false. This short-circuits `AND`.
     SkipIfFalse(usize),
-    /// Continues at this step if the result is true: `OR`.
+    /// Jumps to the given step if the current result is true. This short-circuits `OR`.
     SkipIfTrue(usize),
 }
 

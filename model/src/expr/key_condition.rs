@@ -19,7 +19,7 @@ use crate::value::AttributeValue;
 pub struct KeyCondition {
     /// The values of the partition key's attributes, in order.
     pub partition: Vec<AttributeValue>,
-    /// If the sort key has several attributes: the values of those before the one in `sort`.
+    /// For a sort key with several attributes, the exact values of the leading attributes. `sort` applies to the next attribute.
     pub equal: Vec<AttributeValue>,
     /// The condition on the sort key.
     pub sort: Option<SortCondition>,
@@ -28,19 +28,19 @@ pub struct KeyCondition {
 /// A condition on the sort key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SortCondition {
-    /// Equal to this.
+    /// The sort key equals the value.
     Equal(AttributeValue),
-    /// Less than this.
+    /// The sort key is less than the value.
     Less(AttributeValue),
-    /// Less than or equal to this.
+    /// The sort key is less than or equal to the value.
     LessOrEqual(AttributeValue),
-    /// Greater than this.
+    /// The sort key is greater than the value.
     Greater(AttributeValue),
-    /// Greater than or equal to this.
+    /// The sort key is greater than or equal to the value.
     GreaterOrEqual(AttributeValue),
-    /// Between these, inclusive. The first is not greater than the second.
+    /// The sort key is between the lower and the upper bound, inclusive. The lower bound never exceeds the upper one.
     Between(AttributeValue, AttributeValue),
-    /// A string or binary that begins with this.
+    /// The sort key is a string or binary that begins with the value.
     BeginsWith(AttributeValue),
 }
 

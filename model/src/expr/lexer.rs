@@ -40,12 +40,12 @@ pub(super) enum TokenKind {
 pub(super) struct Token<'a> {
     pub(super) kind: TokenKind,
     pub(super) text: &'a str,
-    /// The offset of its first byte in the text.
+    /// The byte offset at which the token starts in the expression.
     start: usize,
 }
 
 impl Token<'_> {
-    /// Whether this is the keyword. Case is ignored.
+    /// Whether the token is the given keyword, ignoring case.
     pub(super) fn is(&self, keyword: &str) -> bool {
         self.kind == TokenKind::Word && self.text.eq_ignore_ascii_case(keyword)
     }
@@ -128,8 +128,8 @@ impl<'a> Cursor<'a> {
         if self.peek().kind == kind { Ok(self.next()) } else { Err(self.syntax_error()) }
     }
 
-    /// Creates the error for an unexpected next token. The text includes the tokens around it, and the blanks where the expression begins or
-    /// ends too early.
+    /// Creates the error for an unexpected next token. The message quotes the token and its neighbours. At the start or end
+    /// of the expression, the quote includes the whitespace there.
     pub(super) fn syntax_error(&self) -> Error {
         let token = self.peek();
         let start = self.at.checked_sub(1).map_or(0, |at| self.token(at).start);

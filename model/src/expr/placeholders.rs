@@ -1,4 +1,4 @@
-//! Placeholders for generated expressions, which replace legacy parameters and PartiQL.
+//! Generates `#name` and `:value` placeholders for the expressions to which legacy parameters and PartiQL statements are converted.
 
 use crate::api::{Names, Values};
 use crate::error::{Error, Result};
@@ -46,7 +46,7 @@ fn unused(sigil: char, next: &mut usize, is_used: impl Fn(&str) -> bool) -> Stri
     }
 }
 
-/// A number as a short text, because expressions may have 4 KB only.
+/// Formats a number in base 62. Placeholders must be short, because an expression is limited to 4 KB.
 fn short(mut number: usize) -> String {
     const DIGITS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let mut text = String::new();
@@ -56,7 +56,7 @@ fn short(mut number: usize) -> String {
         if number == 0 {
             return text;
         }
-        // Without this step, "0" and "00" would be the same number.
+        // Subtract one so that names ending in "0", such as "00", are used too.
         number -= 1;
     }
 }

@@ -50,7 +50,7 @@ impl Projection {
         for path in &raw {
             match resolver.path(path) {
                 Ok(path) => paths.push(path),
-                // Earlier paths that overlap are reported first.
+                // If the paths before this invalid one overlap, report the overlap instead.
                 Err(error) => return PathTree::new(KIND, &paths).and(Err(error)),
             }
         }
@@ -64,18 +64,18 @@ impl Projection {
         self.tree.project(item)
     }
 
-    /// The top-level attributes that it selects, completely or in part.
+    /// Returns the top-level attributes that the projection selects, completely or in part.
     pub fn attributes(&self) -> impl Iterator<Item = &str> {
         self.tree.roots()
     }
 
-    /// Whether it selects this top-level attribute or a part of it.
+    /// Whether the projection selects this top-level attribute or a value nested in it.
     #[must_use]
     pub fn names_attribute(&self, name: &str) -> bool {
         self.tree.has_root(name)
     }
 
-    /// Whether it selects a part of this top-level attribute.
+    /// Whether the projection selects a value nested in this top-level attribute, as `a.b` does for `a`.
     pub(super) fn names_part_of(&self, name: &str) -> bool {
         self.tree.enters_root(name)
     }

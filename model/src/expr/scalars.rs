@@ -1,4 +1,4 @@
-//! Key attributes are scalars, so expressions may not name parts of them.
+//! Refuses paths such as `key.a` or `key[0]`: key attributes are scalars and contain no nested values.
 
 use super::path::Path;
 use super::{Condition, Projection, Update};
@@ -7,7 +7,7 @@ use crate::schema::{GlobalIndex, KeyAttribute, KeySchema};
 
 /// An expression with document paths.
 pub(crate) trait Paths {
-    /// Whether a path leads into this top-level attribute.
+    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for `a`.
     fn enter(&self, attribute: &str) -> bool;
 }
 
@@ -33,8 +33,8 @@ impl Paths for Update {
     }
 }
 
-/// Refuses an expression that names a part of a key attribute: of the table first, then of its local indexes. For a read of a global index,
-/// the schema is that of the index.
+/// Refuses an expression with a path into a key attribute, such as `key.a`. The table's keys are checked before index keys.
+/// For a read of a global index, pass the index's schema.
 ///
 /// # Errors
 /// `ValidationException` with DynamoDB's text.
@@ -61,8 +61,8 @@ fn part_of_key(kind: &str, key: &KeyAttribute) -> Error {
 }
 
 impl Update {
-    /// The error for a path into a key attribute of this index, if there is one. [`UpdateItem::prepare`](crate::api::UpdateItem::prepare) has
-    /// checked the other keys.
+    /// Returns an error if the update has a path into a key attribute of this global index, such as `key.a`.
+    /// [`UpdateItem::prepare`](crate::api::UpdateItem::prepare) checks the keys of the table and its local indexes.
     #[must_use]
     pub fn part_of_index_key(&self, index: &GlobalIndex) -> Option<Error> {
         index.keys().find(|key| self.enter(&key.name)).map(|key| part_of_key("IndexKey", key))

@@ -99,7 +99,7 @@ impl<T, S> Slot<T, S> {
     }
 }
 
-/// Checks that a placeholder is the sigil followed by letters, digits and underscores.
+/// Checks that a placeholder is not too long, and consists of `sigil` (`#` or `:`) followed by letters, digits and underscores.
 fn check_key(parameter: &str, sigil: char, key: &str) -> Result<()> {
     if key.len() > PLACEHOLDER_BYTES_MAX {
         return Err(Error::validation(format!(
@@ -128,8 +128,7 @@ fn refuse_unused<T, S>(parameter: &str, slots: &BTreeMap<&str, Slot<T, S>>) -> R
     )))
 }
 
-/// Subtracts the size of a value from the budget. The depth of the value is not checked yet, so this function does
-/// not recurse.
+/// Subtracts the size of a value from `bytes_left`. It uses a loop instead of recursion, because the value could be nested to any depth.
 fn spend_value(bytes_left: &mut usize, value: &AttributeValue) -> Result<()> {
     let mut pending = vec![value];
     while let Some(value) = pending.pop() {

@@ -11,7 +11,7 @@ use crate::error::Result;
 pub(super) enum Term<'a> {
     /// A document path.
     Path(RawPath<'a>),
-    /// `:value`.
+    /// A `:value` placeholder.
     Value(&'a str),
     /// A function. The next operands in the list are its arguments.
     Call(RawCall<'a>),
@@ -28,13 +28,13 @@ pub(super) struct RawCall<'a> {
 /// The context of a function call. It decides whether the function is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallContext {
-    /// Where a condition is expected.
+    /// The call is used as a condition, as in `NOT f(a)`.
     Condition,
-    /// Where the value of a SET action is expected.
+    /// The call is the whole value of a SET action, as in `SET a = f(b)`.
     Value,
-    /// Where an operand of an operator is expected.
+    /// The call is an operand of an operator, as in `f(a) < b`.
     Operand,
-    /// Among the arguments of another function.
+    /// The call is an argument of another function, as in `g(f(a))`.
     Argument,
 }
 
@@ -51,9 +51,9 @@ pub(super) enum RawElement<'a> {
     Index(&'a str),
 }
 
-/// Encloses the operand that is being parsed.
+/// An open parenthesis or function call that encloses the operand being parsed.
 enum Frame {
-    /// A parenthesis.
+    /// A grouping parenthesis that has not been closed yet.
     Parenthesis,
     /// The function call with this index in `terms`.
     Call(usize),
@@ -178,7 +178,7 @@ impl<'a> Syntax<'a> {
         Ok(RawPath { elements })
     }
 
-    /// After the closing parenthesis of a path: parses further elements of the path. Returns whether it found any.
+    /// Parses path elements that follow a closing parenthesis, such as `.c` in `(a.b).c`. Returns whether it found any.
     pub(super) fn continue_path(&mut self) -> Result<bool> {
         let next = self.cursor.peek().kind;
         if !self.paths_in_parentheses || !matches!(next, TokenKind::Dot | TokenKind::OpenBracket) {

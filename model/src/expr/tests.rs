@@ -62,6 +62,6 @@ fn schema(partition: (&str, KeyType), sort: Option<(&str, KeyType)>) -> KeySchem
 
 /// The text of the error that a function returns.
 fn error_of<T>(outcome: Result<T>) -> String {
-    // Not `expect_err`, which would print the value. It can be large.
+    // Avoid `expect_err`, because it would print the accepted value, which can be large.
     outcome.err().expect("invalid input was accepted").message().to_owned()
 }

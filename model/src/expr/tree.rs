@@ -52,7 +52,7 @@ impl PathTree {
         self.roots.contains_key(name)
     }
 
-    /// Whether a path leads into this attribute.
+    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for `a`.
     pub(super) fn enters_root(&self, name: &str) -> bool {
         self.roots.get(name).is_some_and(|node| *node != Node::Whole)
     }
@@ -92,7 +92,7 @@ impl Node {
     }
 }
 
-/// Adds a path that does not overlap or conflict with the others, so an existing [`Node::Whole`] is a new node.
+/// Adds the remaining elements of a path below `node`. Paths never overlap, so any [`Node::Whole`] on the way was just created and can be replaced.
 fn insert(mut node: &mut Node, rest: &[Element]) {
     for element in rest {
         if *node == Node::Whole {
@@ -108,7 +108,7 @@ fn insert(mut node: &mut Node, rest: &[Element]) {
             (Node::List(nodes), Element::Index(index)) => {
                 nodes.entry(*index).or_insert(Node::Whole)
             }
-            // `find_conflict` has ruled this out.
+            // Unreachable: `find_conflict` refuses paths that use the same value as both a map and a list.
             _ => return,
         };
     }
@@ -116,13 +116,13 @@ fn insert(mut node: &mut Node, rest: &[Element]) {
 
 /// Returns the error for two paths that overlap or conflict, if there are any. Of several overlaps, the first one in the text is reported.
 ///
-/// In sorted order, a path that is a prefix of others comes directly before them, and names and indexes with the same
-/// parent are adjacent where one kind ends. So it is enough to compare a path with its neighbour and its prefixes.
+/// Sorting puts each path after its prefixes, and makes conflicting paths such as `a.b` and `a[0]` adjacent. So it is enough
+/// to compare each path with the previous one and with its prefixes.
 fn find_conflict(kind: ExpressionKind, paths: &[Path]) -> Option<Error> {
     let mut sorted: Vec<usize> = (0..paths.len()).collect();
     sorted.sort_by(|a, b| paths[*a].cmp(&paths[*b]).then(a.cmp(b)));
     let (mut overlap, mut conflict): (Option<PathPair>, Option<PathPair>) = (None, None);
-    // The different prefixes of the current path, so there are at most as many as it has levels.
+    // The indexes of the paths that are prefixes of the current path. Duplicates are skipped, so there is at most one per nesting level.
     let mut prefixes: Vec<usize> = Vec::new();
     let mut previous = None;
     for at in sorted {
@@ -166,7 +166,7 @@ enum PathRelation {
     Conflict,
 }
 
-/// Compares two paths.
+/// Returns whether two paths overlap (`a` and `a.b`), conflict (`a.b` and `a[0]`), or are separate.
 fn compare_paths(a: &Path, b: &Path) -> PathRelation {
     debug_assert!(a.levels() <= NESTING_LEVELS_MAX && b.levels() <= NESTING_LEVELS_MAX);
     if a.root() != b.root() {

@@ -1,4 +1,4 @@
-//! Updates, which are the changes of UpdateItem.
+//! Update expressions, which describe how UpdateItem changes an item.
 //!
 //! All actions of an update read the old item, so their order does not matter. Their paths may not overlap. All new
 //! values are computed before the first one is stored. List indexes refer to the old item, even if earlier elements
@@ -23,7 +23,7 @@ use super::{ExpressionKind, words};
 use crate::error::Result;
 use crate::value::{AttributeValue, Item};
 
-/// An update.
+/// A parsed update expression: its `SET`, `REMOVE`, `ADD` and `DELETE` actions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Update {
     actions: Vec<Action>,
@@ -79,18 +79,18 @@ impl Update {
         check::update(raw, Resolver::new(KIND, substitutions))
     }
 
-    /// Whether it changes this top-level attribute or a part of it. Updates may not change key attributes.
+    /// Whether the update changes this top-level attribute or a value nested in it. Used to refuse changes of key attributes.
     #[must_use]
     pub fn names_attribute(&self, name: &str) -> bool {
         self.tree.has_root(name)
     }
 
-    /// The document paths that it changes, in the order of the text.
+    /// Returns the document paths that the update changes, in the order in which they appear in the expression.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
         self.actions.iter().map(|action| &action.path)
     }
 
-    /// The document paths whose values it reads.
+    /// Returns the document paths that the update reads on the right side of its `SET` actions.
     pub(super) fn operands(&self) -> impl Iterator<Item = &Path> {
         let operands = self.actions.iter().flat_map(|action| match &action.change {
             Change::Set(SetValue::Operand(operand)) => vec![operand],
@@ -105,7 +105,7 @@ impl Update {
         })
     }
 
-    /// Whether it sets this top-level attribute to a value of the request, whatever the item is.
+    /// Whether the update has the action `SET name = :value` or `ADD name :value`, so that the attribute's new type is known without the item.
     pub(crate) fn sets_to_value(&self, name: &str) -> bool {
         self.actions.iter().any(|Action { path, change }| {
             let is_value = match change {
@@ -119,7 +119,7 @@ impl Update {
         })
     }
 
-    /// Whether it creates the item if it does not exist. This needs a `SET` or `ADD` action.
+    /// Whether the update creates a missing item. Only updates with a `SET` or `ADD` action do.
     #[must_use]
     pub fn makes_item(&self) -> bool {
         self.actions.iter().any(|action| matches!(action.change, Change::Set(_) | Change::Add(_)))

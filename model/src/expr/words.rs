@@ -1,4 +1,4 @@
-//! Functions, where they are used, and the checks that need no placeholders: reserved words and list indexes.
+//! Defines the functions of the expression language and where each is allowed. Also checks paths for reserved words and out-of-range list indexes.
 
 use super::ExpressionKind;
 use super::reserved::is_reserved;
@@ -64,7 +64,7 @@ impl Function {
         match context {
             CallContext::Condition => self != Self::Size,
             CallContext::Value => true,
-            // Operands of `+` and `-` also have a type check, which refuses the list that `list_append` returns.
+            // Allow `list_append` as an operand of `+` and `-` here; the later type check refuses it.
             CallContext::Operand => {
                 matches!(self, Self::Size | Self::IfNotExists | Self::ListAppend)
             }

@@ -99,7 +99,7 @@ fn decode_bytes<'a>(input: &mut &'a [u8], max: usize) -> Option<Cow<'a, [u8]>> {
         match after {
             [ESCAPE, END, after @ ..] => {
                 *input = after;
-                // Every escape adds a zero to `unescaped`, so there was none.
+                // An empty `unescaped` means that the value has no escapes, so it can be borrowed from the input.
                 if unescaped.is_empty() {
                     return Some(Cow::Borrowed(run));
                 }

@@ -54,9 +54,8 @@ fn append_index_value(
 }
 
 impl GlobalIndex {
-    /// Returns the key of an item's entry in this index. `None` if the item lacks a key attribute, so that it is not
-    /// in the index. The other key attributes are checked in both cases. `item` can consist of only the key
-    /// attributes.
+    /// Returns the key of an item's entry in this index, or `None` if the item lacks an index key attribute. The attributes
+    /// that are present are validated either way. `item` only needs to contain the index's key attributes.
     ///
     /// # Errors
     /// `ValidationException` if a key attribute has the wrong type, is empty or is too long.
@@ -73,8 +72,8 @@ impl GlobalIndex {
         Ok(Some(Key::new(bytes.into(), partition_len)))
     }
 
-    /// Checks that an item fits the index when it is written in place of `old`. Attributes that did not fit when the index was created may stay
-    /// as they are, or be removed.
+    /// Checks the index key attributes of an item that replaces `old`. An invalid value from before the index existed is
+    /// tolerated if the write neither adds nor changes an index key attribute.
     ///
     /// # Errors
     /// The errors of [`GlobalIndex::key_of`].
@@ -93,8 +92,8 @@ impl GlobalIndex {
         if is_as_before { Ok(()) } else { Err(error) }
     }
 
-    /// Checks the item's values of these attributes and appends their encoding. Their total size has the limit of a
-    /// single value. Returns whether the item has all of them.
+    /// Validates the item's values of `attributes` and appends their encoding. Their combined size must be within the limit
+    /// of `part`. Returns whether the item has all of the attributes.
     fn append_part<'a>(
         &self,
         attributes: impl Iterator<Item = &'a KeyAttribute>,
@@ -233,7 +232,7 @@ impl LocalIndexKey {
     /// Returns the item's primary key and the entry's key for these attributes.
     ///
     /// # Errors
-    /// `ValidationException` if the attributes are not exactly those of both keys.
+    /// `ValidationException` unless `attributes` contains valid values for exactly the table's primary key and the index's sort key.
     pub(crate) fn of_attributes(
         schema: &KeySchema,
         index: &LocalIndex,
@@ -250,7 +249,7 @@ impl LocalIndexKey {
         Ok((key, entry))
     }
 
-    /// The encoded key. Its order is that of the partition key, the index's sort key, and then the table's.
+    /// Returns the encoded key. The bytes sort by partition key, then by the index's sort key, then by the table's sort key.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.0

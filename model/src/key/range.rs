@@ -77,7 +77,7 @@ pub(crate) fn sort_range(
     Ok(KeyRange { start, end })
 }
 
-/// Returns `shared`, the start of a key, followed by the encoding of a value of the sort key.
+/// Returns the key prefix `shared` with the encoded sort key `value` appended.
 fn encoded(attribute: &KeyAttribute, shared: &[u8], value: &AttributeValue) -> Result<Vec<u8>> {
     let mut out = shared.to_vec();
     append_value(attribute, KeyPart::Sort, value, |_, _| condition_mismatch(), &mut out)?;
@@ -102,13 +102,14 @@ fn encoded_prefix(
     Ok(out)
 }
 
-/// Returns the first bytes after all keys that start with these bytes. In an index, the key of the item follows them.
+/// Returns the exclusive upper bound of all keys that start with `key_bytes`. In an index there can be many, because each
+/// entry's key ends with the key of its item.
 fn end_after(key_bytes: Vec<u8>) -> Bytes {
-    // The encoding of a partition key never consists of `FF` only.
+    // The fallback is never used: an encoded partition key always contains a byte other than `FF`.
     end_of_prefix(&key_bytes).unwrap_or_else(|| key_bytes.into())
 }
 
-/// Returns the first bytes after all that start with `prefix`. `None` if the prefix has only bytes `FF`, which nothing follows.
+/// Returns the exclusive upper bound of all byte strings that start with `prefix`. `None` if every byte of the prefix is `FF`.
 fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut after = prefix[..=last].to_vec();

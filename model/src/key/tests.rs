@@ -46,7 +46,7 @@ fn refused<T: std::fmt::Debug>(result: Result<T>) -> String {
 }
 
 fn string() -> impl Strategy<Value = AttributeValue> {
-    // With few different characters, prefixes, neighbours and zeros are common.
+    // A small alphabet makes shared prefixes, adjacent values and zero bytes likely.
     prop_oneof!["[\0\u{1}ab\u{7f}\u{80}\u{10ffff}]{1,6}", ".{1,20}"].prop_map(AttributeValue::S)
 }
 
@@ -85,7 +85,7 @@ fn two_keys() -> impl Strategy<Value = (KeySchema, [(AttributeValue, AttributeVa
     })
 }
 
-/// The order of two key values in DynamoDB, by definition.
+/// Compares two key values directly, as the reference for the order of their encodings.
 fn order(a: &AttributeValue, b: &AttributeValue) -> Ordering {
     match (a, b) {
         (AttributeValue::S(a), AttributeValue::S(b)) => a.as_bytes().cmp(b.as_bytes()),
@@ -114,7 +114,7 @@ fn golden_bytes() {
     assert!(alone.sort_bytes().is_empty());
 }
 
-/// Stored data has this hash, too. The first value is the published one for empty input and seed 0.
+/// Stored data depends on these hashes, so they must not change. The first is xxh3's published test vector for empty input.
 #[test]
 fn golden_hashes() {
     assert_eq!(HASH_NAME, "xxh3-64");
@@ -264,7 +264,7 @@ fn invalid_keys_are_refused() {
         b"a\x00\x01",
         b"a\x00\x01b",
         b"a\x00\x01b\x00",
-        // Trailing bytes; an invalid escape; empty; not UTF-8, with and without a zero.
+        // The next cases have trailing bytes, an invalid escape, an empty value, invalid UTF-8, or a value that is too long.
         b"a\x00\x01b\x00\x01c",
         b"a\x00\x00b\x00\x01b\x00\x01",
         b"a\x00\x02b\x00\x01b\x00\x01",
@@ -306,7 +306,7 @@ fn condition(which: usize, low: &AttributeValue, high: &AttributeValue) -> Optio
     })
 }
 
-/// Whether a sort key meets a condition, by definition.
+/// Evaluates a condition directly on a sort key value, as the reference for `sort_range`.
 fn meets(sort: &AttributeValue, condition: Option<&SortCondition>) -> bool {
     match condition {
         None => true,
@@ -347,12 +347,12 @@ fn ranges() {
         range(Some(SortCondition::BeginsWith(s("a\0")))),
         (b"p\x00\x01a\x00\xff".to_vec(), Some(b"p\x00\x01a\x01".to_vec()))
     );
-    // The range also works for the last single byte.
+    // A prefix of only `FF` bytes cannot be incremented, so its range extends to the end of the partition key's items.
     let binaries = self::schema(KeyType::B, Some(KeyType::B));
     let prefix = SortCondition::BeginsWith(b(&[0xff, 0xff]));
     let range = sort_range(&binaries, b"\xff\x00\x01", &[], Some(&prefix)).unwrap();
     assert_eq!(range.end.as_deref(), Some(&b"\xff\x00\x02"[..]));
-    // Bytes that are not the encoding of a partition key.
+    // The range has no end if the partition bytes are all `FF`, which never happens for a valid key.
     assert_eq!(sort_range(&binaries, b"\xff\xff", &[], None).unwrap().end, None);
 }
 
@@ -429,7 +429,7 @@ proptest! {
         prop_assert_eq!(written.to_attributes(&schema), item(&[("pk", partition), ("sk", sort)]));
     }
 
-    /// All bytes that decode are a valid key, and its only encoding.
+    /// If damaged or random bytes decode to a key, encoding that key again must give the same bytes.
     #[test]
     fn garbage_is_refused_or_canonical(
         (schema, [(partition, sort), _]) in two_keys(),
@@ -468,7 +468,7 @@ proptest! {
         let bound = if second.as_s().is_some_and(|text| text.len() % 2 == 0) { near } else { bound };
         let (low, high) = if order(&bound, &sort).is_le() { (&bound, &sort) } else { (&sort, &bound) };
         let condition = match which {
-            // BETWEEN ends at the sort key or excludes it.
+            // Test BETWEEN with two equal bounds, which usually exclude the sort key, and with the sort key as one bound.
             5 if prefix_len == 1 => condition(5, &bound, &bound),
             5 => condition(5, low, high),
             6 if bound.as_n().is_some() => None,

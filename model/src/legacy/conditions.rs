@@ -1,4 +1,4 @@
-//! Conditions on one attribute: those of `KeyConditions`, `QueryFilter` and `ScanFilter`, and those of `Expected`.
+//! Converts the legacy conditions in `KeyConditions`, `QueryFilter`, `ScanFilter` and `Expected` to expressions.
 
 use std::cmp::Ordering;
 
@@ -13,22 +13,22 @@ use crate::value::{AttributeType, AttributeValue};
 /// A condition on an attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Condition {
-    /// How to compare.
+    /// The operator that compares the attribute with `values`.
     pub operator: ComparisonOperator,
-    /// `AttributeValueList`: what to compare with.
+    /// The values to compare the attribute with (DynamoDB's `AttributeValueList`).
     pub values: Vec<AttributeValue>,
 }
 
 /// A condition of `Expected` on an attribute: an `operator` with its values, or a `value` that the attribute must have, or `exists: false`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExpectedValue {
-    /// `Value`: what the attribute must be, or the operator's only value.
+    /// The value that the attribute must equal or, if `operator` is set, the single value to compare it with.
     pub value: Option<AttributeValue>,
-    /// Whether the attribute must exist. `None` is true.
+    /// Whether the attribute must exist. Defaults to true.
     pub exists: Option<bool>,
-    /// `ComparisonOperator`: how to compare.
+    /// The operator that compares the attribute with `value` or `values`.
     pub operator: Option<ComparisonOperator>,
-    /// `AttributeValueList`: what to compare with.
+    /// The values to compare the attribute with (DynamoDB's `AttributeValueList`).
     pub values: Option<Vec<AttributeValue>>,
 }
 
@@ -42,7 +42,7 @@ macro_rules! operators {
             /// All variants.
             pub const ALL: [Self; 13] = [$(Self::$operator,)*];
 
-            /// DynamoDB's name.
+            /// Returns DynamoDB's name for the operator, such as `EQ`.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$operator => $name,)* }
@@ -68,7 +68,7 @@ operators! {
     NotNull = "NOT_NULL",
     /// The attribute does not exist.
     Null = "NULL",
-    /// A string or binary with this part, or a set or list with this element.
+    /// The attribute contains the value: as a substring of a string or binary, or as an element of a set or list.
     Contains = "CONTAINS",
     /// The attribute exists, and does not contain the value.
     NotContains = "NOT_CONTAINS",
@@ -106,7 +106,7 @@ impl ComparisonOperator {
         }
     }
 
-    /// Whether a Query can use it in `KeyConditions`.
+    /// Whether a Query can use this operator in `KeyConditions`.
     pub(super) const fn is_indexable(self) -> bool {
         matches!(
             self,
@@ -150,7 +150,7 @@ impl ComparisonOperator {
         Ok(())
     }
 
-    /// The condition as an expression, which binds at least as tightly as `AND`.
+    /// Formats the comparison as expression text. The result can be joined with `AND` or `OR` without extra parentheses.
     fn expression(
         self,
         attribute: &str,
@@ -192,7 +192,7 @@ impl Condition {
 }
 
 impl ExpectedValue {
-    /// Checks the condition, and returns it in the common form.
+    /// Validates this entry of `Expected`, and converts it to an operator with a list of values.
     fn to_condition(&self, attribute: &str) -> Result<Condition> {
         if self.value.is_some() && self.values.is_some() {
             return Err(invalid(format_args!(
@@ -252,7 +252,7 @@ impl ExpectedValue {
     }
 }
 
-/// Checks the conditions of `Expected`, and returns them in the common form.
+/// Validates the entries of `Expected`, and converts each to an attribute name and a `Condition`.
 pub(super) fn expected<'a>(
     expected: impl Iterator<Item = (&'a String, &'a ExpectedValue)>,
 ) -> Result<Vec<(&'a str, Condition)>> {

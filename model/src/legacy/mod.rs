@@ -41,7 +41,7 @@ pub use updates::{AttributeUpdate, UpdateAction};
 
 /// The legacy parameters of a request. Each operation takes some of them and ignores the others.
 ///
-/// `Some` with an empty map or list is a parameter that was sent, and differs from `None` where DynamoDB refuses combinations.
+/// An empty map or list still counts as a parameter that was sent, so it cannot be combined with expressions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LegacyParameters {
     /// `AttributesToGet`: the top-level attributes to return.
@@ -136,10 +136,11 @@ impl LegacyParameters {
     }
 }
 
-/// Parameters by DynamoDB's names, and whether the request has them.
+/// Pairs of a DynamoDB parameter name and whether the request contains that parameter.
 type Given<'a> = [(&'a str, bool)];
 
-/// Refuses legacy parameters combined with expressions. `convert_legacy` does so too; call this earlier to report it before invalid values.
+/// Refuses a request that has both legacy parameters and expressions. `convert_legacy` includes this check; call it directly
+/// to report this error before errors about invalid values.
 ///
 /// ```
 /// use stator_model::legacy::refuse_mixing;
@@ -166,7 +167,7 @@ pub fn refuse_mixing(legacy: &[(&str, bool)], expressions: &[(&str, bool)]) -> R
     )))
 }
 
-/// The error of a parameter value.
+/// Creates DynamoDB's error for an invalid parameter value.
 fn invalid(what: std::fmt::Arguments<'_>) -> Error {
     Error::validation(format!("One or more parameter values were invalid: {what}"))
 }

@@ -152,7 +152,7 @@ impl Scan {
         let names = &mut self.expression_attribute_names;
         let values = &mut self.expression_attribute_values;
         let mut placeholders = placeholders(filter.1, projection.1, names, values)?;
-        // Query checks the filter first.
+        // Scan reports duplicates in `AttributesToGet` before errors in the filter. Query uses the opposite order.
         legacy.attributes_to_get.as_deref().map_or(Ok(()), refuse_duplicates)?;
         let converted = legacy.filter_and_projection(&mut placeholders)?;
         converted.add_to(&mut self.filter_expression, &mut self.projection_expression);
@@ -190,7 +190,7 @@ impl ReadExpressions {
 }
 
 impl LegacyParameters {
-    /// The parameters of a write's condition, by name.
+    /// Lists the legacy parameters of a conditional write, each with whether the request contains it.
     const fn of_condition(&self) -> [(&'static str, bool); 2] {
         [
             ("Expected", self.expected.is_some()),
@@ -198,7 +198,7 @@ impl LegacyParameters {
         ]
     }
 
-    /// The parameters of Query and Scan, by name.
+    /// Lists the legacy parameters shared by Query and Scan, each with whether the request contains it. `filter` is `QueryFilter` or `ScanFilter`.
     const fn of_read(&self, filter: &'static str) -> [(&'static str, bool); 3] {
         [
             ("AttributesToGet", self.attributes_to_get.is_some()),
@@ -207,7 +207,7 @@ impl LegacyParameters {
         ]
     }
 
-    /// Checks `Expected` and converts it.
+    /// Validates `Expected` and converts it to a condition expression.
     fn condition(&self, placeholders: &mut Placeholders<'_>) -> Result<Option<String>> {
         let expected = self.expected.iter().flatten();
         self.check_conditional_operator(expected.clone().count())?;
@@ -217,7 +217,7 @@ impl LegacyParameters {
         conditions::expression(checked, operator, placeholders)
     }
 
-    /// Checks and converts the filter and `AttributesToGet`.
+    /// Validates the legacy filter and `AttributesToGet`, and converts them to filter and projection expressions.
     fn filter_and_projection(
         &self,
         placeholders: &mut Placeholders<'_>,
@@ -238,7 +238,7 @@ impl LegacyParameters {
     }
 }
 
-/// Checks `KeyConditions` and converts it.
+/// Validates `KeyConditions` and converts it to a key condition expression.
 fn legacy_key_condition(
     key: &BTreeMap<String, Condition>,
     placeholders: &mut Placeholders<'_>,
@@ -254,7 +254,7 @@ fn legacy_key_condition(
         .ok_or_else(|| Error::validation("Conditions must be at least length 1"))
 }
 
-/// Checks `AttributesToGet` and converts it.
+/// Validates `AttributesToGet` and converts it to a projection expression.
 fn projection(attributes: &[String], placeholders: &mut Placeholders<'_>) -> Result<String> {
     refuse_duplicates(attributes)?;
     let names = attributes.iter().map(|name| placeholders.name(name));

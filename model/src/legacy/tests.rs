@@ -14,7 +14,7 @@ use crate::expr::{Condition as Expression, ExpressionKind, Projection, Substitut
 use crate::schema::{KeyAttribute, KeySchema, KeyType};
 use crate::value::{AttributeValue, Item};
 
-/// `EQ "a"`, `BETWEEN 1 2`: an operator and its values.
+/// Parses a legacy condition from an operator and its values, such as `EQ "a"` or `BETWEEN 1, 2`.
 fn condition(text: &str) -> Condition {
     let (name, values) = text.split_once(' ').unwrap_or((text, ""));
     let operator = ComparisonOperator::from_name(name).expect("an operator");
@@ -67,7 +67,7 @@ fn holds(legacy: &LegacyParameters, item: &Item) -> bool {
         .holds(item)
 }
 
-/// The item after updates, or the reworded error.
+/// Applies legacy `AttributeUpdates` to an item. Errors have DynamoDB's wording for legacy parameters.
 fn updated(legacy: &LegacyParameters, item: &Item) -> Result<Item> {
     let mut request = UpdateItem::default();
     request.convert_legacy(legacy)?;

@@ -1,4 +1,4 @@
-//! `AttributeUpdates`: what UpdateItem changes.
+//! Converts UpdateItem's legacy parameter `AttributeUpdates` to an update expression.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +20,12 @@ pub struct AttributeUpdate {
 /// An action on an attribute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum UpdateAction {
-    /// Replace its value.
+    /// Replace the attribute's value.
     #[default]
     Put,
-    /// Add to a number, set or list. A missing attribute becomes the value.
+    /// Add to a number, set or list. A missing attribute is set to the given value.
     Add,
-    /// Delete the attribute or, with a value, these elements of a set.
+    /// Delete the attribute. If a set is given as the value, remove only its elements from the attribute.
     Delete,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn expression(
             (_, None) => (1, name),
             (UpdateAction::Put, Some(value)) => (0, format!("{name}={value}")),
             (UpdateAction::Delete, Some(value)) => (3, format!("{name} {value}")),
-            // The ADD of expressions takes no lists.
+            // `ADD` in an update expression does not accept lists, so use `SET` with `list_append`.
             (UpdateAction::Add, Some(value)) if is_list(update) => {
                 let no_elements = no_elements
                     .get_or_insert_with(|| placeholders.value(&AttributeValue::L(Vec::new())));

@@ -23,8 +23,7 @@ use super::{DIGITS_MAX, Number, digits_of};
 const ZERO_BYTE: u8 = 0x80;
 /// The lowest power of 100 of the first digit.
 const POWER_MIN: i32 = -65;
-/// The maximum number of base-100 digits. 38 decimal digits need 20 if the first and the last one each have a pair of
-/// their own.
+/// The maximum number of base-100 digits. 38 decimal digits need 20 if they start in the middle of a pair, just as `1.2` needs two: `01 20`.
 const PAIRS_MAX: usize = 20;
 
 impl Number {
@@ -81,7 +80,7 @@ impl Number {
     fn base_100(&self) -> ([u8; PAIRS_MAX], usize) {
         let mut pairs = [0; PAIRS_MAX];
         let mut rest = self.coefficient;
-        // With an odd exponent, the last decimal digit is the first one of its pair.
+        // With an odd exponent, the last decimal digit is the tens digit of its pair, so multiply it by 10.
         let (mut pair, mut divisor) = if self.exponent % 2 == 0 { (1, 100) } else { (10, 10) };
         let count = self.pairs();
         for slot in &mut pairs[..count] {
@@ -93,15 +92,15 @@ impl Number {
     }
 }
 
-/// Creates a number from its last base-100 digit, `pair`, with this power of 100, and the digits before it,
-/// `coefficient`.
+/// Builds a decoded number by appending its last base-100 digit, `pair`, to `coefficient`.
+/// `power` is that digit's power of 100. Returns `None` for more than 38 decimal digits.
 fn finish(negative: bool, coefficient: u128, pair: u8, power: i32) -> Option<Number> {
     let (coefficient, exponent) = if pair.is_multiple_of(10) {
         (append(coefficient, 10, pair / 10)?, 2 * power + 1)
     } else {
         (append(coefficient, 100, pair)?, 2 * power)
     };
-    // All first bytes have a valid magnitude, and the last decimal digit is not zero.
+    // Only the digit count needs a check: every encodable magnitude is in range, and the coefficient has no trailing zero.
     let fits = digits_of(coefficient) <= DIGITS_MAX;
     fits.then_some(Number { negative, coefficient, exponent: i16::try_from(exponent).ok()? })
 }

@@ -3,9 +3,9 @@
 
 use std::cmp::Ordering;
 
-/// The lowest power of ten in the array. The last digit of 1E-130 with 38 digits has -167.
+/// The lowest power of ten in the digit array. The smallest digit of a valid number is at 10^-167.
 const LOWEST: i32 = -170;
-/// The number of digits, up to 10^127. The sum of two numbers always fits.
+/// The length of the digit array, which covers 10^-170 to 10^127. The sum of two valid numbers always fits.
 const DIGITS: usize = 298;
 
 /// A sign and digits, starting with the lowest power of ten.
@@ -16,7 +16,7 @@ pub(super) struct Decimal {
 }
 
 impl Decimal {
-    /// Creates a number from digits, the last of which has this power of ten.
+    /// Creates the number `digits * 10^exponent` with the given sign.
     pub(super) fn new(negative: bool, digits: &str, exponent: i32) -> Self {
         let mut row = vec![0; DIGITS];
         for (place, digit) in digits.bytes().rev().enumerate() {

@@ -28,7 +28,7 @@ fn refused(text: &str) -> String {
     error.message().to_owned()
 }
 
-/// A number that is in range, by its parts: the sign, the digits, and the power of ten of the last digit.
+/// Generates the parts of a valid number: its sign, its digits, and the power of ten of its last digit.
 fn parts() -> impl Strategy<Value = (bool, String, i32)> {
     let digits = prop_oneof![
         3 => "[1-9][0-9]{0,37}",
@@ -48,7 +48,7 @@ fn parts() -> impl Strategy<Value = (bool, String, i32)> {
 fn any_number() -> impl Strategy<Value = (Number, Decimal)> {
     parts().prop_map(|(negative, digits, exponent)| {
         let sign = if negative { "-" } else { "" };
-        // For zero, the range check depends on the written exponent, so the text has none.
+        // Write zero with the exponent 0, because the parser refuses an out-of-range exponent even for zero.
         let exponent = if digits == "0" { 0 } else { exponent };
         let text = format!("{sign}{digits}e{exponent}");
         (number(&text), Decimal::new(negative, &digits, exponent))
@@ -173,19 +173,19 @@ fn magnitude() {
         assert_eq!(refused(text), UNDERFLOW, "{text}");
         assert_eq!(refused(&format!("-{text}")), UNDERFLOW, "{text}");
     }
-    // Exponents that could overflow, including those that the other digits change.
+    // Exponents at the limits of i64 must not wrap around when the parser adjusts them for the digits.
     assert_eq!(refused("10e9223372036854775807"), OVERFLOW);
     assert_eq!(refused("0.12e-9223372036854775808"), UNDERFLOW);
     for text in ["1e9223372036854775808", "1e-9223372036854775809", "0e18446744073709551616"] {
         let not_numeric = format!("The parameter cannot be converted to a numeric value: {text}");
         assert_eq!(refused(text), not_numeric);
     }
-    // The magnitude is checked before the digits.
+    // A number that is out of range and also has too many digits gets the range error.
     assert_eq!(refused(&format!("{NINES}9e125")), OVERFLOW);
     assert_eq!(refused(&format!("0.{NINES}9e-130")), UNDERFLOW);
 }
 
-/// DynamoDB checks the written exponent of zero.
+/// As in DynamoDB, zero is refused if it is written with an out-of-range exponent, such as `0e126`.
 #[test]
 fn magnitude_of_zero() {
     for text in ["0e125", "0.0e126", "0.00e127", "0e-130", "0.0e-129", "-0e125"] {
@@ -245,7 +245,7 @@ fn sums() {
         ("9e125", "9e124", "9.9e125"),
         ("1e125", "0", "1e125"),
         ("1e37", "1", "10000000000000000000000000000000000001"),
-        // 39 digits before trailing zeros are removed, one after.
+        // The sum has 39 digits, but it fits because only one is significant.
         (NINES, "1", "1e38"),
         ("5e37", "5e37", "1e38"),
         // An intermediate result is 10^38, which has 39 digits.
@@ -265,7 +265,7 @@ fn sums_that_do_not_fit() {
     for (a, b, message) in [
         ("9e125", "9e125", OVERFLOW),
         ("-9e125", "-1e125", OVERFLOW),
-        // Too many digits are an overflow in DynamoDB, too.
+        // As in DynamoDB, a sum with more than 38 significant digits is reported as an overflow.
         ("1e50", "1", OVERFLOW),
         ("1e50", "-1", OVERFLOW),
         ("1e38", "1", OVERFLOW),
@@ -275,7 +275,7 @@ fn sums_that_do_not_fit() {
         (NINES, "0.1", OVERFLOW),
         ("1e125", "1e-130", OVERFLOW),
         ("1e125", "-1.2345678901234567890123456789012345678e-130", OVERFLOW),
-        // Only differences of close numbers can be below the range.
+        // The difference of two nearly equal tiny numbers underflows.
         ("1.5e-130", "-1.4e-130", UNDERFLOW),
     ] {
         let error = number(a).checked_add(&number(b)).expect_err(a);
@@ -344,7 +344,7 @@ fn sizes() {
         ("-1234", 4),
         ("1e125", 2),
         (NINES, 20),
-        // 38 digits that start in the middle of a pair.
+        // These 38 digits need 20 base-100 digits instead of 19: `09 99 ... 99 90`.
         ("9.9999999999999999999999999999999999999", 21),
         ("-9.9999999999999999999999999999999999999", 22),
     ] {
@@ -419,7 +419,7 @@ proptest! {
         prop_assert_eq!(input, &behind[..]);
     }
 
-    /// All bytes that decode are the only encoding of the number.
+    /// If random bytes decode to a number, encoding that number again must give the same bytes.
     #[test]
     fn garbage_is_refused_or_canonical(bytes in prop::collection::vec(any::<u8>(), 0..24)) {
         let mut input = &bytes[..];

@@ -13,7 +13,7 @@ use std::str::FromStr;
 use super::{DIGITS_MAX, MAGNITUDE_MAX, MAGNITUDE_MIN, Number, OutOfRange};
 use crate::error::{Error, Result};
 
-/// The maximum length of an invalid text that its error repeats, in bytes. Error texts are sent in response headers.
+/// The maximum bytes of invalid input to quote in an error message. Messages are sent in response headers, whose size is limited.
 const ECHO_BYTES_MAX: usize = 1024;
 
 impl FromStr for Number {
@@ -90,7 +90,7 @@ impl ParsedNumber {
 
     fn digit(&mut self, digit: u8) {
         if digit == 0 {
-            // Zeros only count if a nonzero digit precedes and follows them.
+            // Ignore leading zeros. Count other zeros as trailing until a nonzero digit follows and makes them significant.
             self.trailing_zeros += i64::from(self.significant > 0);
             return;
         }
@@ -106,7 +106,7 @@ impl ParsedNumber {
     fn number(&self) -> std::result::Result<Number, OutOfRange> {
         let exponent = self.exponent.saturating_sub(self.fraction);
         let exponent = exponent.saturating_add(self.trailing_zeros);
-        // Zero counts as one digit. See the caveat in `number`.
+        // Treat zero as having one digit, so that its written exponent is checked too: DynamoDB refuses `0e126`.
         let magnitude = exponent.saturating_add((self.significant - 1).max(0));
         if magnitude > i64::from(MAGNITUDE_MAX) {
             Err(OutOfRange::Overflow)
@@ -120,7 +120,7 @@ impl ParsedNumber {
             Ok(Number {
                 negative: self.negative,
                 coefficient: self.coefficient,
-                // Between -130 - 37 and 125, as the conditions above ensure.
+                // The checks above keep the exponent between -167 and 125, so it fits in an i16.
                 exponent: exponent as i16,
             })
         }
@@ -151,7 +151,7 @@ impl fmt::Display for Number {
         } else {
             let fraction = usize::from(self.exponent.unsigned_abs());
             if text.len() <= fraction {
-                // One zero is before the point.
+                // Pad with leading zeros, including one before the decimal point, as in `0.001`.
                 let zeros = fraction - text.len() + 1;
                 text.insert_str(0, &"0".repeat(zeros));
             }

@@ -1,4 +1,4 @@
-//! The syntax tree of a statement, which contains the values of the parameters.
+//! The syntax tree of a PartiQL statement. Each `?` is already replaced by the value of its parameter.
 
 use crate::api::ReturnValues;
 use crate::expr::path::Path;
@@ -59,16 +59,16 @@ pub(super) struct Delete {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Condition {
-    /// All of these: `AND`. Two or more, none of which is an `All`.
+    /// Two or more conditions joined by `AND`. Nested `AND`s are flattened into one list.
     All(Vec<Condition>),
-    /// One of these: `OR`. Two or more, none of which is an `Any`.
+    /// Two or more conditions joined by `OR`. Nested `OR`s are flattened into one list.
     Any(Vec<Condition>),
     Not(Box<Condition>),
-    /// A comparison. The operator is spelled as in expressions.
+    /// A comparison. The operator uses the syntax of DynamoDB expressions, so `!=` is stored as `<>`.
     Compare(Operand, &'static str, Operand),
     Between(Operand, Operand, Operand),
     In(Operand, Vec<Operand>),
-    /// A function that is true or false.
+    /// A call of a boolean function, such as `begins_with`.
     Test(Operand),
 }
 
@@ -76,7 +76,7 @@ pub(super) enum Condition {
 pub(super) enum Operand {
     Path(Path),
     Value(AttributeValue),
-    /// A function, by its name in lower case.
+    /// A function call: the function's name in lower case, and its arguments.
     Call(String, Vec<Operand>),
 }
 
@@ -96,13 +96,13 @@ impl Condition {
         join(flat.collect(), Self::Any)
     }
 
-    /// A function of a top-level attribute.
+    /// Builds the condition `function(attribute)`, such as `attribute_exists(id)`.
     pub(super) fn test(function: &str, attribute: &str) -> Self {
         let path = Operand::Path(Path::new(attribute.into(), Vec::new()));
         Self::Test(Operand::Call(function.to_owned(), vec![path]))
     }
 
-    /// The conditions that `AND` joins.
+    /// Splits the condition at its top-level `AND`s.
     pub(super) fn into_conjuncts(self) -> Vec<Self> {
         match self {
             Self::All(parts) => parts,
@@ -110,7 +110,7 @@ impl Condition {
         }
     }
 
-    /// The conditions that `AND` joins, borrowed.
+    /// Returns the operands of a top-level `AND`, or just the condition itself if it is not an `AND`.
     pub(super) fn conjuncts(&self) -> &[Self] {
         match self {
             Self::All(parts) => parts,
@@ -118,7 +118,7 @@ impl Condition {
         }
     }
 
-    /// The top-level attributes that it reads, completely or in part, in the order of the text.
+    /// Returns the top-level attribute of each path in the condition, from left to right.
     pub(super) fn attributes(&self) -> Vec<&str> {
         match self {
             Self::All(parts) | Self::Any(parts) => {
@@ -134,13 +134,13 @@ impl Condition {
         }
     }
 
-    /// The value that the condition demands of this top-level attribute, if it is such an equality.
+    /// Returns `value` if the condition is `attribute = value` or `value = attribute`.
     pub(super) fn value_of(&self, attribute: &str) -> Option<&AttributeValue> {
         self.comparison_of(attribute)
             .and_then(|(operator, value)| (operator == "=").then_some(value))
     }
 
-    /// The value that the condition compares this top-level attribute with, and the operator as it is with the attribute first.
+    /// If the condition compares `attribute` with a value, returns the operator and the value. `1 < a` is treated as `a > 1`.
     pub(super) fn comparison_of(&self, attribute: &str) -> Option<(&'static str, &AttributeValue)> {
         match self {
             Self::Compare(a, operator, Operand::Value(value)) if a.is_attribute(attribute) => {
@@ -160,7 +160,7 @@ impl Condition {
         }
     }
 
-    /// Whether a Query can look this condition up in the order of the attribute.
+    /// Whether the condition selects one contiguous range of the attribute's values, so that a Query can use it as a sort key condition.
     pub(super) fn is_range_of(&self, attribute: &str) -> bool {
         let is_value = |operand: &Operand| matches!(operand, Operand::Value(_));
         match self {
@@ -186,7 +186,7 @@ fn join(
 }
 
 impl Operand {
-    /// Whether it is this top-level attribute.
+    /// Whether the operand is exactly the top-level attribute `name`.
     pub(super) fn is_attribute(&self, name: &str) -> bool {
         matches!(self, Self::Path(path) if path.levels() == 1 && **path.root() == *name)
     }

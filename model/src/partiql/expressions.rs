@@ -1,4 +1,4 @@
-//! Conditions, changes and paths as the expressions of a request.
+//! Formats the conditions, changes and paths of a PartiQL statement as DynamoDB expressions.
 
 use super::ast::{Change, Condition, Operand};
 use crate::error::{Error, Result};
@@ -15,7 +15,7 @@ fn binding(condition: &Condition) -> u8 {
     }
 }
 
-/// A condition as a ConditionExpression, FilterExpression or KeyConditionExpression.
+/// Formats a condition as the text of a condition, filter or key condition expression.
 pub(super) fn condition(
     condition: &Condition,
     placeholders: &mut Placeholders<'_>,
@@ -67,7 +67,7 @@ fn operand(operand: &Operand, placeholders: &mut Placeholders<'_>) -> Result<Str
     }
 }
 
-/// A document path.
+/// Formats a document path, with a `#name` placeholder for each name.
 pub(super) fn path(path: &Path, placeholders: &mut Placeholders<'_>) -> Result<String> {
     let mut text = placeholders.name(path.root())?;
     for element in path.rest() {
@@ -82,7 +82,7 @@ pub(super) fn path(path: &Path, placeholders: &mut Placeholders<'_>) -> Result<S
     Ok(text)
 }
 
-/// Changes as an UpdateExpression.
+/// Formats the changes of an `UPDATE` statement as an update expression.
 pub(super) fn update(changes: &[Change], placeholders: &mut Placeholders<'_>) -> Result<String> {
     let mut sections = [("SET", vec![]), ("REMOVE", vec![]), ("ADD", vec![]), ("DELETE", vec![])];
     for change in changes {

@@ -1,17 +1,17 @@
-//! Tokens.
+//! Splits a PartiQL statement into tokens.
 
 /// The kind of a token. Keywords are [`Word`](Self::Word)s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenKind {
     /// A letter, `_` or `$`, then letters, digits, `_` and `$`.
     Word,
-    /// A name in `"`, with the quotes.
+    /// An identifier in double quotes. The token includes the quotes.
     Name,
-    /// A string in `'`, with the quotes.
+    /// A string literal in single quotes. The token includes the quotes.
     Text,
     /// A number without its sign.
     Number,
-    /// One or two other characters.
+    /// An operator or punctuation of one or two characters, such as `,` or `<=`.
     Symbol,
     /// The end of the statement.
     End,
@@ -26,7 +26,7 @@ pub(super) struct Token<'a> {
 }
 
 impl Token<'_> {
-    /// Whether this is a keyword; their case does not matter.
+    /// Whether the token is the given keyword, ignoring case.
     pub(super) fn is(&self, keyword: &str) -> bool {
         self.kind == TokenKind::Word && self.text.eq_ignore_ascii_case(keyword)
     }
@@ -35,7 +35,7 @@ impl Token<'_> {
         self.kind == TokenKind::Symbol && self.text == symbol
     }
 
-    /// The name or string between the quotes, in which two quotes stand for one.
+    /// Returns the token's text without the enclosing quotes. Each doubled quote inside becomes a single one.
     pub(super) fn unquoted(&self) -> String {
         let quote = if self.kind == TokenKind::Name { "\"" } else { "'" };
         let inner = self.text.get(1..self.text.len().saturating_sub(1)).unwrap_or_default();
@@ -90,7 +90,7 @@ fn first_token(text: &str) -> (TokenKind, usize) {
     }
 }
 
-/// The length of a text in quotes, quotes included. `None` if it does not end.
+/// Returns the length of the quoted token at the start of `text`, including the quotes. `None` if the closing quote is missing.
 fn quoted(text: &str, quote: char) -> Option<usize> {
     let mut at = 1;
     loop {

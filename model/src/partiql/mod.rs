@@ -60,7 +60,7 @@ impl Statement {
     /// Parses a statement. Each `?` stands for the next parameter.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text, if the text is not a statement or has another number of parameters.
+    /// `ValidationException` with DynamoDB's text if the statement is invalid or too long, or if there are too few parameters.
     pub fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Self> {
         if text.chars().nth(STATEMENT_CHARS_MAX).is_some() {
             let shown: String = text.chars().take(STATEMENT_CHARS_MAX).collect();
@@ -72,7 +72,7 @@ impl Statement {
         parser::parse(text, parameters).map(Self)
     }
 
-    /// The table that it reads or writes.
+    /// Returns the name of the table that the statement reads or writes.
     #[must_use]
     pub fn table_name(&self) -> &str {
         match &self.0 {
@@ -83,7 +83,7 @@ impl Statement {
         }
     }
 
-    /// Whether it is a `SELECT`.
+    /// Whether the statement is a `SELECT`.
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(self.0, ast::Statement::Select(_))

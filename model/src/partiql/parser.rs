@@ -38,7 +38,7 @@ const KEYWORDS: [&str; 17] = [
     "RETURNING",
 ];
 
-/// The functions of conditions, and those of `SET`.
+/// The functions that a statement can call in `WHERE` or `SET`.
 const FUNCTIONS: [&str; 10] = [
     "attribute_exists",
     "attribute_not_exists",
@@ -67,7 +67,7 @@ pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Stateme
     let mut parser = Parser { text, tokens, at: 0, parameters, parameters_used: 0 };
     let statement = parser.statement()?;
     parser.finish()?;
-    // Parameters that no `?` uses are ignored.
+    // Too few parameters are an error, but extra parameters are ignored.
     if parser.parameters_used > parameters.len() {
         return Err(Error::validation(
             "Number of parameters in request and statement don't match.",
@@ -76,7 +76,7 @@ pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Stateme
     Ok(statement)
 }
 
-/// The error of a text that is not a statement.
+/// Creates the syntax error for a malformed statement.
 fn malformed(why: &str) -> Error {
     Error::validation(format!("Statement wasn't well formed, can't be processed: {why}"))
 }
@@ -398,7 +398,7 @@ fn deeper(level: usize) -> Result<usize> {
 }
 
 impl Parser<'_> {
-    /// Reads a path, a value or a call, in which operands are one level deeper.
+    /// Parses a path, a value or a function call. `level` is the current nesting depth, which limits recursion.
     fn operand(&mut self, level: usize) -> Result<Operand> {
         if self.peek().kind == TokenKind::Word && self.peek_second().is_symbol("(") {
             let token = self.peek();

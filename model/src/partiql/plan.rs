@@ -1,6 +1,7 @@
 //! Converts statements to requests.
 //!
-//! - `reads`: `SELECT`. `keys`: its parts, if it has several partition keys. `overlap`: those that are refused. `writes`: `INSERT`, `UPDATE` and `DELETE`.
+//! `reads` plans `SELECT`, and `writes` plans `INSERT`, `UPDATE` and `DELETE`. `keys` splits a `SELECT` into one request per
+//! partition key. `overlap` refuses a `SELECT` whose key ranges overlap.
 
 mod keys;
 mod overlap;
@@ -27,19 +28,19 @@ pub struct ReadOptions {
     pub limit: Option<u32>,
     /// Where to continue: the last evaluated key of the previous page.
     pub exclusive_start_key: Option<Item>,
-    /// Which of the statement's [parts](Plan::parts) to read, from 0.
+    /// Which request to plan, counted from 0, if the `SELECT` needs one for each partition key: see [parts](Plan::parts).
     pub part: usize,
 }
 
-/// A statement as a request. [`answer`](Self::answer) converts the request's answer to the statement's.
+/// The request that executes a statement. [`answer`](Self::answer) converts its answer to the statement's result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     /// The request: one of GetItem, Query, Scan, PutItem, UpdateItem and DeleteItem.
     pub request: Request,
-    /// Whether the statement names one item of the table by its whole key. BatchExecuteStatement takes no others.
+    /// Whether the statement selects a single item by its full primary key. BatchExecuteStatement accepts only such statements.
     pub is_single_item: bool,
-    /// How many requests the statement needs, one after the other: a `SELECT` needs one for each partition key that it names. Each has a plan
-    /// of its own, by [`ReadOptions::part`].
+    /// The number of requests that the statement needs: a `SELECT` needs one for each partition key that it names. Plan each
+    /// request separately by setting [`ReadOptions::part`].
     pub parts: usize,
     selection: Selection,
 }
@@ -48,7 +49,8 @@ impl Statement {
     /// Plans the statement for a table with this key schema and these global indexes.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text: an unknown index, a write without the whole key, an `ORDER BY` that no index has.
+    /// `ValidationException` with DynamoDB's text, for example for an unknown index, a write without the full key, or
+    /// `ORDER BY` on a non-key attribute.
     pub fn plan(
         &self,
         schema: &KeySchema,
@@ -79,10 +81,10 @@ pub struct StatementAnswer {
 }
 
 impl Plan {
-    /// Converts the request's answer to the statement's.
+    /// Converts the answer of the planned request to the statement's result.
     ///
     /// # Errors
-    /// The errors of the request, in DynamoDB's words for statements.
+    /// The error in `answer`, reworded to match DynamoDB's PartiQL errors.
     pub fn answer(&self, answer: Result<Answer>) -> Result<StatementAnswer> {
         let (found, scanned_count, last_evaluated_key) = match answer
             .map_err(|error| self.reword(error))?
@@ -110,7 +112,7 @@ impl Plan {
     }
 }
 
-/// Removes the name of the expression from an error, because a statement has no expressions.
+/// Removes prefixes such as `Invalid FilterExpression: ` from an error message, because the client sent PartiQL and not expressions.
 fn without_expression(error: Error) -> Error {
     let text = error.message().strip_prefix("One or more parameter values were invalid: ");
     if let Some(text) = text.filter(|text| text.starts_with("Cannot update attribute")) {
@@ -134,7 +136,7 @@ fn without_expression(error: Error) -> Error {
     }
 }
 
-/// The placeholders of the request, which the plan collects.
+/// The `#name` and `:value` placeholders generated while a statement is converted to a request.
 #[derive(Default)]
 struct Substitutions {
     names: Names,

@@ -1,7 +1,7 @@
 //! Selects the parts of an item that a `SELECT` returns.
 //!
-//! A projection expression keeps the maps and lists around a value, while `SELECT a.b` returns the value as the attribute `b`, and `SELECT
-//! l[2]` as `l[2]`. And the filter of a Query cannot name key attributes, while `WHERE` can. Both are done here, on the items of an answer.
+//! This module post-processes items where a request cannot express the statement. It flattens nested values (`SELECT a.b`
+//! returns an attribute `b`), and applies conditions on key attributes, which a Query's filter does not allow.
 
 use crate::codec::EncodedItem;
 use crate::error::Result;
@@ -13,7 +13,7 @@ use crate::value::Item;
 pub(super) struct Selection {
     /// The paths to return, each with its name in the answer. Empty for whole items.
     pub(super) columns: Vec<(String, Path)>,
-    /// Which items are returned.
+    /// The condition that an item must meet to be returned. It is evaluated after the read.
     pub(super) filter: Option<Condition>,
 }
 
@@ -37,7 +37,7 @@ impl Selection {
     }
 }
 
-/// The name under which the value at a path is returned: its last name, and the indexes after it.
+/// Returns the attribute name for a selected path in the result: `a.b` becomes `b`, and `a.l[2]` becomes `l[2]`.
 pub(super) fn column(path: &Path) -> String {
     let mut name = path.root().to_string();
     for element in path.rest() {

@@ -1,4 +1,4 @@
-//! Tests of statements: what they become, what they return, and what is refused.
+//! Tests how PartiQL statements are converted to requests, which items they return, and which statements are refused.
 
 mod laws;
 mod ranges;
@@ -21,7 +21,7 @@ use crate::schema::{GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyTy
 use crate::value::{AttributeValue, Item};
 use crate::write::{Decision, PreparedWrite};
 
-/// Tracks of albums, also in the order of their length and of their year.
+/// The schema of a table of album tracks, with local indexes on length and on year.
 fn schema() -> KeySchema {
     let key = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
     let by_length = LocalIndex {
@@ -42,7 +42,7 @@ fn by_genre() -> GlobalIndex {
     GlobalIndex::new("by-genre", "genre", KeyType::S).sorted_by("year", KeyType::N)
 }
 
-/// An index without other attributes than keys.
+/// A global index on `label` that projects only keys.
 fn by_label() -> GlobalIndex {
     let projection = IndexProjection::KeysOnly;
     GlobalIndex { projection, ..GlobalIndex::new("by-label", "label", KeyType::S) }
@@ -53,7 +53,7 @@ fn plan(text: &str, parameters: &[AttributeValue]) -> Result<Plan> {
     Statement::parse(text, parameters)?.plan(&schema(), &indexes, ReadOptions::default())
 }
 
-/// The plans of a statement's parts.
+/// Plans all requests of a statement: one for each partition key that it names.
 fn parts(text: &str) -> Result<Vec<Plan>> {
     let statement = Statement::parse(text, &[])?;
     let plan = |part| {
@@ -174,7 +174,7 @@ impl Table {
         })
     }
 
-    /// The items by the bytes of their keys in the local index with this number, or else in the table.
+    /// Returns the items, keyed by their encoded key in the given local index, or by their primary key if `index` is `None`.
     fn entries(&self, index: Option<u8>) -> Result<BTreeMap<Bytes, EncodedItem>> {
         let Some(number) = index else { return Ok(self.0.clone()) };
         let schema = schema();
@@ -209,7 +209,7 @@ impl Table {
         self.0.insert(key.bytes().clone(), EncodedItem::encode(&item));
     }
 
-    /// What a statement returns, in one line.
+    /// Runs a statement, and formats its items or its error as one line.
     fn answer(&mut self, text: &str) -> String {
         match plan(text, &[]).and_then(|plan| self.run(&plan)) {
             Ok(items) => items.iter().map(show_item).collect::<Vec<_>>().join(" "),
@@ -218,7 +218,7 @@ impl Table {
     }
 }
 
-/// The page that these items fill.
+/// Adds the items to the page until it is full, and returns the page.
 fn page(mut page: PageBuilder<'_>, found: Vec<(&Bytes, &EncodedItem)>) -> Result<Page> {
     for (key, item) in found {
         if page.push(key.clone(), item.clone())?.is_break() {

@@ -16,16 +16,16 @@ use crate::write::refuse_duplicates;
 pub struct PreparedGet {
     /// The item's primary key.
     pub key: Key,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection: Option<Projection>,
     /// Whether the read must include all earlier acknowledged writes.
     pub consistent_read: bool,
-    /// The expired items to hide.
+    /// If set, the read treats expired items as missing.
     pub hidden: Option<Hidden>,
 }
 
 impl GetItem {
-    /// Prepares the read.
+    /// Checks the read against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if the key or the projection is invalid.
@@ -57,16 +57,16 @@ impl PreparedGet {
 pub struct PreparedGets {
     /// The primary keys, in the order of the request, without duplicates.
     pub keys: Vec<Key>,
-    /// The attributes to return. `None` is all.
+    /// The attributes to return. `None` returns all attributes.
     pub projection: Option<Projection>,
     /// Whether the reads must include all earlier acknowledged writes.
     pub consistent_read: bool,
-    /// The expired items to hide.
+    /// If set, the read treats expired items as missing.
     pub hidden: Option<Hidden>,
 }
 
 impl KeysAndAttributes {
-    /// Prepares the reads.
+    /// Checks the keys against the table's key schema and parses the projection.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if a key or the projection is invalid, or if a key is duplicate.
@@ -88,7 +88,7 @@ impl KeysAndAttributes {
 }
 
 impl PreparedGets {
-    /// Converts a stored item to the returned one. `None` if it has expired and must not be shown.
+    /// Applies the projection to a stored item. Returns `None` if the item has expired and must be hidden.
     ///
     /// # Errors
     /// `InternalServerError` if the item is malformed.
@@ -98,7 +98,7 @@ impl PreparedGets {
     }
 }
 
-/// Returns the item unless it is hidden.
+/// Returns the item, or `None` if it has expired and the read hides expired items.
 fn unless_hidden(hidden: Option<&Hidden>, item: EncodedItem) -> Result<Option<EncodedItem>> {
     let is_hidden = hidden.map_or(Ok(false), |hidden| hidden.is(&item))?;
     Ok((!is_hidden).then_some(item))

@@ -1,7 +1,8 @@
 //! Filters that name attributes which a secondary index lacks.
 //!
-//! Stator's own API reads these attributes from the items of the table. DynamoDB refuses them in a Query of a global index, and regards them as
-//! missing in a Scan of a local one. Its HTTP API uses the functions here for that.
+//! Stator's own API reads these attributes from the table's items. DynamoDB refuses them in a Query of a global index, and
+//! treats them as missing in a Scan of a local index. Stator's DynamoDB-compatible HTTP API uses this module to behave the
+//! same way.
 
 use super::page::Selection;
 use super::project;
@@ -11,7 +12,7 @@ use crate::expr::{Condition, ExpressionKind, Substitutions};
 use crate::schema::{GlobalIndex, KeySchema};
 
 impl Query {
-    /// Checks that a global index contains all attributes in the filter. The query must be valid otherwise.
+    /// Checks that the queried global index contains all attributes in the filter. Call this only for a query that passes all other checks.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text and the missing attributes.
@@ -31,7 +32,7 @@ impl Query {
     }
 }
 
-/// Refuses a filter with these attributes if it is for a global index that lacks any of them.
+/// Returns an error if `index` is a global index that does not contain all of a filter's `attributes`.
 pub(crate) fn refuse_missing<'a>(
     index: &str,
     schema: &KeySchema,
@@ -65,8 +66,8 @@ pub struct IndexScan {
 }
 
 impl Scan {
-    /// Separates the filter from the read if it names attributes that the local index lacks. Returns `None` for all other scans, and for
-    /// invalid ones.
+    /// Splits the scan into an unfiltered scan and a filter to apply afterwards, if the filter uses attributes that the
+    /// local index lacks. Returns `None` for any other scan, including an invalid one.
     #[must_use]
     pub fn with_index_filter(&self, schema: &KeySchema) -> Option<IndexScan> {
         if self.index_name.is_none() || self.filter_expression.is_none() {

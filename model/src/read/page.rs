@@ -16,7 +16,7 @@ use crate::schema::{KeySchema, LocalIndex};
 use crate::size::item_size;
 use crate::value::Item;
 
-/// Selects the parts of the items read that a Query or Scan returns.
+/// The filter, projection and limit that a Query or Scan applies to the items it reads.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Selection {
     pub schema: KeySchema,
@@ -28,7 +28,7 @@ pub(super) struct Selection {
     pub projection: Option<Projection>,
     pub count_only: bool,
     pub limit: Option<u32>,
-    /// The expired items to hide. They count as read.
+    /// If set, expired items are left out of the page. They still count towards `scanned_count`.
     pub hidden: Option<Hidden>,
 }
 
@@ -72,7 +72,7 @@ pub struct PageBuilder<'a> {
     last_key: Option<Bytes>,
     full: bool,
     usage: Option<PageUsage>,
-    /// Whether each item of a local index also costs a read of the item itself.
+    /// Whether to charge an extra table read for each entry of a local index, because the index lacks requested attributes.
     fetches_items: bool,
 }
 
@@ -113,7 +113,7 @@ impl<'a> PageBuilder<'a> {
         self
     }
 
-    /// Sets the maximum number of bytes to read, for a page of which other readers have read a part.
+    /// Overrides the page's size limit. Use it when other partitions have already filled part of the page.
     #[must_use]
     pub const fn with_bytes_max(mut self, bytes_max: usize) -> Self {
         self.bytes_max = bytes_max;
@@ -210,9 +210,8 @@ impl<'a> PageBuilder<'a> {
         self.usage.unwrap_or_default()
     }
 
-    /// Returns the page. `more` says that reading stopped before the end although the page is not full, for example
-    /// at a deadline or at the end of a partition. The page then has a `LastEvaluatedKey`, unless no item was read.
-    /// In this case the reader must continue where it started.
+    /// Returns the page. Pass `more = true` if reading stopped early, for example at a deadline, so that the page gets a
+    /// `LastEvaluatedKey`. If no item was read, there is no such key, and the caller must resume from its original position.
     ///
     /// # Errors
     /// `InternalServerError` if the last key does not fit the key schema.

@@ -21,7 +21,7 @@ pub struct PreparedQuery {
     pub hash: u64,
     /// The range of keys to read, without the exclusive start key and the keys before it. It can be empty.
     pub range: KeyRange,
-    /// The number of the local index to read. `None` is the table itself.
+    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table itself.
     pub index: Option<u8>,
     /// Whether to read in ascending order.
     pub forward: bool,
@@ -29,7 +29,7 @@ pub struct PreparedQuery {
 }
 
 impl Query {
-    /// Prepares the read.
+    /// Checks the read against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if an expression is invalid, the key condition does not fit the key
@@ -85,7 +85,7 @@ impl Query {
 }
 
 impl PreparedQuery {
-    /// Hides these expired items.
+    /// Makes the read skip items that have expired according to `hidden`.
     #[must_use]
     pub fn without(mut self, hidden: Option<Hidden>) -> Self {
         self.selection.hidden = hidden;
@@ -99,8 +99,7 @@ impl PreparedQuery {
     }
 }
 
-/// Returns the local index with this name. For a read of a global index, the schema is that of the index, and it has
-/// no local indexes.
+/// Looks up a local index and its number by name. Returns `None` if no name is given, or if `schema` belongs to a global index.
 pub(super) fn named_index<'a>(
     schema: &'a KeySchema,
     name: Option<&str>,
@@ -160,7 +159,7 @@ fn start_key(
     Ok(bytes)
 }
 
-/// Removes a key and all keys before it, in reading order, from a range.
+/// Narrows `range` to the keys that come after `key` in the direction of the read.
 fn cut(range: &mut KeyRange, key: &Bytes, forward: bool) {
     if forward {
         range.start = after(key);
@@ -169,7 +168,7 @@ fn cut(range: &mut KeyRange, key: &Bytes, forward: bool) {
     }
 }
 
-/// Returns the first bytes after these.
+/// Returns the smallest byte string that sorts after `bytes`, by appending a zero byte.
 pub(super) fn after(bytes: &[u8]) -> Bytes {
     [bytes, &[0]].concat().into()
 }

@@ -24,7 +24,7 @@ use crate::value::{AttributeValue, Item};
 pub struct Position {
     /// The hash of the partition key.
     pub hash: u64,
-    /// The encoded key. Empty is before all keys with this hash.
+    /// The encoded key. An empty key means the position before all keys with this hash.
     pub key: Bytes,
 }
 
@@ -35,7 +35,7 @@ pub struct PreparedScan {
     pub start: Position,
     /// The last hash to read.
     pub last_hash: u64,
-    /// The number of the local index to read. `None` is the table itself.
+    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table itself.
     pub index: Option<u8>,
     selection: Selection,
 }
@@ -43,8 +43,7 @@ pub struct PreparedScan {
 /// Returns the range of hashes of a segment of a parallel scan, which is numbered from 0. The segments cover each
 /// hash once, and their sizes differ by at most one.
 ///
-/// Validation refuses a `total_segments` of 0 and a `segment` that is too high. Here they count as 1 and as the last
-/// segment.
+/// A `total_segments` of 0 is treated as 1, and a `segment` that is too high as the last segment. Request validation refuses both.
 #[must_use]
 pub fn segment_range(segment: u32, total_segments: u32) -> RangeInclusive<u64> {
     let total = u128::from(total_segments.max(1));
@@ -56,7 +55,7 @@ pub fn segment_range(segment: u32, total_segments: u32) -> RangeInclusive<u64> {
 }
 
 impl Scan {
-    /// Prepares the read.
+    /// Checks the read against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if an expression is invalid, the start key is invalid or not in the
@@ -123,7 +122,7 @@ impl PreparedScan {
         self.selection
     }
 
-    /// Hides these expired items.
+    /// Makes the read skip items that have expired according to `hidden`.
     #[must_use]
     pub fn without(mut self, hidden: Option<Hidden>) -> Self {
         self.selection.hidden = hidden;
@@ -174,7 +173,7 @@ fn invalid_index_start(schema: &KeySchema, order: &KeySchema, start: &Item, erro
     if order.own_keys().all(fits) { invalid_start(&error) } else { error }
 }
 
-/// Names the index in the error for an empty value.
+/// Rewrites the error for an empty key value so that it names the index.
 fn of_index_key(error: Error, index: &str) -> Error {
     let message = error.message();
     let message = message.replace(

@@ -46,7 +46,7 @@ fn refused<T: std::fmt::Debug>(result: Result<T>, text: &str) {
     assert_eq!((error.kind(), error.message()), (ErrorKind::Validation, text));
 }
 
-/// A Query for `p`, with a condition on the sort key that uses `:a` and `:b`.
+/// Builds a Query for the partition key `p`. `sort` is the sort key condition, and `bounds` are the values of its `:a` and `:b`.
 fn query(sort: &str, bounds: &[i64]) -> Query {
     let mut values = Values::from([(":p".to_owned(), "p".into())]);
     for (placeholder, bound) in [":a", ":b"].iter().zip(bounds) {
@@ -184,7 +184,7 @@ fn placeholders_have_to_be_used() {
     );
 }
 
-/// Items `p` / 0, 1, 2, ..., each with `x` = its sort key modulo two, and `fill` with this number of bytes.
+/// Returns the encoded key and item for (`p`, `sk`). The item has `x = sk % 2` and a padding attribute of `fill` bytes.
 fn stored(sk: i64, fill: usize) -> (Bytes, EncodedItem) {
     let mut all = key("p", sk);
     all.insert("x".to_owned(), (sk % 2).into());
@@ -238,7 +238,7 @@ fn the_limit_counts_what_was_read() {
     assert_eq!((filtered.count, filtered.scanned_count), (2, 4));
     assert_eq!(filtered.items.len(), 2);
     assert_eq!(filtered.last_evaluated_key, Some(key("p", 3)));
-    // The last item reaches the limit. The page does not know that no items follow.
+    // A page that reaches its limit has a `last_evaluated_key`, even if no items follow.
     let exact = page(&limited(10, None), items());
     assert_eq!(exact.last_evaluated_key, Some(key("p", 9)));
     let short = page(&limited(11, None), items());
@@ -295,7 +295,7 @@ fn a_page_projects_or_only_counts() {
 fn expired_items_count_as_read_but_are_hidden() {
     const YEARS: i64 = 365 * 24 * 60 * 60;
     let now = 50 * YEARS;
-    // The others have expired or will expire. Texts and times in the distant past do not expire.
+    // Only the first two times count as expired. The third is in the future, and the fourth is ignored because it is over five years old.
     let ends = [now - 1, now, now + 1, now - 6 * YEARS];
     let stored = |sk: i64, ends: AttributeValue| {
         let mut item = key("p", sk);

@@ -1,4 +1,4 @@
-//! Compares a request with its shape.
+//! Checks a request against its shape: the required members and bounds that DynamoDB's service model declares.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -8,9 +8,9 @@ use super::{Document, Field, Kind, Member, STREAMS_OPERATIONS, Shape};
 use crate::error::Result;
 use crate::limits::{TABLE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MIN};
 
-/// How many violations one error reports, as in DynamoDB.
+/// The maximum number of violations that one error reports, as in DynamoDB.
 pub(super) const REPORTED_MAX: usize = 10;
-/// How much of an invalid value is shown, in bytes: enough for a name that is a little too long.
+/// The maximum bytes of an invalid value to quote in an error message. A name that is slightly too long is still quoted in full.
 const SHOWN_BYTES_MAX: usize = 1024;
 const PATTERN: &str = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+";
 
@@ -73,7 +73,7 @@ impl fmt::Display for Path<'_> {
 }
 
 impl Path<'_> {
-    /// The path with the names of members as in requests.
+    /// Formats the path with member names capitalized as in requests: `TableName`, not `tableName`.
     fn as_sent(&self) -> String {
         let step = match self.step {
             Step::Member(name) => name.to_owned(),
@@ -87,7 +87,7 @@ impl Path<'_> {
 /// The violations found so far.
 struct Violations {
     found: Vec<Violation>,
-    /// DynamoDB Streams does not repeat the values of a request.
+    /// Whether to omit invalid values from error messages, as DynamoDB Streams does.
     hides_values: bool,
 }
 
@@ -159,12 +159,12 @@ impl Violations {
         }
     }
 
-    /// `value` is as DynamoDB prints it, with quotes.
+    /// Records a violation of `constraint` at `path`. `value` must already be formatted for the message, including its quotes.
     fn add(&mut self, path: &Path<'_>, value: &str, constraint: &str) {
         self.push(path, value, constraint, vec![newer_text(path, constraint)]);
     }
 
-    /// Adds a violation that has these texts in the newer form.
+    /// Records a violation, unless `REPORTED_MAX` are recorded already. `newer` contains its messages in DynamoDB's newer error format.
     fn push(&mut self, path: &Path<'_>, value: &str, constraint: &str, newer: Vec<String>) {
         if self.found.len() < REPORTED_MAX {
             let member = if let Step::Member(name) = path.step { Some(name) } else { None };
@@ -180,12 +180,12 @@ impl Violations {
     }
 }
 
-/// A violation in the newer form, which leaves out the value, and names members as requests do.
+/// Formats a violation in DynamoDB's newer error format, which omits the value and capitalizes member names as in requests.
 fn newer_text(path: &Path<'_>, constraint: &str) -> String {
     format!("Value at '{}' failed to satisfy constraint: {constraint}", shortened(&path.as_sent()))
 }
 
-/// The beginning of a text that is too long for an error.
+/// Truncates a text to about `SHOWN_BYTES_MAX` bytes for an error message.
 fn shortened(text: &str) -> Cow<'_, str> {
     match text.char_indices().find(|(at, _)| *at >= SHOWN_BYTES_MAX) {
         Some((at, _)) => format!("{}...", &text[..at]).into(),
@@ -193,7 +193,7 @@ fn shortened(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// A value as error texts print it.
+/// Formats a value for an error message, in quotes. The elements of lists and the values of maps are left out.
 fn shown(value: &Document<'_>) -> String {
     match value {
         Document::Text(text) => format!("'{}'", shortened(text)),
@@ -219,12 +219,12 @@ fn at_most(what: &str, max: i64) -> String {
     format!("Member must have {what} less than or equal to {max}")
 }
 
-/// The bounds of a table's name, which `TableArn` does not declare.
+/// The constraints on a plain table name. DynamoDB's service model declares only looser ones, because it also allows ARNs.
 const TABLE_NAME: Shape =
     Shape { kind: Kind::Name, min: TABLE_NAME_BYTES_MIN as i64, max: TABLE_NAME_BYTES_MAX as i64 };
 
 impl Shape {
-    /// The constraints that a value violates by itself, whatever it contains, in the service's order.
+    /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not checked.
     fn violated_by(&self, value: &Document<'_>) -> Vec<String> {
         let mut violated = Vec::new();
         let (what, size) = match (&self.kind, value) {
@@ -267,7 +267,7 @@ impl Shape {
         }
     }
 
-    /// All constraints, as the service lists those of a map's keys and values.
+    /// Lists all constraints of this shape, for the error message about an invalid map key or map value.
     fn constraints(&self) -> String {
         match &self.kind {
             Kind::TableName => TABLE_NAME.constraints(),

@@ -1,4 +1,4 @@
-//! Requests as trees.
+//! An untyped, JSON-like representation of requests, which `shape::check` validates.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ pub type Field<'a> = (Cow<'a, str>, Document<'a>);
 
 /// A request or a part of it, before it becomes a request of [`api`](crate::api).
 ///
-/// Attribute values may be invalid: the error is reported after those of the shape.
+/// An invalid attribute value is stored as an `Err`, so that violations of the request's shape can be reported first.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Document<'a> {
     /// Null, which is the same as absent.
@@ -23,13 +23,13 @@ pub enum Document<'a> {
     Text(Cow<'a, str>),
     /// An attribute value.
     Value(Result<AttributeValue>),
-    /// Names and attribute values.
+    /// A map from names to attribute values, or the error for an invalid attribute in it.
     Item(Result<Item, InvalidAttribute>),
     /// A list.
     List(Vec<Document<'a>>),
     /// A structure or a map, without duplicate names.
     Map(Vec<Field<'a>>),
-    /// Something that has no constraints, or is checked elsewhere.
+    /// Stands for a value that is present, but whose contents have no constraints or are checked elsewhere.
     Present,
 }
 
@@ -43,26 +43,26 @@ pub struct InvalidAttribute {
 }
 
 impl<'a> Document<'a> {
-    /// A structure's member with this text.
+    /// Creates a named field with a string value.
     #[must_use]
     pub const fn text(name: &'a str, text: &'a str) -> Field<'a> {
         (Cow::Borrowed(name), Self::Text(Cow::Borrowed(text)))
     }
 
-    /// A structure's member with this text, if there is one.
+    /// Creates a named field with a string value, or with null if `text` is `None`.
     #[must_use]
     pub fn optional_text(name: &'a str, text: Option<&'a str>) -> Field<'a> {
         let text = text.map_or(Self::Null, |text| Self::Text(Cow::Borrowed(text)));
         (Cow::Borrowed(name), text)
     }
 
-    /// A structure's member with this number, if there is one.
+    /// Creates a named field with a number value, or with null if `number` is `None`.
     #[must_use]
     pub fn optional_number(name: &'a str, number: Option<u32>) -> Field<'a> {
         (Cow::Borrowed(name), number.map_or(Self::Null, |number| Self::Number(number.into())))
     }
 
-    /// A structure's member that has no constraints here.
+    /// Creates a named field that counts as present, but whose value is not checked.
     #[must_use]
     pub const fn present(name: &'a str) -> Field<'a> {
         (Cow::Borrowed(name), Self::Present)

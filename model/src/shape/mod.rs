@@ -4,8 +4,8 @@
 //! declarations; `scripts/shapes.py` generates it. [`check`] compares a request with them and reports all violations in one error, in the
 //! service's words and order: `2 validation errors detected: Value 'a' at 'tableName' failed to satisfy constraint: …; …`.
 //!
-//! A request is a tree of [`Document`]s. The HTTP endpoint reads JSON into one, guided by the [`Shape`]; the typed requests of
-//! [`api`](crate::api) describe their members by one.
+//! The check takes a request as a tree of [`Document`]s. The HTTP endpoint builds the tree from JSON, guided by the
+//! [`Shape`]. The typed requests of [`api`](crate::api) build it from their fields.
 //!
 //! # Caveats
 //! - Where DynamoDB prints a whole list or map that violates a bound, the contents are left out here.
@@ -22,18 +22,18 @@ pub use check::check;
 pub use document::{Document, Field, InvalidAttribute};
 pub use table::OPERATIONS;
 
-/// The operations of DynamoDB Streams, a service of its own.
+/// The operations of DynamoDB Streams, which AWS provides as a separate service.
 pub const STREAMS_OPERATIONS: [&str; 4] =
     ["ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"];
 
-/// The declaration of a request or a part of it.
+/// The type and bounds that DynamoDB's service model declares for a request or one of its values.
 #[derive(Debug)]
 pub struct Shape {
-    /// Its type.
+    /// The type that the value must have.
     pub kind: Kind,
-    /// The lowest number, the shortest text in characters, or the fewest members.
+    /// The lower bound for a number's value, a string's length in characters, or the size of a list or map.
     min: i64,
-    /// The highest number, the longest text in characters, or the most members.
+    /// The upper bound for a number's value, a string's length in characters, or the size of a list or map.
     max: i64,
 }
 
@@ -46,7 +46,7 @@ pub enum Kind {
     Integer,
     /// A number of 64 bits.
     Long,
-    /// A time. Requests contain seconds since the Unix epoch, a [`Document`] milliseconds.
+    /// A time since the Unix epoch: in seconds in a request, but in milliseconds in a [`Document`].
     Time,
     /// A text.
     Text,
@@ -62,7 +62,7 @@ pub enum Kind {
     Value,
     /// A map from names to attribute values.
     Item,
-    /// A list of equal elements.
+    /// A list whose elements all have the given shape.
     List(&'static Shape),
     /// A map with keys and values of these shapes.
     Map(&'static Shape, &'static Shape),
@@ -73,11 +73,11 @@ pub enum Kind {
 /// A member of a structure.
 #[derive(Debug)]
 pub struct Member {
-    /// The member's name, as `TableName`.
+    /// The member's name as spelled in requests, such as `TableName`.
     pub name: &'static str,
-    /// Its shape.
+    /// The type and bounds of the member's value.
     pub shape: &'static Shape,
-    /// Whether requests must contain it.
+    /// Whether requests must contain this member.
     required: bool,
 }
 
@@ -96,7 +96,7 @@ impl Shape {
     pub const VALUES: Self = Self::unbounded(Kind::List(&Self::VALUE));
     /// A list of texts.
     pub const TEXTS: Self = Self::unbounded(Kind::List(&Self::TEXT));
-    /// A list of bytes.
+    /// A list of binary values.
     pub const BINARIES: Self = Self::unbounded(Kind::List(&Self::BINARY));
 
     const fn unbounded(kind: Kind) -> Self {

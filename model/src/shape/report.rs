@@ -1,20 +1,20 @@
 //! Formats the error message for the violations of a request's shape.
 //!
-//! DynamoDB has two message formats. The older one lists all violations, each with the value that is wrong. The operations on items, Query
-//! and Scan check some members in a newer way, which applies if nothing else is wrong with the shape: it names members as requests do, and
-//! leaves values out. Two enums are checked later, when the request is converted: `ConditionalOperator` and `Select`.
+//! DynamoDB has two message formats. The older one quotes each invalid value. The newer one omits values, and capitalizes
+//! member names as in requests. Item operations, Query and Scan use the newer format if all violations are in certain
+//! members (see `newer_members`). They check `ConditionalOperator` and `Select` later, when the request is converted.
 
 use super::check::REPORTED_MAX;
 use crate::error::{Error, Result};
 
 /// A violated constraint.
 pub(super) struct Violation {
-    /// The member that violates it. `None` for an element of a list.
+    /// The name of the request member that violates the constraint. `None` for an element of a list.
     pub(super) member: Option<&'static str>,
-    /// The value, and where it is.
+    /// The start of the message, with the invalid value and its path, such as `Value 'a' at 'tableName'`.
     pub(super) what: String,
     pub(super) constraint: String,
-    /// The texts in the newer form: one for each wrong value of a map.
+    /// The messages in DynamoDB's newer error format. A map has one message for each invalid value.
     pub(super) newer: Vec<String>,
 }
 
@@ -27,7 +27,7 @@ impl Violation {
     fn is_newer(&self, operation: &str) -> bool {
         let Some(member) = self.member else { return false };
         let is_checked = match member {
-            // Other names are checked in the older way.
+            // Only an empty table name is reported in the newer format. Other invalid names use the older format.
             "TableName" => self.constraint.ends_with(" greater than or equal to 1"),
             _ => self.constraint != MISSING && !self.constraint.starts_with("Map keys "),
         };
@@ -38,7 +38,7 @@ impl Violation {
         format!("{} failed to satisfy constraint: {}", self.what, self.constraint)
     }
 
-    /// The violation in the newer form.
+    /// Returns the violation's messages in DynamoDB's newer error format.
     fn newer_texts(&self) -> Vec<String> {
         match self.member {
             Some("ReturnValues") => vec![RETURN_VALUES.to_owned()],
@@ -48,17 +48,17 @@ impl Violation {
     }
 }
 
-/// The constraint of a required member.
+/// The message for a required member that is missing.
 pub(super) const MISSING: &str = "Member must not be null";
 const CAPACITY: &str = "ReturnConsumedCapacity";
 const METRICS: &str = "ReturnItemCollectionMetrics";
 /// DynamoDB's message has the same typo, `UPDATE_NEW`.
 const RETURN_VALUES: &str = "Failed to satisfy constraint: Member must satisfy enum value set: \
                              [ALL_OLD, UPDATED_OLD, ALL_NEW, UPDATE_NEW, NONE]";
-/// The enums that are checked later.
+/// Enum members that DynamoDB's newer error format does not report. They are checked later, when the request is converted.
 const LATE: [&str; 2] = ["ConditionalOperator", "Select"];
 
-/// The members that an operation checks in the newer way, besides those that it checks later.
+/// Returns the request members whose violations this operation reports in DynamoDB's newer error format.
 fn newer_members(operation: &str) -> &'static [&'static str] {
     match operation {
         "Query" => &["TableName", CAPACITY, "AttributesToGet", "Limit"],
@@ -83,7 +83,8 @@ pub(super) fn report(operation: &str, violations: Vec<Violation>) -> Result<()> 
     let mut violations = violations;
     violations.retain(|violation| !is_late(violation));
     if operation == "UpdateItem" {
-        // UpdateItem reports only one violation. For the capacity, the text does not begin with their number.
+        // UpdateItem reports an invalid `ReturnValues` alone. Otherwise it reports an invalid `ReturnConsumedCapacity`
+        // alone, without the prefix "1 validation error detected".
         if let Some(at) = violations.iter().position(|violation| violation.is_of("ReturnValues")) {
             violations = vec![violations.swap_remove(at)];
         } else if let Some(violation) = violations.iter().find(|it| it.is_of(CAPACITY)) {

@@ -1,4 +1,4 @@
-//! Violations, as the service words and orders them.
+//! Tests that constraint violations are reported with DynamoDB's wording and in its order.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ fn refused(operation: &str, request: &[super::Field<'_>], text: &str) {
 
 #[test]
 fn violations_of_all_members_are_reported_together() {
-    // Recorded from the service.
+    // The expected message was recorded from DynamoDB.
     let request = [
         Document::text("TableName", ""),
         Document::text("ReturnConsumedCapacity", "BOGUS"),

@@ -72,13 +72,13 @@ fn deep_expressions_do_not_use_the_stack() {
         value = AttributeValue::L(vec![value]);
     }
     assert_eq!(value_size(&value), DEPTH * 4 + 1);
-    // A normal drop would recurse, so the value is taken apart.
+    // Take the value apart in a loop, because a normal recursive drop would overflow the stack.
     while let AttributeValue::L(mut list) = value {
         value = list.pop().unwrap_or(AttributeValue::Null);
     }
 }
 
-/// A recursive implementation of the table in the documentation of `size`.
+/// A simple recursive implementation of the size rules, as the reference for `value_size`.
 fn by_definition(value: &AttributeValue) -> usize {
     match value {
         AttributeValue::L(list) => {

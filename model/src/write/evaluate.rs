@@ -77,8 +77,7 @@ impl PreparedWrite {
         }
     }
 
-    /// An update that sets or adds attributes creates the item if it does not exist, and so does one without an
-    /// expression. An update that only removes attributes does not.
+    /// Evaluates an UpdateItem. A missing item is created, unless the expression has only `REMOVE` and `DELETE` actions.
     fn update(
         &self,
         schema: &KeySchema,
@@ -96,7 +95,7 @@ impl PreparedWrite {
                 let before = if old.is_some() { old_tree } else { self.key.to_attributes(schema) };
                 let after = update.apply(&before)?;
                 let touched = match self.return_values {
-                    // Key attributes cannot be updated, so this is empty if the item did not exist.
+                    // For a new item, `before` has only key attributes. An update cannot change them, so no attributes are returned.
                     ReturnValues::UpdatedOld => update.touched(&before),
                     ReturnValues::UpdatedNew => update.touched(&after),
                     _ => Item::new(),

@@ -8,8 +8,8 @@ use crate::expr::Update;
 const ATTEMPTED: &str = "The update expression attempted to update";
 
 impl PreparedWrite {
-    /// Creates the error for an attribute that cannot be the key of an index. For an update, DynamoDB has other texts than for a whole
-    /// item, except for a value of the request that has the wrong type.
+    /// Rewrites an error about an invalid index key with DynamoDB's wording for update expressions. Errors of other writes
+    /// stay unchanged, and so does a type mismatch caused directly by a `:value`.
     #[must_use]
     pub fn word_index_error(&self, error: Error) -> Error {
         let Action::Update(Some(update)) = &self.action else { return error };

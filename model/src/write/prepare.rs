@@ -14,7 +14,7 @@ use crate::schema::KeySchema;
 use crate::value::Item;
 
 impl PutItem {
-    /// Prepares the write.
+    /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if the item is invalid or too large, a key attribute is missing or
@@ -36,7 +36,7 @@ impl PutItem {
 }
 
 impl UpdateItem {
-    /// Prepares the write.
+    /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if the key is invalid, an expression is invalid or changes a key
@@ -74,7 +74,7 @@ impl UpdateItem {
 }
 
 impl DeleteItem {
-    /// Prepares the write.
+    /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text if the key or the condition is invalid, or a placeholder is unused.
@@ -104,7 +104,7 @@ impl WriteRequest {
     /// `ValidationException` with DynamoDB's text if the item or the key is invalid, or the item is too large.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         match self {
-            // For an item with an invalid key, DynamoDB's error in a batch differs from that of PutItem.
+            // Use `of_key_attributes` instead of `of_item`: in a batch, DynamoDB reports an invalid key with a different message than in PutItem.
             Self::Put(item) => prepare_put(item, schema, Key::of_key_attributes),
             Self::Delete(key) => Ok(PreparedWrite::unconditional(
                 Key::of_key_attributes(schema, key)?,

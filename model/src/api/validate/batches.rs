@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::limits::{BATCH_GET_KEYS_MAX, BATCH_WRITE_REQUESTS_MAX};
 use crate::shape::{Document, Field, check};
 
-/// Limits the total number of items of all tables.
+/// Refuses a batch with more than `max` items, summed over all its tables.
 fn check_total(lengths: impl Iterator<Item = usize>, max: usize, operation: &str) -> Result<()> {
     if lengths.sum::<usize>() > max {
         return Err(Error::validation(format!(

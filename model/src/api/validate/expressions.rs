@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 /// use names only.
 ///
 /// # Errors
-/// `ValidationException`.
+/// `ValidationException` if a value is invalid, or if the request has placeholders but no expression that could use them.
 pub(crate) fn check_placeholders(
     expression: bool,
     projection: bool,

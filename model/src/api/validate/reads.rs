@@ -77,7 +77,7 @@ impl Query {
                 "Either the KeyConditions or KeyConditionExpression parameter must be specified in the request.",
             ));
         }
-        // Invalid expressions come first.
+        // If `select` and an expression are both invalid, report the expression's error.
         check_select(self.select, projection, self.index_name.is_some())
             .or_else(|error| self.check_expressions().and(Err(error)))
     }
@@ -105,7 +105,7 @@ impl Scan {
             &self.expression_attribute_names,
             &self.expression_attribute_values,
         )?;
-        // Invalid expressions come first.
+        // An invalid expression is reported in preference to an invalid `select` or segment.
         check_select(self.select, projection, self.index_name.is_some())
             .and_then(|()| check_segment(segment))
             .or_else(|error| self.check_expressions().and(Err(error)))

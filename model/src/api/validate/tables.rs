@@ -22,7 +22,7 @@ fn invalid<T>(what: &str) -> Result<T> {
     Err(Error::validation(format!("One or more parameter values were invalid: {what}")))
 }
 
-/// Checks the attributes that an index includes.
+/// Refuses an `INCLUDE` projection that lists no attributes or too many.
 fn check_projection(index_name: &str, projection: &IndexProjection) -> Result<()> {
     let IndexProjection::Include(names) = projection else { return Ok(()) };
     let count = names.len();
@@ -72,7 +72,7 @@ fn check_local_indexes(schema: &KeySchema) -> Result<()> {
     Ok(())
 }
 
-/// A `KeySchema` with these attributes.
+/// Builds the `KeySchema` request field from these key attributes, as input for `shape::check`.
 fn key_schema<'a>(keys: impl Iterator<Item = &'a KeyAttribute>) -> Field<'a> {
     let elements = keys.map(|key| {
         Document::Map(vec![
@@ -83,14 +83,14 @@ fn key_schema<'a>(keys: impl Iterator<Item = &'a KeyAttribute>) -> Field<'a> {
     ("KeySchema".into(), Document::List(elements.collect()))
 }
 
-/// An index with these keys.
+/// Builds the document that describes an index, as input for `shape::check`.
 fn index<'a>(
     name: &'a str,
     keys: impl Iterator<Item = &'a KeyAttribute>,
     projection: &'a IndexProjection,
 ) -> Document<'a> {
     let names = match projection {
-        // An empty list is refused with a reason of its own.
+        // Omit an empty list here, so that `check_projection` can refuse it with a more specific error.
         IndexProjection::Include(names) if !names.is_empty() => {
             Document::List(names.iter().map(|name| Document::Text(name.into())).collect())
         }
@@ -170,7 +170,7 @@ fn check_keys(index: &GlobalIndex) -> Result<()> {
 }
 
 impl CreateTable {
-    /// Checks everything that does not depend on the table's key schema.
+    /// Checks the new table's name, keys, indexes and number of partitions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.

@@ -83,7 +83,7 @@ fn table_names_are_bounded_in_every_operation() {
         for (name, text) in &cases {
             refused(request((*name).to_owned()), text);
         }
-        // The operations on items, which follow those on tables, name members as requests do.
+        // The first three requests are table operations. The others report an empty name as `TableName`, without quoting the value.
         let empty = if at < 3 { &empty } else { &empty.replace("'' at 'table", "at 'Table") };
         refused(request(String::new()), &one(empty));
         for name in ["abc", "A.b_c-9", &long[1..]] {
@@ -432,7 +432,7 @@ fn batch_get() {
         batch(&[("abc", unused)]),
         "ExpressionAttributeNames can only be specified when using expressions",
     );
-    // More violations than the error reports.
+    // Twenty tables are invalid, but the error reports only ten violations.
     let many: Vec<_> = (0..20).map(|i| format!("t{i}")).collect();
     let many: Vec<_> = many.iter().map(|name| (name.as_str(), keys(0))).collect();
     let error = batch(&many).validate().unwrap_err();
@@ -488,7 +488,7 @@ fn an_invalid_expression_comes_before_an_unknown_table_or_index() {
     let syntax_error = "Invalid ProjectionExpression: Syntax error; token: \",\", near: \",,b\"";
     assert_eq!(reported(&get("tab", "a")), "unknown");
     assert_eq!(reported(&get("tab", "a,,b")), syntax_error);
-    // An invalid name is found earlier, and a failed condition later.
+    // The original error is kept if the table name is invalid, or if the error is a failed condition.
     assert_eq!(reported(&get("t", "a,,b")), "unknown");
     let failed = Error::new(ErrorKind::ConditionalCheckFailed, "failed");
     assert_eq!(get("tab", "a,,b").first_error(failed).message(), "failed");

@@ -1,5 +1,5 @@
-//! Validation of attribute values that the program built itself. Decoding has already checked the others. The Rust
-//! types allow empty sets and values that are nested too deeply.
+//! Validates attribute values that were constructed in Rust, whose types allow empty sets and unlimited nesting. Values
+//! decoded from bytes are already checked by the decoder.
 
 use crate::codec::check_name;
 use crate::error::{Error, Result};

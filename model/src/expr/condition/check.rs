@@ -19,7 +19,7 @@ const ANY_TYPE: &str = "{NS,SS,L,BS,N,M,B,BOOL,NULL,S}";
 /// The names of the types, in the order of DynamoDB's error texts.
 const TYPE_NAMES: &str = "{B,NULL,SS,BOOL,L,BS,N,NS,S,M}";
 
-/// Resolves a condition, test by test.
+/// Resolves the placeholders of a parsed condition and checks its operands, from left to right.
 pub(super) fn condition(raw: RawCondition<'_>, resolver: Resolver<'_, '_>) -> Result<Condition> {
     let mut checker = Checker { resolver, terms: raw.terms.into_iter() };
     let steps = raw.steps.into_iter().map(|step| checker.step(step)).collect::<Result<_>>()?;
@@ -77,7 +77,7 @@ impl Checker<'_, '_, '_> {
         })
     }
 
-    /// Resolves a function that is a condition.
+    /// Resolves a call of a boolean function, such as `attribute_exists(a)`.
     fn call(&mut self) -> Result<Predicate> {
         match self.resolver.operand(&mut self.terms, finish_call)? {
             Resolved::Predicate(predicate) => Ok(predicate),
@@ -89,7 +89,7 @@ impl Checker<'_, '_, '_> {
         self.resolver.operand(&mut self.terms, finish_call)?.into_operand()
     }
 
-    /// Resolves a test that is not a function.
+    /// Resolves a comparison, `BETWEEN` or `IN`, and checks its operands.
     fn test(&mut self, test: RawTest) -> Result<Predicate> {
         let first = self.operand()?;
         match test {
@@ -248,7 +248,7 @@ fn check_bounds(resolver: &Resolver<'_, '_>, lower: &Operand, upper: &Operand) -
     )))
 }
 
-/// The document path, if the operand is one itself.
+/// Returns the operand's document path. `None` if the operand is a value or a call of `size`.
 fn plain_path(operand: &Operand) -> Option<&Path> {
     if let Operand::Source(Source::Path(path)) = operand { Some(path) } else { None }
 }

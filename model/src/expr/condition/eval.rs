@@ -16,10 +16,10 @@ use super::{Comparator, Operand, Predicate, Step};
 use crate::number::Number;
 use crate::value::{AttributeValue, Item};
 
-/// Results for longer strings and binaries are cached. Results for sets, lists and maps are always cached.
+/// Results are cached for strings and binaries longer than this many bytes, and for all sets, lists and maps.
 const LARGE_BYTES: usize = 1024;
 
-/// An operation whose result is cached. `Size` has only one operand, which the key contains twice.
+/// An operation whose result is cached. The cache key has two operands, so `Size` uses its single operand for both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum CachedOperation {
     Equal,
@@ -27,10 +27,10 @@ enum CachedOperation {
     Size,
 }
 
-/// The address of a value of the item or the condition. Neither moves during the evaluation.
+/// Identifies a value in the cache by its memory address. Values in the item and in the condition do not move during an evaluation.
 type ValueAddress = *const AttributeValue;
 
-/// The results for large values. Each operation is executed once for each pair of operands.
+/// Caches the results of operations on large values, so that each operation runs once for each pair of operands.
 #[derive(Default)]
 pub(super) struct ResultCache {
     results: RefCell<BTreeMap<(CachedOperation, ValueAddress, ValueAddress), usize>>,
@@ -44,7 +44,7 @@ impl ResultCache {
         (a, b): (&Cow<'_, AttributeValue>, &Cow<'_, AttributeValue>),
         compute: impl FnOnce() -> usize,
     ) -> usize {
-        // An owned value is temporary, so its address could be reused.
+        // Do not cache results for owned values: they are temporary, so another value could get the same address.
         let (Cow::Borrowed(a), Cow::Borrowed(b)) = (a, b) else { return compute() };
         if !is_large(a) {
             return compute();
@@ -236,7 +236,7 @@ fn contains_bytes(bytes: &[u8], part: &[u8]) -> bool {
     })
 }
 
-/// Returns the number of matched bytes of `part` after the next byte. `matched` is the number before it.
+/// One step of Knuth-Morris-Pratt: given that the first `matched` bytes of `part` match, returns the length of the match after reading `byte`.
 fn extend(part: &[u8], borders: &[usize], mut matched: usize, byte: u8) -> usize {
     loop {
         if part.get(matched) == Some(&byte) {

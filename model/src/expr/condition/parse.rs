@@ -28,12 +28,12 @@ pub(super) enum RawStep {
     SkipIfTrue(usize),
 }
 
-/// A test. Its operands are the next terms.
+/// A comparison or function call. Its operands are stored separately, in `RawCondition::terms`.
 #[derive(Clone, Copy)]
 pub(super) enum RawTest {
     Compare(Comparator),
     Between,
-    /// With this number of operands in the parentheses.
+    /// An `IN` test, with the number of operands in its list.
     In(usize),
     /// A function call.
     Call,
@@ -43,11 +43,11 @@ pub(super) enum RawTest {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PendingOperator {
     Not,
-    /// The index of its skip step.
+    /// An `AND`, with the index of its `SkipIfFalse` step. The jump target is filled in when the right operand is complete.
     And(usize),
-    /// The index of its skip step.
+    /// An `OR`, with the index of its `SkipIfTrue` step. The jump target is filled in when the right operand is complete.
     Or(usize),
-    /// `Parser::combined` says whether it directly contains an `AND`, `OR` or `NOT`.
+    /// An opening parenthesis that has not been closed yet.
     Parenthesis,
 }
 
@@ -57,7 +57,7 @@ struct Parser<'a> {
     pending: Vec<PendingOperator>,
     /// For each open parenthesis, whether it directly contains an `AND`, `OR` or `NOT`.
     combined: Vec<bool>,
-    /// Whether the last complete condition is in parentheses of its own.
+    /// Whether the condition just parsed is enclosed in parentheses. Used to detect redundant ones, as in `((a = b))`.
     in_parentheses: bool,
 }
 
@@ -136,7 +136,7 @@ impl Parser<'_> {
             self.syntax.simple_operand()?;
         }
         self.in_parentheses = false;
-        // These parentheses enclose only the operand or the function.
+        // Close any parentheses that enclose only the first operand or function call, as in `(a) = b`.
         while self.pending.last() == Some(&PendingOperator::Parenthesis) && self.close() {
             if call.is_none() && self.syntax.continue_path()? {
                 self.in_parentheses = false;

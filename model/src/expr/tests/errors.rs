@@ -342,7 +342,7 @@ fn operands_are_counted_and_typed() {
             "ADD x :b",
             &format!("{operand} ADD, operand type: Binary, typeSet: ALLOWED_FOR_ADD_OPERAND"),
         ),
-        // The first action is checked first.
+        // Both actions are invalid, and the error of the first one is reported.
         (
             "ADD y :m SET x = list_append(x, :n)",
             &format!("{operand} ADD, operand type: MAP, typeSet: ALLOWED_FOR_ADD_OPERAND"),

@@ -52,7 +52,7 @@ fn goldens() {
     }
 }
 
-/// Returns the script with the current results.
+/// Runs a golden script, and returns its text with the actual results in place of the expected ones.
 fn run(text: &str) -> String {
     let mut script = Script {
         given: Given::default(),

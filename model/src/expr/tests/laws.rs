@@ -13,10 +13,10 @@ use crate::number::Number;
 use crate::schema::KeyType;
 use crate::value::{AttributeValue, Item};
 
-/// A condition as a tree. Its naive evaluation is compared with that of the flat program.
+/// A condition as a tree, whose simple recursive evaluation is the reference for `Condition::holds`.
 #[derive(Clone, Debug)]
 enum Tree {
-    /// Whether attribute `a0` to `a4` is true.
+    /// Tests whether the attribute with this number (`a0` to `a4`) is true.
     Leaf(usize),
     Not(Box<Tree>),
     And(Box<Tree>, Box<Tree>),
@@ -64,7 +64,7 @@ fn bytes() -> impl Strategy<Value = bytes::Bytes> {
     vec(0u8..2, 0..4).prop_map(bytes::Bytes::from)
 }
 
-/// Values that are often equal.
+/// Generates attribute values from a small range, so that two of them are often equal.
 fn value() -> impl Strategy<Value = AttributeValue> {
     let leaf = prop_oneof![
         4 => number().prop_map(AttributeValue::N),
@@ -103,7 +103,7 @@ proptest! {
         let given = Given::default().value(":true", true);
         let condition = given.filter(&text).unwrap();
         prop_assert_eq!(condition.holds(&item), tree.holds(&attributes), "{}", text);
-        // Parentheses around the condition change nothing, unless it is a single test or already has parentheses.
+        // Enclosing the whole text in parentheses gives the same parsed condition.
         let around = given.filter(&format!("({text})"));
         prop_assert_eq!(around.unwrap(), condition);
     }

@@ -47,7 +47,7 @@ fn an_expression_has_at_most_300_operators() {
             format!("Invalid FilterExpression: {}", too_many(count))
         );
     }
-    // An invalid operand is reported first.
+    // An undefined placeholder is reported in preference to too many operators.
     assert!(error_of(given.filter(&(chain(151, "a<b") + " OR a<:m"))).contains("not defined"));
     let sums = |count| (0..count).map(|i| format!("a{i}=b+:n")).collect::<Vec<_>>().join(",");
     assert!(given.update(&format!("SET {}", sums(300))).is_ok());
@@ -55,7 +55,7 @@ fn an_expression_has_at_most_300_operators() {
         error_of(given.update(&format!("SET {}", sums(301)))),
         format!("Invalid UpdateExpression: {}", too_many(301))
     );
-    // `=` in SET does not count as an operator, and IN counts once, whatever its number of operands.
+    // `=` in SET does not count as an operator, so 400 assignments are allowed.
     let plain: Vec<_> = (0..400).map(|i| format!("a{i}=b")).collect();
     assert!(given.update(&format!("SET {}", plain.join(","))).is_ok());
 }
@@ -202,9 +202,9 @@ fn no_expression_needs_a_deep_stack() {
             right += usize::from(Update::parse(&text, &mut substitutions).is_ok());
             right += usize::from(Projection::parse(&text, &mut substitutions).is_ok());
         }
-        // The update with many nested if_not_exists has fewer than 300 operators and is valid.
+        // Only one text is valid: the update with nested `if_not_exists` calls, which has fewer than 300 operators.
         assert_eq!(right, 1);
-        // Values with the maximum depth can be evaluated, compared, formatted and dropped.
+        // Deeply nested expressions can also be evaluated, compared, formatted and dropped on a small stack.
         let nested = format!("{}a<b{}", "NOT (a<b OR ".repeat(99), ")".repeat(99));
         let condition = given.filter(&nested).expect("298 operators");
         let _ = condition.holds(&item("{a: 1, b: 0}"));

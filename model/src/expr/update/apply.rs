@@ -18,7 +18,7 @@ pub(super) fn apply(actions: &[Action], old: &Item) -> Result<Item> {
     }
     let Changes { mut puts, mut removals, .. } = changes;
     let mut item = old.clone();
-    // Elements after the end of a list are appended in the order of their indexes.
+    // Sort by path, so that elements set beyond the end of a list are appended in the order of their indexes.
     puts.sort_by_key(|(path, _)| *path);
     for (path, value) in puts {
         store_value(&mut item, path, value)?;
@@ -34,11 +34,11 @@ pub(super) fn apply(actions: &[Action], old: &Item) -> Result<Item> {
 
 struct Changes<'u> {
     old: &'u Item,
-    /// The number of bytes that the update can still write. All written values are part of the new item, so its size
-    /// limit applies. An expression of 4 KB can write the same value 500 times.
+    /// The number of bytes that the update may still write before it exceeds the item size limit. This bounds memory use,
+    /// because one expression can copy a large value 500 times.
     bytes_left: usize,
     puts: Vec<(&'u Path, AttributeValue)>,
-    /// Paths that exist in the old item.
+    /// The paths to remove. All of them exist in the old item.
     removals: Vec<&'u Path>,
 }
 

@@ -15,7 +15,7 @@ use crate::value::{AttributeType, AttributeValue};
 /// A resolved operand or function.
 enum Resolved {
     Operand(Operand),
-    /// `list_append`, which cannot be an operand.
+    /// The two arguments of a `list_append` call. Its result cannot be passed to another function or operator.
     List(Operand, Operand),
 }
 
@@ -25,8 +25,8 @@ impl From<Source> for Resolved {
     }
 }
 
-/// Resolves an update: each action in the order of the text, its path before its operands. DynamoDB reports a repeated section after the
-/// faults of its actions, and paths that overlap after those of all actions.
+/// Resolves the placeholders of a parsed update and checks its actions from left to right. As in DynamoDB, a repeated
+/// section is reported after the errors within it, and overlapping paths only if every action is valid.
 pub(super) fn update(raw: Vec<RawSection<'_>>, mut resolver: Resolver<'_, '_>) -> Result<Update> {
     let mut actions = Vec::new();
     let mut seen = Vec::new();

@@ -1,4 +1,4 @@
-//! Parses an update to its raw form.
+//! Parses an update expression into sections and actions, without resolving placeholders.
 
 use crate::error::Result;
 use crate::expr::ExpressionKind;
@@ -18,7 +18,7 @@ pub(super) struct RawAction<'a> {
     pub(super) path: RawPath<'a>,
     /// The operator in the value of a SET action, if any.
     pub(super) operator: Option<Operator>,
-    /// Up to two operands.
+    /// The action's operands: none for `REMOVE`, one for `ADD` and `DELETE`, and one or two for `SET`.
     pub(super) terms: Vec<Term<'a>>,
 }
 
@@ -128,7 +128,7 @@ fn set_value(syntax: &mut Syntax<'_>) -> Result<Option<Operator>> {
     if open > 0 { Err(syntax.cursor.syntax_error()) } else { Ok(operator) }
 }
 
-/// Closes open parentheses as long as the next token closes one.
+/// Consumes up to `open` closing parentheses, and decreases `open` for each. Two in a row count as redundant.
 fn close(syntax: &mut Syntax<'_>, open: &mut usize) {
     let mut closed = 0;
     while *open > 0 && syntax.cursor.take(TokenKind::Close) {

@@ -1,4 +1,4 @@
-//! Random legacy parameters against a naive evaluation of what DynamoDB documents.
+//! Tests random legacy parameters against a simple reference implementation of DynamoDB's documented behaviour.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use proptest::sample::select;
 
 use super::*;
 
-/// A few values of each type, so that many are equal.
+/// Picks from a few fixed values of different types, so that two picks are often equal.
 fn any_value() -> impl Strategy<Value = AttributeValue> {
     let values = [
         "1",
@@ -66,7 +66,7 @@ fn begins_with(value: &AttributeValue, prefix: &AttributeValue) -> bool {
     }
 }
 
-/// Whether a condition is true for an attribute, or for a missing one.
+/// Evaluates a legacy condition directly. `found` is the attribute's value, or `None` if it is missing.
 fn is_true(Condition { operator, values }: &Condition, found: Option<&AttributeValue>) -> bool {
     use ComparisonOperator as Is;
     let Some(found) = found else { return matches!(operator, Is::Null | Is::NotEqual) };

@@ -32,14 +32,14 @@ fn invalid_encodings_are_refused() {
         &[0x80],
         &[0xc1],
         &[0xc1, 0x03],
-        // Zero with a different power, and a negative zero.
+        // Non-canonical zeros: one with the wrong exponent byte, and a negative one.
         &[0xc1, 0x00],
         &[0x7f, 0xff],
-        // A first digit of 00, then a last one.
+        // Encodings whose first or last base-100 digit is 00.
         &[0xc1, 0x01, 0x02],
         &[0x80, 0x01, 0x02],
         &[0xc1, 0x03, 0x00],
-        // A digit of 100.
+        // Encodings with a base-100 digit above 99.
         &[0xc1, 0xc8],
         &[0xc1, 0xc9, 0x02],
         &[0xc1, 0xff, 0x02],
@@ -50,8 +50,7 @@ fn invalid_encodings_are_refused() {
         assert_eq!(Number::decode_key(&mut input), None, "{bytes:?}");
         assert_eq!(input, *bytes);
     }
-    // 39 digits, 40, and more pairs than the maximum, which 38 digits reach if the first and the last one each have a
-    // pair of their own.
+    // Test the limit of 38 decimal digits. `pairs` decodes the base-100 digit `first`, followed by `middle` times 99, and `last`.
     let pairs = |first: u8, middle: usize, last: u8| {
         let mut bytes = vec![0xc1, 2 * first + 1];
         bytes.extend(std::iter::repeat_n(2 * 99 + 1, middle));
@@ -62,7 +61,7 @@ fn invalid_encodings_are_refused() {
     assert_eq!(pairs(10, 18, 90), None);
     assert_eq!(pairs(9, 18, 91), None);
     assert_eq!(pairs(99, 18, 99), None);
-    // 2^128 + 1 and 2^128 + 101, which could wrap around to 1 and to 101.
+    // The coefficients 2^128 + 1 and 2^128 + 101 must be refused, and not wrap around to 1 and 101.
     for end in [[14, 57], [15, 57]] {
         let wraps = [3, 40, 28, 23, 66, 92, 9, 38, 46, 34, 63, 37, 46, 7, 43, 17, 68, 21];
         let mut bytes = vec![0xc1];

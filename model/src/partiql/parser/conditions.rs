@@ -6,11 +6,11 @@ use crate::limits::TOP_LEVEL;
 use crate::partiql::ast::{Condition, Operand};
 use crate::value::AttributeValue;
 
-/// The comparisons of PartiQL, and how expressions spell them.
+/// Maps each PartiQL comparison operator to its equivalent in DynamoDB expressions.
 const COMPARISONS: [(&str, &str); 7] =
     [("=", "="), ("<>", "<>"), ("!=", "<>"), ("<=", "<="), (">=", ">="), ("<", "<"), (">", ">")];
 
-/// The types that `IS` tests for, and what `attribute_type` calls them.
+/// Maps each type name allowed after `IS` to the DynamoDB type name that `attribute_type` expects.
 const TYPES: [(&str, &str); 9] = [
     ("NULL", "NULL"),
     ("BOOL", "BOOL"),
@@ -89,7 +89,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads what follows `IS`.
+    /// Parses the rest of an `IS` test: an optional `NOT`, then `MISSING` or a type name.
     fn existence(&mut self, operand: Operand) -> Result<Condition> {
         let negated = self.take_word("NOT");
         if !matches!(operand, Operand::Path(_)) {

@@ -48,14 +48,14 @@ impl Parser<'_> {
         Ok(Some(value))
     }
 
-    /// The next parameter. If there are too few, the statement is refused once it was read.
+    /// Returns the value for the next `?`. If no parameter is left, it returns null, and `parse` reports the error at the end.
     fn parameter(&mut self) -> AttributeValue {
         let parameter = self.parameters.get(self.parameters_used);
         self.parameters_used += 1;
         parameter.cloned().unwrap_or(AttributeValue::Null)
     }
 
-    /// Reads a number after its first sign; others may follow.
+    /// Parses a number whose first sign has been consumed. More signs may follow, as in `- -1`.
     fn signed(&mut self, mut negative: bool) -> Result<Number> {
         loop {
             if self.take("-") {

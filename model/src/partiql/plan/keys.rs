@@ -1,6 +1,6 @@
 //! A `SELECT` of several partition keys, such as `key IN ['a', 'b']` or `key = 'a' AND sort > 1 OR key = 'b'`.
 //!
-//! One request can read one of them, or the whole table. So such a statement has several parts, each with the conditions for one key.
+//! A Query reads only one partition key, so this module splits such a statement into parts: one request for each key.
 
 use std::cmp::Ordering;
 
@@ -14,7 +14,8 @@ use crate::value::AttributeValue;
 /// DynamoDB's limit of partition keys in `IN`. A statement with more alternatives reads the whole table.
 const KEYS_MAX: usize = 50;
 
-/// The conditions of one part, and the number of parts. They are in the order of their keys.
+/// Splits the conditions into one part per partition key, sorted by key. Returns the conditions of the part with index
+/// `part`, and the number of parts.
 pub(super) fn part(
     mut conditions: Vec<Condition>,
     schema: &KeySchema,
@@ -27,7 +28,7 @@ pub(super) fn part(
     let of_keys = conditions.iter().position(|condition| has_keys(condition, &key.name));
     let Some(at) = of_keys.filter(|_| !is_equal) else { return Ok((conditions, 1)) };
 
-    // Alternatives for the same key stay together, so that no item is found twice.
+    // Group the `OR` branches by partition key, so that no item is returned twice.
     let mut parts: Vec<Vec<Condition>> = Vec::new();
     for condition in alternatives(conditions.remove(at)) {
         let value = value(&condition, &key.name);
@@ -36,7 +37,7 @@ pub(super) fn part(
             None => parts.push(vec![condition]),
         }
     }
-    // The sort needs values of one type.
+    // Check the key types before sorting, because values of different types have no order.
     for value in parts.iter().filter_map(|part| value(&part[0], &key.name)) {
         check_key_type(key, value)?;
     }
@@ -58,7 +59,7 @@ pub(super) fn part(
     Ok((Condition::all(conditions).map(Condition::into_conjuncts).unwrap_or_default(), count))
 }
 
-/// Whether a condition has alternatives, each of which demands a value of this attribute.
+/// Whether the condition is an `OR` or `IN` with at most `KEYS_MAX` branches, each of which requires `key` to equal a value.
 fn has_keys(condition: &Condition, key: &str) -> bool {
     match condition {
         Condition::Any(parts) => {
@@ -83,7 +84,7 @@ fn alternatives(condition: Condition) -> Vec<Condition> {
     }
 }
 
-/// The value that an alternative demands of this attribute.
+/// Returns `value` if the condition is `key = value`, or an `AND` that contains this equality.
 fn value<'a>(condition: &'a Condition, key: &str) -> Option<&'a AttributeValue> {
     condition.conjuncts().iter().find_map(|condition| condition.value_of(key))
 }

@@ -1,7 +1,7 @@
 //! Refuses a `WHERE` with alternatives that read the same items, such as `key = 'a' AND (sort > 1 OR sort < 4)`.
 //!
-//! DynamoDB reads each alternative by itself, and refuses those that overlap. Stator could answer such a statement, for it reads each partition
-//! key once.
+//! DynamoDB reads each `OR` branch separately, and refuses branches that overlap. Stator could run such a statement, but
+//! refuses it for compatibility.
 
 use std::rc::Rc;
 
@@ -12,19 +12,19 @@ use crate::partiql::ast::{Condition, Operand};
 use crate::schema::{KeyAttribute, KeySchema};
 use crate::value::AttributeValue;
 
-/// How many alternatives are compared. A statement with more is not checked.
+/// The maximum number of `OR` branches to check for overlap. A statement with more skips the check.
 const ALTERNATIVES_MAX: usize = 100;
-/// How many conditions on the sort key an alternative may have. A statement with more is not checked.
+/// The maximum number of sort key conditions in one `OR` branch. A statement with more skips the overlap check.
 const SORT_CONDITIONS_MAX: usize = 8;
 
-/// The keys that an alternative demands.
+/// The partition key value and the sort key conditions of one `OR` branch.
 #[derive(Clone, Default)]
 struct Keys<'a> {
     partition: Option<&'a AttributeValue>,
     sort: Vec<Rc<SortCondition>>,
 }
 
-/// Checks the conditions that `AND` joins.
+/// Refuses a `WHERE` clause if two of its `OR` branches select overlapping key ranges. `conditions` are the operands of its top-level `AND`.
 pub(super) fn refuse(conditions: &[Condition], schema: &KeySchema) -> Result<()> {
     let (true, Some(sort)) = (schema.more.is_empty(), &schema.sort) else { return Ok(()) };
     let keys = (&schema.partition, sort);
@@ -36,7 +36,7 @@ pub(super) fn refuse(conditions: &[Condition], schema: &KeySchema) -> Result<()>
     }
     let mut ranges: Vec<KeyRange> = Vec::new();
     for keys in &alternatives {
-        // Without a partition key, the whole table is read. Invalid values are refused later.
+        // Skip the check if a branch has no partition key (the statement becomes a Scan) or an invalid key value (refused later).
         let Some(Ok(range)) = keys.range(schema) else { return Ok(()) };
         if ranges.iter().any(|other| overlap(other, &range)) {
             return Err(Error::validation(
@@ -48,7 +48,7 @@ pub(super) fn refuse(conditions: &[Condition], schema: &KeySchema) -> Result<()>
     Ok(())
 }
 
-/// The alternatives of a condition. `None` if it uses a key attribute in a way that no read can, or if there are too many.
+/// Expands a condition into its `OR` branches. Returns `None` if there are too many, or if a condition on a key is not a key range.
 fn split<'a>(
     condition: &'a Condition,
     keys: (&KeyAttribute, &KeyAttribute),
@@ -88,7 +88,8 @@ fn split<'a>(
     }
 }
 
-/// The alternatives of two conditions that `AND` joins, without those that demand two partition keys.
+/// Computes `left AND right` by pairing their `OR` branches, and drops pairs with different partition keys. Returns `None`
+/// if the result is too large to check.
 fn join<'a>(left: Vec<Keys<'a>>, right: &[Keys<'a>]) -> Option<Vec<Keys<'a>>> {
     if let [Keys { partition: None, sort }] = right
         && sort.is_empty()
@@ -108,7 +109,7 @@ fn join<'a>(left: Vec<Keys<'a>>, right: &[Keys<'a>]) -> Option<Vec<Keys<'a>>> {
     (joined.len() <= ALTERNATIVES_MAX && joined.iter().all(is_short)).then_some(joined)
 }
 
-/// The condition on a sort key, if a Query can read its range.
+/// Converts a condition on the sort key `name` to a `SortCondition`. Returns `None` if it does not select one contiguous range.
 fn sort_condition(condition: &Condition, name: &str) -> Option<SortCondition> {
     if !condition.is_range_of(name) {
         return None;

@@ -1,4 +1,4 @@
-//! `SELECT`.
+//! Converts a `SELECT` statement to a GetItem, Query or Scan request.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub(super) fn select(
     let mut with = Substitutions::default();
 
     let key_condition = if is_item { None } else { with.condition(conditions.key)? };
-    // GetItem has no filter, and a Query's filter cannot use key attributes. A Scan's filter can.
+    // Some conditions must be applied after the read: GetItem has no filter, and a Query's filter cannot use key attributes.
     let is_key = |name: &str| order.own_keys().any(|attribute| attribute.name == name);
     let names_key = |condition: &Condition| condition.attributes().into_iter().any(is_key);
     let is_post_filter =
@@ -103,13 +103,13 @@ fn columns(select: &Select) -> Vec<(String, Path)> {
     select.paths.iter().map(|path| (column(path), path.clone())).collect()
 }
 
-/// The same, but empty if a projection can return them.
+/// Returns the selected paths with their result names if any path is nested. Otherwise returns nothing, because the request's projection is enough.
 fn nested_columns(select: &Select) -> Vec<(String, Path)> {
     let is_nested = select.paths.iter().any(|path| path.levels() > 1);
     if is_nested { columns(select) } else { Vec::new() }
 }
 
-/// The key schema that orders the items: that of the table or of an index.
+/// Returns the key schema of the index that the `SELECT` reads, or of the table if it names no index.
 fn read_schema(
     index: Option<&str>,
     schema: &KeySchema,
@@ -133,11 +133,11 @@ fn read_schema(
     Ok(index.key_schema(schema))
 }
 
-/// The conditions of a `WHERE`, by what a Query can do with them.
+/// The conditions of a `WHERE` clause, split into key conditions and filters.
 struct Conditions {
-    /// The conditions for the key condition. Empty unless they demand a value for each partition key attribute.
+    /// The conditions that form the Query's key condition. Empty unless every partition key attribute has an equality condition.
     key: Vec<Condition>,
-    /// All others.
+    /// The conditions that are not in `key`, and are applied as filters.
     rest: Vec<Condition>,
     /// The values of key attributes that have an equality condition.
     values: Item,
@@ -182,8 +182,8 @@ impl Conditions {
     }
 }
 
-/// Removes the range condition of a sort key from `rest`, for the key condition. A lower and an upper bound become one `BETWEEN`: with only one
-/// of them, a Query reads to the end of the partition key's items.
+/// Extracts a range condition on the sort key `name` from `rest`. A lower and an upper bound are merged into one `BETWEEN`,
+/// so that the Query reads only the items between them.
 fn take_range(name: &str, rest: &mut Vec<Condition>) -> Option<Condition> {
     let bound = |operators: [&str; 2]| {
         let mut comparisons = rest.iter().filter_map(|it| it.comparison_of(name));
@@ -192,15 +192,16 @@ fn take_range(name: &str, rest: &mut Vec<Condition>) -> Option<Condition> {
             .map(|(_, value)| value.clone())
     };
     let (lower, upper) = (bound([">", ">="]), bound(["<", "<="]));
-    // BETWEEN and begins_with limit the range at both ends.
+    // Prefer an existing BETWEEN or begins_with, because it already bounds the range at both ends.
     let is_closed = |it: &Condition| it.is_range_of(name) && it.comparison_of(name).is_none();
     if !rest.iter().any(is_closed)
         && let (Some(lower), Some(upper)) = (lower, upper)
         && let Some(ordering) = order(&lower, &upper)
     {
-        // BETWEEN refuses a lower bound above the upper one. Then no item matches: the original upper bound stays in `rest` as a filter.
+        // BETWEEN refuses reversed bounds, so use `lower` for both ends in that case. The original upper bound stays in
+        // `rest` and filters out every item.
         let upper = if ordering.is_gt() { lower.clone() } else { upper };
-        // BETWEEN is inclusive, so `<` and `>` stay in `rest`.
+        // Drop the `>=` and `<=` conditions that BETWEEN replaces. Keep `<` and `>` as filters, because BETWEEN includes its bounds.
         let included = [Some((">=", &lower)), Some(("<=", &upper))];
         rest.retain(|it| !included.contains(&it.comparison_of(name)));
         let attribute = Operand::Path(Path::new(name.into(), Vec::new()));
@@ -239,13 +240,13 @@ fn check_order(select: &Select, schema: &KeySchema) -> Result<Direction> {
     Ok(Direction {
         is_given,
         partition: partition.map(|order| order.descending),
-        // The direction of the partition key applies to the sort key, too, if that has none.
+        // If `ORDER BY` does not name the sort key, the sort key uses the partition key's direction.
         sort_descends: sort.or(partition).is_some_and(|order| order.descending),
     })
 }
 
 impl Direction {
-    /// Refuses an order that cannot result from reading one partition key after the other.
+    /// Refuses `ORDER BY` if `WHERE` selects no partition key, or if it selects several and `ORDER BY` does not name the partition key.
     fn check_keys(&self, has_partition_key: bool, keys: usize) -> Result<()> {
         if self.is_given && !has_partition_key {
             return Err(Error::validation(
@@ -261,7 +262,8 @@ impl Direction {
     }
 }
 
-/// The projection that contains the selected paths and the attributes of the conditions evaluated after the read. `None` is whole items.
+/// Builds a projection expression with the selected attributes, plus the attributes needed to evaluate the `later` filters
+/// after the read. Returns `None` for `SELECT *`.
 fn projection(
     select: &Select,
     later: &[Condition],

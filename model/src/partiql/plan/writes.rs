@@ -1,4 +1,4 @@
-//! `INSERT`, `UPDATE` and `DELETE`, each of one item.
+//! Converts `INSERT`, `UPDATE` and `DELETE` statements to single-item write requests.
 
 use super::{Plan, Substitutions, check_key_type, check_schema_type};
 use crate::api::{DeleteItem, PutItem, Request, UpdateItem};
@@ -29,7 +29,7 @@ pub(super) fn insert(insert: &Insert, schema: &KeySchema) -> Result<Plan> {
     }))
 }
 
-/// An `UPDATE` does not create items, unlike UpdateItem.
+/// Converts an `UPDATE` to UpdateItem. It adds the condition that the item exists, because `UPDATE` must not create items.
 pub(super) fn update(update: &Update, schema: &KeySchema) -> Result<Plan> {
     let (key, mut conditions) = key_and_rest(update.condition.as_ref(), schema)?;
     let mut with = Substitutions::default();
@@ -48,7 +48,7 @@ pub(super) fn update(update: &Update, schema: &KeySchema) -> Result<Plan> {
     }))
 }
 
-/// A `DELETE` of an item that does not exist succeeds, even if it has other conditions.
+/// Converts a `DELETE` to DeleteItem. Deleting a missing item succeeds, even if `WHERE` has conditions besides the key.
 pub(super) fn delete(delete: &Delete, schema: &KeySchema) -> Result<Plan> {
     let (key, conditions) = key_and_rest(delete.condition.as_ref(), schema)?;
     let mut with = Substitutions::default();
@@ -71,7 +71,7 @@ fn plan(request: impl Into<Request>) -> Plan {
     Plan { request: request.into(), is_single_item, parts, selection }
 }
 
-/// The key that a `WHERE` names, and its other conditions.
+/// Splits a `WHERE` clause into the item's primary key and the remaining conditions.
 fn key_and_rest(
     condition: Option<&Condition>,
     schema: &KeySchema,

@@ -1,4 +1,4 @@
-//! Random statements against a naive evaluation of their conditions.
+//! Tests the results of random PartiQL statements against a simple reference evaluation of their conditions.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -13,7 +13,7 @@ enum Tree {
     Or(Box<Tree>, Box<Tree>),
 }
 
-/// A test of an attribute with numbers; texts are the numbers as strings.
+/// A comparison of one attribute with up to two numbers. For the string attribute `album`, the numbers are converted to strings.
 #[derive(Clone, Debug)]
 struct Leaf {
     attribute: &'static str,
@@ -82,7 +82,7 @@ impl Tree {
 }
 
 fn leaf() -> impl Strategy<Value = Tree> {
-    // Mostly equalities of keys, so that all kinds of reads are planned.
+    // Favour equality tests on key attributes, so that the statements become GetItem and Query requests as well as Scans.
     let attributes = vec!["album", "album", "track", "track", "year"];
     let tests = vec![
         "=",
@@ -151,7 +151,7 @@ proptest! {
             found.extend(table.run(plan).expect("items"));
         }
         if plans.len() > 1 {
-            // The engine has another order of keys than the parts.
+            // Sort the combined results of the requests by primary key, which is the order of `wanted`.
             found.sort_by_key(|item| (item["album"].as_s().map(str::to_owned), show(&item["track"])));
         }
         prop_assert_eq!(found, wanted);

@@ -171,7 +171,7 @@ fn size_and_nesting_are_bounded() {
 
 #[test]
 fn keys_of_several_types_are_refused() {
-    // So many that an inconsistent order of the values makes the sort panic.
+    // Use enough keys that sorting would panic if values of mixed types were not refused first.
     let keys = [
         24, 54, 51, 25, 17, 66, 87, 83, 58, 63, 92, 31, 6, 91, 62, 21, 16, 0, 53, 57, 79, 42, 49,
         41,
