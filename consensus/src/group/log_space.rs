@@ -92,15 +92,20 @@ impl<E: Evaluator, T> Group<E, T> {
         if raft.snap().is_some() || cx.tick < self.request_tick {
             return;
         }
+        let was_pending = raft.pending_request_snapshot != raft::INVALID_INDEX;
         raft.pending_request_snapshot = raft::INVALID_INDEX;
         // Fails if the log has no entry of the leader's term yet.
         let mut is_asked = self.node.request_snapshot().is_ok();
         if !is_asked && cx.log_full_since.is_some() {
-            // raft-rs wants an entry of the leader's term first, but a full log accepts none, so set the request
+            // raft-rs wants an entry of the leader's term first, but a full log may not get that far, so set the request
             // directly; the next reply to the leader carries it. The snapshot must cover the whole log, because this
             // replica may have acknowledged all of it.
-            let raft = &mut self.node.raft;
-            raft.pending_request_snapshot = raft.raft_log.last_index();
+            // A pending request blocks all appends, so skip every second one: the leader may need this replica to
+            // acknowledge its first, empty entry before it can commit anything.
+            if !was_pending {
+                let raft = &mut self.node.raft;
+                raft.pending_request_snapshot = raft.raft_log.last_index();
+            }
             is_asked = true;
         }
         self.request_tick = cx.tick + if is_asked { REQUEST_TICKS } else { 1 };

@@ -244,6 +244,24 @@ fn a_follower_with_a_full_log_learns_that_its_entries_are_committed() {
     heal_and_check(&mut world);
 }
 
+#[test]
+fn a_full_log_that_requests_a_snapshot_accepts_the_first_entry_of_a_new_leader() {
+    let mut world = World::with_group(2, 88, small());
+    put_and_wait(&mut world, 1);
+    world.cut.insert((2, 1));
+    put(&mut world, 1, 2);
+    world.run(100 * MS);
+    set_log_full(&mut world, 2, true);
+    world.send_event(2, Event::SnapshotLost { group: GROUP });
+    world.run(100 * MS);
+    world.crash(1);
+    world.heal();
+    world.boot(1);
+    world.run_until("its snapshot", |world| world.counts.snapshots == 1);
+    set_log_full(&mut world, 2, false);
+    heal_and_check(&mut world);
+}
+
 /// The leader needs this follower's acknowledgement before it can make the snapshot that the follower requests.
 #[test]
 fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit() {
@@ -271,7 +289,7 @@ fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit()
     heal_and_check(&mut world);
 }
 
-/// raft-rs requests a snapshot only once the log has an entry of the leader's term. A full log cannot accept that
+/// raft-rs requests a snapshot only once the log has an entry of the leader's term. A full log may not reach that
 /// entry, but the request must still be sent.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {

@@ -387,7 +387,6 @@ impl Outbound for Peers {
         }
     }
 
-
     fn order_snapshot(&self, order: Order) {
         // This fails only while the node is stopping.
         let _ = self.snapshots.send(order);
