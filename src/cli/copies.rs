@@ -108,7 +108,10 @@ pub(super) fn advice<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> V
         ));
     }
     for node in nodes(|table| &table.lacking_node_ids) {
-        lines.push(format!("WARNING: node {node} has replicas without data: wait until it has fetched the data from the other nodes"));
+        lines.push(format!("WARNING: node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"));
+    }
+    if tables.iter().any(|table| table.replicas_differ) {
+        lines.push("WARNING: some replicas are damaged or differ, and no majority agrees: `stator admin verify` names them".to_owned());
     }
     if tables.iter().any(|table| table.too_few_replicas) {
         lines.push(
@@ -149,11 +152,12 @@ mod tests {
             silent_node_ids: vec![1],
             damaged_node_ids: vec![2],
             lacking_node_ids: vec![3],
+            replicas_differ: true,
             too_few_replicas: true,
             ..table(0)
         };
         let lines = advice([&table, &table]);
-        let solutions = ["start node 1", "--rebuild-engine", "wait", "stator dump"];
+        let solutions = ["start node 1", "--rebuild-engine", "wait", "admin verify", "stator dump"];
         assert_eq!(lines.len(), solutions.len());
         assert!(lines.iter().zip(solutions).all(|(line, it)| line.contains(it)), "{lines:?}");
         assert!(advice([&TableCopies { in_transition: true, ..table }]).is_empty());

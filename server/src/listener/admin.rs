@@ -15,6 +15,8 @@ use crate::status::cluster::describe_cluster;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest pause between two counts of the cluster's replicas.
 const COUNT_PAUSE: Duration = Duration::from_secs(1);
+/// The pause is at least this many times as long as the count before it.
+const PAUSE_FACTOR: u32 = 10;
 
 struct Source {
     node: Arc<Inner>,
@@ -28,11 +30,13 @@ impl Source {
         let Inner { service, membership, status, metrics, .. } = &*self.node;
         loop {
             self.scraped.notified().await;
+            let begun = tokio::time::Instant::now();
             let cx = service.background_context(COUNT_TIMEOUT);
             if let Some(copies) = describe_cluster(service, membership, status, &cx).await.copies {
                 metrics.copies(copies, service.clock.wall_ms());
             }
-            tokio::time::sleep(COUNT_PAUSE).await;
+            // Every node reports all its replicas for a count, so large clusters count less often.
+            tokio::time::sleep(COUNT_PAUSE.max(PAUSE_FACTOR * begun.elapsed())).await;
         }
     }
 }

@@ -46,6 +46,10 @@ pub(crate) async fn refuse_other_cluster(
     while let Some((address, is_same)) = probes.next().await {
         match is_same {
             Some(true) => return Ok(()),
+            // A founder may have lost its disk and started a new cluster. The rest of this node's cluster still needs this node.
+            Some(false) if identity.catalog.iter().any(|founder| founder.address == *address) => {
+                tracing::warn!(address, "the address of a founder belongs to another cluster");
+            }
             Some(false) => foreign = Some(address),
             None => {}
         }

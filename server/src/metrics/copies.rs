@@ -60,7 +60,11 @@ impl Collector for CopyGauges {
 
 impl super::Metrics {
     /// Sets the gauges of healthy replicas for the catalog and all tables. `counted_ms` is the wall time of the count.
+    /// If the catalog could not be read, the tables keep their last counts and that time, so that alerts do not clear in an outage.
     pub fn copies(&self, copies: ClusterCopies, counted_ms: u64) {
-        *self.copies.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((copies, counted_ms));
+        match &mut *self.copies.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some((last, _)) if !copies.tables_known => last.catalog = copies.catalog,
+            latest => *latest = Some((copies, counted_ms)),
+        }
     }
 }

@@ -199,6 +199,9 @@ fn copies_have_series_only_for_tables_in_use() {
         assert_eq!(value(&text, &format!("stator_table_{name}{{table=\"music\"}}")), expected);
     }
     assert_eq!(value(&text, "stator_copies_counted_at_ms"), "7");
+    let catalog = Some(table("catalog", false));
+    metrics.copies(ClusterCopies { catalog, tables: Vec::new(), tables_known: false }, 8);
+    assert!(metrics.encode().contains("music"), "an unreadable catalog clears no alert");
     assert!(!text.contains("films") && !count(Vec::new()).contains("music"));
 }
 

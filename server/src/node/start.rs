@@ -1,4 +1,4 @@
-//! Starts a node. Everything is checked before anything is changed.
+//! Starts a node. The settings and the data directory are checked before anything is changed.
 
 use std::fmt;
 #[cfg(feature = "server")]
@@ -40,7 +40,7 @@ impl Node {
     ///
     /// # Errors
     /// The settings are invalid, the data directory is unusable, or the node cannot join its cluster. The message is
-    /// one line. The data directory stays unchanged, except after a disk error.
+    /// one line. The items and the identity of the node stay unchanged, except after a disk error.
     pub async fn serve(config: NodeConfig, sockets: Sockets) -> Result<Self, StartError> {
         Self::serve_on(Arc::new(FileStorage), config, sockets).await
     }

@@ -15,6 +15,9 @@ use crate::catalog::records::{PartitionRecord, TableRecord};
 #[cfg(test)]
 mod tests;
 
+/// A replica that lags by this many entries does not count as a copy: the partition could not commit with it at once.
+const LAG_MAX: u64 = 1000;
+
 /// Counts the copies in a cluster of `nodes` nodes. `records` contains the tables and their global indexes, if the catalog could be read.
 pub(super) fn count_copies(
     catalog: &TableRecord,
@@ -86,8 +89,11 @@ impl CopyCounter<'_> {
     ) -> PartitionCopies {
         let status_on = |node: NodeId| self.by_replica.get(&(partition.group.0, node)).copied();
         let mut copies = 0_u32;
-        for replica in describe(&table.table_name, partition, status_on).replicas {
+        let described = describe(&table.table_name, partition, status_on);
+        for replica in &described.replicas {
             let node = NodeId(replica.node_id);
+            let is_stuck = replica.behind >= Some(LAG_MAX)
+                || status_on(node).is_some_and(|status| status.cannot_apply);
             let cause = match status_on(node).map(wire::GroupStatus::role) {
                 _ if !self.statuses.contains_key(&node) => &mut table.silent_node_ids,
                 // Missing and empty replicas count as lacking, not damaged, even if they are suspects: their node
@@ -95,6 +101,7 @@ impl CopyCounter<'_> {
                 None | Some(wire::ReplicaRole::Lacking) => &mut table.lacking_node_ids,
                 Some(wire::ReplicaRole::Stopped) => &mut table.damaged_node_ids,
                 Some(_) if replica.suspect => &mut table.damaged_node_ids,
+                Some(_) if is_stuck => &mut table.lacking_node_ids,
                 Some(_) => {
                     copies += 1;
                     continue;
@@ -105,6 +112,11 @@ impl CopyCounter<'_> {
             }
         }
         let members = partition.members.len();
+        if described.differs_at > 0 && !described.replicas.iter().any(|replica| replica.suspect) {
+            // No majority has the same data, so at most one replica is right. A single replica is damaged itself.
+            copies = copies.min(u32::from(members > 1));
+            table.replicas_differ = true;
+        }
         let wanted = REPLICATION_FACTOR.min(self.nodes).max(members);
         table.too_few_replicas |= members < wanted;
         let [wanted, quorum] =

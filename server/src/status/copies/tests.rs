@@ -80,3 +80,18 @@ fn an_unreadable_catalog_is_still_counted() {
     assert!(!counted.tables_known);
     assert_eq!(counted.catalog.as_ref().map(numbers), Some([1, 3, 0]));
 }
+
+#[test]
+fn replicas_that_lag_or_differ_without_a_majority_are_not_copies() {
+    let mut statuses = healthy(3);
+    for node in [1, 2] {
+        replica(&mut statuses, node, 1).applied_index = LAG_MAX;
+    }
+    replica(&mut statuses, 2, 1).cannot_apply = true;
+    let compared = replica(&mut statuses, 1, 2);
+    (compared.compared_at, compared.differs) = (9, true);
+    let counted = count(&[table("lags", 1, 3), table("varies", 2, 3)], 3, &statuses);
+    assert_eq!(counted.iter().map(numbers).collect::<Vec<_>>(), [[1, 3, 0]; 2]);
+    assert_eq!(counted[0].lacking_node_ids, [2, 3]);
+    assert!(!counted[0].replicas_differ && counted[1].replicas_differ);
+}
