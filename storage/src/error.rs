@@ -44,7 +44,7 @@ pub enum Error {
     Version {
         /// The file or key that has the version.
         place: String,
-        /// Its version.
+        /// The format version of the stored data.
         found: u32,
         /// The newest version that this code can read.
         known: u32,
@@ -65,7 +65,7 @@ pub enum Error {
     LogMisuse(String),
     /// The requested entry is at or before its group's truncation mark.
     LogTruncated {
-        /// The group.
+        /// The Raft group whose entry was requested.
         group: u64,
         /// The requested index.
         index: u64,

@@ -76,7 +76,7 @@ impl Region {
         std::str::from_utf8(self.as_bytes()).unwrap_or_default()
     }
 
-    /// Whether this is the name for this cluster.
+    /// Whether the name is empty, which stands for the local cluster.
     #[must_use]
     pub const fn is_local(&self) -> bool {
         self.len == 0
@@ -114,7 +114,7 @@ impl Stamp {
 /// An item as the engine stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredItem {
-    /// When and where it was written.
+    /// When and in which region the item was written.
     pub stamp: Stamp,
     /// The time at which a transaction last serialized against the item, if any (R22). It is local and not part of any
     /// comparison.
@@ -215,7 +215,7 @@ impl Header {
     }
 }
 
-/// The checksum of a value of at least the fixed header's length.
+/// Computes the CRC of the key and the value, skipping the value's own checksum field.
 fn checksum(key: &[u8], value: &[u8]) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(key);

@@ -78,31 +78,31 @@ pub enum EngineKey {
     Node,
     /// The record of a replica on this node.
     Replica {
-        /// Its group.
+        /// The replica's Raft group.
         group: GroupId,
     },
     /// The applied mark of a replica.
     Applied {
-        /// Its group.
+        /// The replica's Raft group.
         group: GroupId,
     },
     /// The settings of a partition.
     Settings {
-        /// Its group.
+        /// The partition's Raft group.
         group: GroupId,
     },
     /// The size of a partition's change log.
     ChangeLog {
-        /// Its group.
+        /// The partition's Raft group.
         group: GroupId,
     },
     /// How far a partition has received the changes of another one.
     Source {
-        /// Its group.
+        /// The Raft group of the receiving partition.
         group: GroupId,
-        /// The group of the other partition, in its own cluster.
+        /// The Raft group of the sending partition, in the sender's cluster.
         source: u64,
-        /// The other region.
+        /// The region of the sending partition.
         region: Region,
     },
     /// An item.
@@ -116,16 +116,16 @@ pub enum EngineKey {
     },
     /// A change of an item.
     Change {
-        /// Its group.
+        /// The Raft group of the item's partition.
         group: GroupId,
-        /// The index of the entry with the write.
+        /// The index of the Raft entry that wrote the item.
         index: u64,
         /// The number of the change in the entry, from 0.
         ordinal: u32,
     },
     /// The time at which an item expires.
     Expiry {
-        /// Its group.
+        /// The Raft group of the item's partition.
         group: GroupId,
         /// Seconds since the Unix epoch.
         at: u64,
@@ -363,7 +363,7 @@ pub fn buried_key(tombstone_key: &[u8]) -> Bytes {
     with_tag(ITEM, tombstone_key)
 }
 
-/// The key of the size of an item's collection.
+/// The key that stores the total size of all items with the same partition key as `key`.
 #[must_use]
 pub fn collection_key(table_id: u32, key: &Key) -> Bytes {
     with_tag(COLLECTION, &encode_item(table_id, key.hash(), key.partition_bytes()))
@@ -409,7 +409,7 @@ pub fn hex(bytes: &[u8]) -> String {
 /// For fuzzing. Decodes any bytes, and checks that a decoded key is encoded to the same bytes.
 ///
 /// # Panics
-/// If it is not.
+/// If encoding the decoded key gives different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<EngineKey> {
     let bytes = Bytes::copy_from_slice(data);
     let key = EngineKey::decode(&bytes).ok()?;

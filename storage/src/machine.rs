@@ -33,13 +33,13 @@ pub struct GroupId(pub u64);
 pub struct Draft {
     /// The index the entry will have.
     pub index: u64,
-    /// The term under which it is evaluated.
+    /// The Raft term in which the leader evaluates the entry's requests.
     pub term: u64,
-    /// The wall clock in milliseconds since the Unix epoch, as the shell read it for this turn.
+    /// The wall clock for this turn of the host, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
     /// The data of the evaluator, opaque to consensus.
     pub payload: Vec<u8>,
-    /// How many requests have written to it.
+    /// The number of requests that have added to the payload.
     pub writes: u32,
 }
 
@@ -71,7 +71,7 @@ pub struct Evaluated<O> {
 pub trait Evaluator: Send + 'static {
     /// A client's request.
     type Request: Send + 'static;
-    /// A client's answer.
+    /// The answer to a client's request.
     type Outcome: Send + 'static;
 
     /// Estimated number of bytes that the request adds to an entry. They are reserved before it is evaluated (R7).
@@ -104,11 +104,12 @@ pub trait Evaluator: Send + 'static {
     /// Adds the header of an entry to the draft's payload, and returns the bytes of the entry.
     fn seal(&mut self, draft: Draft) -> Bytes;
 
-    /// The entries up to this index are visible in the engine, so their images leave the overlay.
+    /// Call this when the entries up to `index` are visible in the engine. Removes their writes from the overlay of
+    /// in-flight writes.
     fn applied(&mut self, index: u64);
 
-    /// The entry at this index was refused and will never be applied. Its images leave the overlay, and counters return
-    /// to their values before it (R7).
+    /// Call this when the entry at `index` was refused and will never be applied. Undoes its changes to the overlay and
+    /// the counters (R7).
     fn refused(&mut self, index: u64);
 
     /// This replica stops leading, so the overlay is dropped.
@@ -118,7 +119,7 @@ pub trait Evaluator: Send + 'static {
 /// A committed entry for the engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its index.
+    /// The entry's index in the Raft log.
     pub index: u64,
     /// The term it was proposed in, according to Raft's log.
     pub term: u64,
@@ -131,7 +132,7 @@ pub struct Committed {
 pub struct AppliedMark {
     /// The index of the last entry applied.
     pub index: u64,
-    /// Its term (R12).
+    /// The Raft term of the last applied entry (R12).
     pub term: u64,
     /// The voters of the group, by replica id.
     pub voters: Vec<u64>,
@@ -146,7 +147,7 @@ pub trait Applier: Send + 'static {
     /// after the mark that it then contains. Any other error stops the replica.
     fn apply(&mut self, entries: &[Committed]) -> Result<()>;
 
-    /// The mark that the engine contains now.
+    /// Reads the position of the last applied entry from the engine.
     ///
     /// # Errors
     /// An error of the engine, or a corrupt mark.

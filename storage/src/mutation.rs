@@ -16,7 +16,7 @@ compile_error!(
 pub enum Mutation {
     /// R1: proposals of a deposed leader are forwarded, accepted and applied.
     NoAuthority,
-    /// R2: a follower does not keep its promise.
+    /// R2: a follower breaks its promise not to vote or campaign during the leader's lease.
     NoPromise,
     /// R3: a leader keeps its lease during a leadership transfer.
     LeaseOverTransfer,
@@ -36,7 +36,7 @@ pub enum Mutation {
     AckBeforeSync,
     /// R6: votes and messages of a new term are sent before the log has synced the term.
     VoteBeforeSync,
-    /// R7: an image leaves the overlay before it is visible in the engine.
+    /// R7: the leader drops an in-flight write from its overlay before the write is visible in the engine.
     ImageLeavesEarly,
     /// R11: the entries that are queued for a stalled applier are not limited.
     BacklogUnbounded,
@@ -62,9 +62,9 @@ pub enum Mutation {
     SnapshotServedEarly,
     /// R18: an installation that was interrupted by a crash counts as complete.
     InstallNotRedone,
-    /// R2: a restart forgets the promise.
+    /// R2: a restarted follower forgets its promise not to vote during the leader's lease.
     PromiseLostByRestart,
-    /// R2: a lease is as long as if all clocks ran at the same rate.
+    /// R2: the lease duration has no margin for clock drift.
     SlewIgnored,
     /// R4: the outcome of a request that changed nothing is sent without a lease or a read index.
     OutcomeWithoutLease,
@@ -72,15 +72,15 @@ pub enum Mutation {
     LeaseFromTheAnswer,
     /// R5: data that is replaced during a read keeps its generation.
     GenerationKept,
-    /// R6: a ready without writes does not wait for the earlier ones.
+    /// R6: a raft-rs `Ready` with nothing to persist does not wait until earlier ones are synced.
     ReadyOvertakes,
     /// A new leader evaluates requests before it has applied the first entry of its term.
     LeadsEarly,
-    /// R7: the images of a refused entry stay in the overlay.
+    /// R7: the writes of a refused entry stay in the leader's overlay, so later requests see them.
     RefusedImageStays,
-    /// A deposed leader answers proposed requests as certainly not applied.
+    /// A deposed leader reports its pending proposals as failed, although they may still be committed.
     UncertainAsFailed,
-    /// A write is answered when it is proposed.
+    /// The leader acknowledges a write as soon as it is proposed, before it is committed.
     AnswerAtOnce,
     /// R8: a removed replica is created again.
     RemovedMadeAgain,
@@ -90,7 +90,7 @@ pub enum Mutation {
     SnapshotLossUnreported,
     /// R12: in a batch, hard states are written before the entries.
     HardStateFirst,
-    /// R13: a reused segment has the same checksums as before.
+    /// R13: a reused segment keeps its checksum seed, so its stale records still look valid.
     RecycledRecords,
     /// R13: new files are used before their directory is synced.
     DirectoryNotSynced,
@@ -100,7 +100,8 @@ pub enum Mutation {
     InstallBeforeReset,
     /// R21: a stamp is the time of the wall clock, even if the last stamp was later.
     StampOfTheClock,
-    /// Replicas are compared after all entries that were applied together, not right after the one that requests it.
+    /// A replica computes its checksum after a whole batch of entries, instead of right after the entry that requests
+    /// the checksum.
     SumsLate,
     /// R10: changes that are already trimmed are trimmed again.
     TrimmedTwice,
@@ -114,19 +115,20 @@ pub enum Mutation {
     DeliveredAgain,
     /// R21: a deletion leaves no tombstone.
     NoTombstone,
-    /// R21: new stamps do not continue after those from other regions.
+    /// R21: merging a version from another region does not advance the hybrid clock, so a later local write may get an
+    /// older stamp.
     MergedTimeIgnored,
     /// An item that moves within a global index also stays at its old position.
     FormerPlaceStays,
-    /// If an item now expires later, it is not queued again when its old time comes.
+    /// An item whose expiry time was extended is not requeued at its old time, so it never expires.
     LivesForEver,
     /// In a full log, a replica that waits for a snapshot keeps its entries, and the record that resets it to the snapshot waits behind other records.
     SnapshotBlocked,
     /// A failed flush of the engine is not reported.
     FlushFailureIgnored,
-    /// A replica that leads again uses facts that it cached when it led before.
+    /// A re-elected leader uses stale item data that it cached in an earlier term.
     KnownForEver,
-    /// A global index or another region does not receive the last version of a delivery.
+    /// The last item of a batch for a global index or another region is dropped.
     VersionNotDelivered,
 }
 

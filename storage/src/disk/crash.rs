@@ -31,9 +31,9 @@ use self::image::{Content, Rng};
 /// Which unsynced data survives a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// Nothing.
+    /// No unsynced data survives.
     LoseAll,
-    /// Everything, as if only the process had been killed.
+    /// All unsynced data survives, as if only the process had been killed.
     KeepAll,
     /// The first writes of each file, chosen by a seed. The last of them may be torn.
     Prefix(u64),
@@ -61,11 +61,11 @@ pub enum FaultOp {
 pub struct Fault {
     /// The operation that fails.
     pub op: FaultOp,
-    /// How many operations succeed before.
+    /// The number of operations of this kind that succeed before the first one fails.
     pub after: u64,
     /// How many operations fail; `u64::MAX` for all from then on.
     pub times: u64,
-    /// The error.
+    /// The kind of error that the failing operations return.
     pub kind: io::ErrorKind,
 }
 
@@ -79,7 +79,8 @@ struct State {
     next_file: u64,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
-    /// Changes of names since the directory was synced: each name, with its new file if any.
+    /// Creates, renames and removals since the last directory sync. Each lists the affected names with their new file
+    /// id, or `None` for a removed name.
     changes: Vec<Vec<(String, Option<u64>)>>,
     faults: Vec<Fault>,
     syncs: u64,
@@ -93,7 +94,8 @@ impl CrashDisk {
         Self::default()
     }
 
-    /// The disk after a power cut now. This one does not change, so several power cuts can be tried.
+    /// Returns a copy of the disk as a power cut would leave it. The original does not change, so a test can try
+    /// several power cuts.
     #[must_use]
     pub fn crash(&self, crash: Crash) -> Self {
         let state = self.state();
@@ -132,13 +134,13 @@ impl CrashDisk {
         self.state().faults.clear();
     }
 
-    /// How many files were synced.
+    /// The number of successful file syncs.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.state().syncs
     }
 
-    /// How often the directory was synced.
+    /// The number of successful directory syncs.
     #[must_use]
     pub fn dir_syncs(&self) -> u64 {
         self.state().dir_syncs
@@ -260,7 +262,7 @@ impl Disk for CrashDisk {
         state.changes.clear();
         state.durable_names = state.names.clone();
         let State { files, durable_names, .. } = &mut *state;
-        // A file without a name is deleted once that is durable.
+        // Free the content of removed files, now that their removal is durable.
         files.retain(|id, _| durable_names.values().any(|named| named == id));
         Ok(())
     }

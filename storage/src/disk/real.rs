@@ -92,7 +92,7 @@ impl Disk for RealDisk {
 /// An error of the operating system.
 pub(crate) fn drop_page_cache(file: &File) -> io::Result<()> {
     file.sync_data()?;
-    // This is only advice, which some file systems do not support.
+    // Ignore errors, because some file systems do not support `fadvise`.
     let _ = fadvise(file, 0, None, Advice::DontNeed);
     Ok(())
 }

@@ -26,10 +26,10 @@ use concurrent::{
 /// An engine under test, which can be closed and opened again.
 struct Fixture {
     engine: Option<Arc<dyn Engine>>,
-    /// The same engine, if it is in memory.
+    /// The engine under test with its concrete type, if it is a `MemoryEngine`.
     memory: Option<Arc<MemoryEngine>>,
     kind: EngineKind,
-    // After the engine, because it must be dropped later.
+    // Declared last, so that the directory is removed after the engine is dropped.
     dir: TempDir,
 }
 
@@ -263,7 +263,7 @@ fn ranges_may_have_any_bounds(fixture: &mut Fixture) {
     engine.write(&puts(keys.iter().map(|key| (key.clone(), vec![])))).unwrap();
     let mut ends = keys.clone();
     ends.extend([vec![], vec![0xff], vec![0xff, 0xff], key(7, MAX_KEY_BYTES - 1)]);
-    // Longer than any key.
+    // Add bounds that are longer than the maximum key length.
     ends.extend([key(0, MAX_KEY_BYTES + 1), key(9, MAX_KEY_BYTES + 1), key(9, MAX_KEY_BYTES + 2)]);
     for start in &ends {
         for end in ends.iter().map(Some).chain([None]) {
@@ -316,7 +316,7 @@ fn flushed_data_survives_a_restart(fixture: &mut Fixture) {
             engine.write(&batch(last + n)).unwrap();
         }
         fixture.restart();
-        // A prefix of the batches, with all that were flushed.
+        // The restart must leave a prefix of the batches that includes all flushed ones.
         let engine = fixture.engine();
         let now = engine.get(b"last").unwrap().unwrap()[0];
         assert!((last + 5..=last + 7).contains(&now), "round {round}: {last}, then {now}");
@@ -347,7 +347,7 @@ fn large_values_are_stored(fixture: &mut Fixture) {
             assert!(engine.get(&key).unwrap() == Some(value), "turn {turn}, key {key:?}");
         }
     };
-    // Every key gets every size after another: large after small, small after large.
+    // Rotate the sizes over the keys, so that large values replace small ones and the reverse.
     for turn in 0..SIZES.len() {
         let batch =
             (0..SIZES.len()).map(|n| (vec![n as u8], value(n, SIZES[(n + turn) % SIZES.len()])));
@@ -432,7 +432,7 @@ fn an_engine_survives_a_full_disk() {
             }
         }
         std::fs::remove_file(&ballast).unwrap();
-        // There is space again, but this alone does not help.
+        // The disk has space again, but writes keep failing until the engine is reopened.
         engine.write(&batch(n)).and_then(|()| engine.flush()).unwrap_err();
         engine.reopen().unwrap();
         let found = scan(&*engine, &all(), Direction::Forward);

@@ -34,9 +34,9 @@
 //! - *Versions of the tree.* fjall keeps all of them since the oldest snapshot, with their memtables and files. A
 //!   comparison of replicas that reads for a minute would keep everything in memory that is written in that minute. So
 //!   versions that nobody reads are dropped: see `versions.rs`.
-//! - *Versions on disk.* A flush drops old versions only up to the oldest snapshot that fjall knows. fjall determines
-//!   this snapshot after it has started the flush, or when 10,000 snapshots were closed. So that many are closed before
-//!   a memtable is rotated.
+//! - *Versions on disk.* A flush drops old versions only up to the oldest open snapshot. fjall recomputes which
+//!   snapshot is the oldest only after it has started the flush, or when 10,000 snapshots were closed. So this engine
+//!   opens and closes 10,000 snapshots before it rotates a memtable.
 
 mod check;
 mod database;
@@ -70,7 +70,7 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// Bytes that must have been written to the journal before it is synced ahead of a flush.
+/// `flush_ahead` syncs the journal only if it has at least this many unsynced bytes.
 const AHEAD_BYTES: u64 = 256 << 10;
 /// The engine on fjall.
 pub struct FjallEngine {
@@ -85,7 +85,7 @@ pub struct FjallEngine {
     reclaim: Reclaim,
 }
 
-/// The sorted files that were counted.
+/// Sums the sizes of the sorted files (SSTables) that fjall writes. `present` has the ids of the files already counted.
 #[derive(Default)]
 struct FileCounter {
     present: BTreeSet<u64>,
@@ -113,7 +113,7 @@ impl FjallEngine {
         let (open, cut_bytes) = OpenDatabase::new(dir, options)?;
         let mut tables = FileCounter::default();
         tables.count_new(&open);
-        // These files existed before.
+        // Files from before the engine was opened do not count as written.
         tables.written_bytes = 0;
         let engine = Self {
             slot: Slot::new(open),
@@ -184,10 +184,10 @@ impl Engine for FjallEngine {
             }
         }
         if open.commit(changes)? {
-            // Files exist for several memtables, so a check at each rotation finds nearly all of them.
+            // Count new files at each memtable rotation. Most files outlive several rotations, so few are missed.
             let mut tables = self.tables();
             tables.count_new(&open);
-            // The flush that starts now, and later compactions, write new files.
+            // The rotation starts a flush and perhaps compactions. Sync their files while they grow.
             self.early_sync.start(open.tables_dir(), &tables.present);
         }
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -213,7 +213,8 @@ impl Engine for FjallEngine {
         let open = self.slot.get()?;
         open.failed.check()?;
         open.failed.record(open.sync())?;
-        // Without writes, the view would become old, and compaction could not drop newer versions.
+        // Renew the shared snapshot even if nothing is written, because an old snapshot keeps compaction from dropping
+        // obsolete versions.
         if let Ok(commits) = open.commits.try_lock() {
             open.renew_view(&commits);
         }
@@ -315,8 +316,8 @@ fn walk(
             bytes += v.len();
             visit(k, v)
         });
-    // Entries of an index have no bytes, and their visitor reads the items meanwhile. So their time says nothing about
-    // the memtable.
+    // Do not record scans of a local index, whose values are empty. Their time includes the lookups of the items, so it
+    // does not show a slow memtable.
     if bytes > 0 {
         open.slow_scans.record(items, bytes, thread_cpu_time().saturating_sub(begun));
     }

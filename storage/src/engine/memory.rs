@@ -55,7 +55,7 @@ struct State {
 struct Fault {
     error: Error,
     draw: u64,
-    /// Whether a write has already failed because of it.
+    /// Whether this fault has already made a write fail.
     has_triggered: bool,
 }
 
@@ -147,7 +147,7 @@ impl State {
     }
 
     fn crash(&mut self, draw: u64) -> usize {
-        // The remainder is not greater than a length.
+        // The cast is safe, because the remainder is at most `undo.len()`.
         let lost = (draw % (self.undo.len() as u64 + 1)) as usize;
         for _ in 0..lost {
             let mut before = Batch::default();
@@ -160,7 +160,7 @@ impl State {
             }
             self.apply(&before, false);
         }
-        // Everything that survived the crash was on the disk.
+        // The surviving batches count as durable, so a later crash cannot lose them.
         self.undo.clear();
         (self.fault, self.flush_fault) = (None, None);
         lost
@@ -237,7 +237,7 @@ impl Engine for MemoryEngine {
     }
 }
 
-/// The map as it was at some time.
+/// The map as it was when the snapshot was taken.
 struct Snapshot(Arc<Map>);
 
 impl Reader for Snapshot {

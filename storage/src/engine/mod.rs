@@ -96,9 +96,9 @@ pub trait Reader: Send + Sync {
 /// Which reads never see half of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Reads through [`Engine::snapshot`].
+    /// Reads through [`Engine::snapshot`] see each batch completely or not at all.
     Snapshots,
-    /// Single gets only: the engine has no snapshots.
+    /// Only a single get is atomic. The engine has no snapshots, so a scan may see half of a batch.
     Gets,
 }
 
@@ -111,7 +111,8 @@ pub struct EngineSize {
     pub buffer_bytes: u64,
     /// Bytes of keys and values written to the journal since this process opened the engine, if it has a journal.
     pub journal_written_bytes: u64,
-    /// Bytes of sorted files written since then, by flushes and by compaction, if it has such files.
+    /// Bytes of sorted files that flushes and compactions have written since this process opened the engine. Zero for
+    /// an engine without such files.
     pub tables_written_bytes: u64,
 }
 
@@ -143,12 +144,12 @@ pub trait Engine: Reader + 'static {
     /// # Errors
     /// A fault of the engine.
     fn flush(&self) -> Result<()>;
-    /// Syncs part of what the next flush has to sync, if there is much of it, because others wait for the disk during a
-    /// flush. This guarantees nothing, and the next flush reports errors.
+    /// Syncs pending data early if much has accumulated, so that the next flush blocks the disk for less time. This
+    /// does not guarantee durability, and the next flush reports any error.
     fn flush_ahead(&self) {}
-    /// Frees the disk space of ranges that are not needed any more, as far as this is possible by removing whole files.
-    /// Any part of a range may remain, also older versions of values, so the caller then deletes the rest key by key.
-    /// Before the call, it must be durable that the ranges are not needed. Nobody may read or write them meanwhile.
+    /// Removes the files that lie completely within these ranges. Some keys may remain, even with older values, so the
+    /// caller must then delete the rest key by key. The caller must first record durably that the ranges are obsolete,
+    /// and must not read or write them during the call.
     ///
     /// # Errors
     /// A fault of the engine.
@@ -159,12 +160,11 @@ pub trait Engine: Reader + 'static {
     /// disk is short of space. Returns whether there is more to do.
     ///
     /// # Errors
-    /// A fault of the engine, which continues to work.
+    /// A compaction or file operation has failed. This alone does not stop the engine.
     fn reclaim(&self, _is_disk_short: bool) -> Result<bool> {
         Ok(false)
     }
-    /// How many bytes the engine may have to write to merge its files before it frees any. Without this much free
-    /// space, it fails.
+    /// The free disk space in bytes that the engine may need to merge its files. With less, the engine may fail.
     fn bytes_to_merge(&self) -> u64 {
         0
     }
@@ -247,7 +247,7 @@ fn bounds(range: &KeyRange) -> Option<Bounds<'_>> {
         _ => Bound::Included(range.start.as_ref()),
     };
     match (start, end) {
-        // Both were cut to the same bytes, so there is no key between them.
+        // Both bounds were cut to the same bytes, so there is no key between them.
         (Bound::Excluded(start), Bound::Included(end)) if start == end => None,
         bounds => Some(bounds),
     }

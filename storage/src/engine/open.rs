@@ -18,7 +18,7 @@ use super::Engine;
 use super::memory::MemoryEngine;
 use crate::error::{Error, Result};
 
-/// The version of the layout above.
+/// The version of the directory layout, which the marker file records.
 const LAYOUT: u32 = 1;
 const MARKER: &str = "engine";
 
@@ -92,8 +92,8 @@ impl EngineOptions {
     #[must_use]
     pub fn within(budget_bytes: u64) -> Self {
         let budget = budget_bytes.max(Self::MIN_BUDGET_BYTES);
-        // fjall keeps one thread for flushes. This thread busy-waits while all others compact and more work is waiting.
-        // With one other thread, this happens during each compaction; with two, it is rare.
+        // Use three threads. fjall reserves one for flushes, which busy-waits while all others are compacting and more
+        // work is queued. With only two threads, that would happen during every compaction.
         Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3 }
     }
 }
@@ -120,7 +120,7 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// An engine that contains everything that it has flushed.
+    /// Wraps an engine that has lost no data: it is trusted, and its journal was not cut.
     #[must_use]
     pub fn complete(engine: Arc<dyn Engine>) -> Self {
         Self { engine, trusted: true, cut_bytes: 0 }
@@ -161,7 +161,8 @@ pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Ope
         EngineKind::Fjall => super::fjall::FjallEngine::open(dir, options),
         #[cfg(feature = "engine-sled")]
         EngineKind::Sled => super::sled::SledEngine::open(dir, options),
-        // Both cases are handled above. Without engines on disk, `options` has no other use.
+        // Unreachable: the memory engine and engines missing from this build return early. The message uses `options`
+        // to avoid a warning in builds without a disk engine.
         #[allow(unreachable_patterns)]
         _ => Err(refusal(dir, std::io::ErrorKind::Unsupported, format!("{options:?}"))),
     }

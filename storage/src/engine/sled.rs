@@ -64,11 +64,11 @@ const MARK: [u8; 1] = [ENGINE_TAG];
 /// The smallest key of a piece.
 const FIRST_PIECE: [u8; 2] = [ENGINE_TAG, 0];
 
-/// How often a get is repeated because the value's pieces were replaced during the read.
+/// Maximum attempts of a get. It is retried if a write replaces the value's pieces during the read.
 const GET_RETRIES: u32 = 1_000;
 
-/// Number and length of the waits when sled is opened, because it is still busy after a database was closed: two
-/// seconds in total.
+/// Maximum retries to open sled (two seconds in total). sled holds its file lock for a moment after a database is
+/// closed.
 const OPEN_RETRIES: u32 = 200;
 const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -79,9 +79,9 @@ pub struct SledEngine {
     options: EngineOptions,
     /// The last id that was used for pieces. Locked while a batch is written.
     last_id: Mutex<u64>,
-    /// Whether there may be a value in pieces. Otherwise, a write need not look for old pieces.
+    /// Whether any stored value may be split into pieces. If false, writes skip the search for old pieces.
     pieces: AtomicBool,
-    /// Whether a batch was written after the last mark.
+    /// Whether a batch was written since a flush last wrote the `MARK` key.
     unmarked: Mutex<bool>,
     /// Locked for reading by scans that must not see half of a batch, and for writing while a batch becomes visible.
     batches: RwLock<()>,
@@ -90,13 +90,13 @@ pub struct SledEngine {
 
 struct OpenDatabase {
     db: Db,
-    /// The file that sled writes to. The operating system reports a failed write once to each descriptor, and nobody
-    /// else syncs this one.
+    /// A separate descriptor of sled's data file. The operating system reports a failed write once per descriptor, so
+    /// sled's own syncs cannot hide the error from this one.
     file: File,
     failed: FailedSync,
 }
 
-/// The pieces of a value.
+/// Identifies the pieces into which a large value is split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Pieces {
     id: u64,
@@ -113,7 +113,7 @@ impl SledEngine {
 
     fn new(dir: &Path, options: &EngineOptions) -> Result<Self> {
         let (open, last_id) = open_or_record_damage(dir, options)?;
-        // From here on, sled's lock is held.
+        // Write the boot file only now that sled's lock keeps other processes out of the directory.
         let boot = Boot::begin(dir)?;
         Ok(Self {
             slot: Slot::new(open),
@@ -163,7 +163,7 @@ impl OpenDatabase {
                 .path(dir.join("data"))
                 .cache_capacity(options.cache_bytes)
                 .segment_size(SEGMENT_BYTES)
-                // The caller flushes, see `Engine::flush`.
+                // Disable sled's periodic flush, because the node calls `Engine::flush`.
                 .flush_every_ms(None)
         };
         for tried in 0.. {
@@ -215,7 +215,8 @@ impl OpenDatabase {
             if let Some(value) = self.join(pieces)? {
                 return Ok(Some(value));
             }
-            // A get never sees half of a batch, so the key would have changed before its pieces were removed.
+            // Missing the same pieces twice means corruption: a concurrent write would have changed the key's value in
+            // the batch that removed the pieces.
             if missed == Some(pieces) {
                 return Err(corruption(key, "pieces of the value are missing"));
             }
@@ -312,7 +313,7 @@ impl Reader for SledEngine {
                 StoredValue::Inline(value) => value,
                 StoredValue::Pieces(_) => match open.get(&key)? {
                     Some(value) => value,
-                    // Removed in the meantime.
+                    // The key was deleted after the scan found it.
                     None => continue,
                 },
             };
@@ -373,7 +374,7 @@ impl Engine for SledEngine {
         }
         open.db.flush().map_err(|e| fault("flushing", e))?;
         if let Err(error) = open.file.sync_all() {
-            // sled does not order its writes, so any page may be lost, as after a power cut.
+            // Mark the engine as untrusted: after a failed sync, any page may be lost, as after a power cut.
             boot::distrust(&self.dir)?;
             return open.failed.record(Err(Error::io("sled: syncing", &error)));
         }
@@ -401,7 +402,7 @@ impl Engine for SledEngine {
     fn find_damage(&self) -> Result<Option<Damage>> {
         let file = file_of(&self.dir);
         let Ok(open) = self.slot.get() else {
-            // The engine could not be opened again.
+            // The engine is closed because reopening failed. Return the damage that the attempt recorded.
             let recorded = noted_damage(&self.dir);
             return Ok(recorded.map(|message| Damage { file, near: Bytes::new(), message }));
         };
@@ -422,13 +423,13 @@ impl Engine for SledEngine {
 
     fn reopen(&self) -> Result<()> {
         if let Ok(open) = self.slot.get() {
-            // The data in this database cannot be trusted.
+            // Refuse to reopen after a failed sync, because sled may have lost any page.
             open.failed.check()?;
         }
         let mut last_id = self.last_id.lock().unwrap_or_else(PoisonError::into_inner);
         self.slot.reopen(|| {
             let (open, highest) = open_or_record_damage(&self.dir, &self.options)?;
-            // Never lower, because a reader may still use an older id.
+            // Never decrease the piece id, because a reader may still hold an id from before the reopening.
             *last_id = highest.max(*last_id);
             *self.unmarked.lock().unwrap_or_else(PoisonError::into_inner) = true;
             Ok(open)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// Number and length of the waits for running calls when an engine is reopened: ten seconds in total.
+/// A reopening sleeps for `WAIT` at most this many times (ten seconds in total) until running calls have finished.
 const WAITS: u32 = 5_000;
 const WAIT: Duration = Duration::from_millis(2);
 
@@ -18,8 +18,8 @@ impl<T> Slot<T> {
         Self(RwLock::new(Some(Arc::new(open))))
     }
 
-    /// Borrows the database for one call. Fails at once while it is being reopened: that may take seconds, and others
-    /// wait for the threads that call this (those of a host or the runtime).
+    /// Borrows the database for one call. Fails at once during a reopening, which may take seconds and must not block a
+    /// host or runtime thread.
     pub(super) fn get(&self) -> Result<Arc<T>> {
         let slot = match self.0.try_read() {
             Ok(slot) => slot,

@@ -50,7 +50,7 @@ fn range_between(first: &[u8], last: &[u8]) -> KeyRange {
     KeyRange { start, end }
 }
 
-/// All keys of a partition. `first` and `last` are the hashes of its items.
+/// The key ranges of a partition whose items have hashes from `first` to `last`, both included.
 #[must_use]
 pub fn partition_ranges(group: GroupId, table_id: u32, first: u64, last: u64) -> PartitionRanges {
     let of_group = |tag| prefix_range(encode_group(tag, group));
@@ -73,13 +73,13 @@ pub fn partition_ranges(group: GroupId, table_id: u32, first: u64, last: u64) ->
 pub struct PartitionRanges {
     /// The partition's settings.
     pub settings: KeyRange,
-    /// The size of the change log.
+    /// The key that stores the size of the change log.
     pub change_log: KeyRange,
-    /// How far it has received the changes of other partitions.
+    /// The positions up to which this partition has received the changes of other partitions.
     pub sources: KeyRange,
     /// The items.
     pub items: KeyRange,
-    /// The changes.
+    /// The records of the change log.
     pub changes: KeyRange,
     /// The times at which items expire.
     pub expiry: KeyRange,

@@ -80,7 +80,7 @@ pub(crate) struct Spare {
 /// The core of the log.
 pub struct LogCore {
     options: LogOptions,
-    /// The log's salt: that of its first segment, for good.
+    /// The salt of all record checksums. It is set when the log is created and never changes.
     salt: u64,
     index: Index,
     /// The segments in use, oldest first. The last one is being written.
@@ -88,9 +88,10 @@ pub struct LogCore {
     /// The seed of the checksums in the last segment.
     seed: u32,
     spares: Vec<Spare>,
-    /// Whether one more spare segment is being filled with zeros.
+    /// Whether a spare segment is being filled with zeros. It is not in `spares` meanwhile.
     is_filling: bool,
-    /// Released files whose size does not match the options.
+    /// Released files to delete instead of reusing, with their sizes: they have the wrong size, or use the space
+    /// reserved for opening the log.
     unfit: Vec<(SegmentFile, u64)>,
     next_incarnation: u64,
     next_file: u32,
@@ -104,8 +105,8 @@ pub struct LogCore {
     /// Buffers of completed writes, for reuse.
     buffers: Vec<Vec<u8>>,
     failed: Option<String>,
-    /// The old places of entries that are being rewritten, by the segment and offset of the new ones. Until the write
-    /// is completed, they are read from the old places.
+    /// Maps the new segment and offset of each entry that is being copied to its old place. Reads use the old place
+    /// until the copy is synced.
     moved: BTreeMap<(u64, u32), Place>,
     /// Why the last attempt to create a spare segment failed.
     no_room: Option<String>,
@@ -169,7 +170,7 @@ impl LogCore {
         let rank = |record: &&Record| match record {
             Record::HardState { .. } if planted(Mutation::HardStateFirst) => 0,
             Record::HardState { .. } => 2,
-            // A batch may create and remove a group, and no record may follow the group's tombstone.
+            // Tombstones are last, because no record of a group may follow its tombstone.
             Record::Tombstone { .. } => 3,
             _ => 1,
         };
@@ -220,8 +221,8 @@ impl LogCore {
     fn make_room(&mut self, len: u64) {
         if self.active().left(self.pending.is_empty()) < len {
             if self.pending.is_empty() {
-                // Writes a head alone: before the next segment's file is reused, the log must record that its old
-                // content is not needed.
+                // Write a head record first. It marks the old content of the next segment's file as obsolete, which
+                // must be durable before the file is reused.
                 self.begin_part(None);
             }
             self.rotate();
@@ -245,7 +246,7 @@ impl LogCore {
         self.pending.push(part);
     }
 
-    /// Continues in a spare segment.
+    /// Ends the active segment, and makes a spare segment the active one.
     fn rotate(&mut self) {
         let spare = self.spares.pop().expect("free space counts only existing spare segments");
         let last = self.active();
@@ -286,19 +287,19 @@ impl LogCore {
         !self.in_flight && self.pending.is_empty() && self.failed.is_none()
     }
 
-    /// The term of an entry, including staged ones, or of the mark.
+    /// The term of the entry at `index`, which may be staged or be the group's truncation mark.
     #[must_use]
     pub fn term(&self, group: GroupId, index: u64) -> Option<u64> {
         self.index.term(group, index)
     }
 
-    /// The mark that the group's log starts after; `None` for an unknown or removed group.
+    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or removed group.
     #[must_use]
     pub fn mark(&self, group: GroupId) -> Option<Mark> {
         self.index.mark(group)
     }
 
-    /// The index of the group's last entry, including staged ones, or of the mark.
+    /// The index of the group's last entry, including staged ones. Without entries, the index of its truncation mark.
     #[must_use]
     pub fn last_index(&self, group: GroupId) -> Option<u64> {
         self.index.last(group)
@@ -340,7 +341,7 @@ impl LogCore {
         at < self.stats.synced
     }
 
-    /// How to read an entry that was located.
+    /// Returns the file and checksum seed needed to read an entry, or `None` if its segment was released.
     #[must_use]
     pub fn source(&self, located: Located) -> Option<Source> {
         let Located { index, place, .. } = located;
@@ -359,7 +360,8 @@ impl LogCore {
 }
 
 impl Segment {
-    /// The bytes left in the segment for a record. After it, there must be room for another head.
+    /// The bytes left for records in this segment. Reserves space for a final head record, and for a leading one if
+    /// `with_head` is true.
     fn left(&self, with_head: bool) -> u64 {
         let heads = if with_head { 2 * HEAD_BYTES } else { HEAD_BYTES };
         self.file_bytes.saturating_sub(self.end + heads)

@@ -17,7 +17,7 @@ pub struct Files {
 }
 
 impl Files {
-    /// For the files of a directory. They are opened when they are needed.
+    /// Wraps the log's directory. Each file is opened on first use.
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>) -> Self {
         Self { disk, open: Mutex::default() }

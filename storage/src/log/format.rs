@@ -20,8 +20,8 @@
 //! The crc covers length and body. Its seed depends on the incarnation and the salt, so it never matches a record of
 //! another incarnation, or a forged record inside an entry.
 //!
-//! An *entry again* is a copy of an earlier entry, written so that the old segment can be released. It replaces this
-//! entry only, and keeps the later ones.
+//! An `ENTRY_AGAIN` record is a copy of an earlier entry, written so that the old segment can be released. It replaces
+//! this entry only, and keeps the later ones.
 //!
 //! Every write begins with a *head*, which records what was known to be synced when the write was issued (R13).
 
@@ -44,9 +44,9 @@ pub(crate) const PAGE_BYTES: u64 = 4096;
 
 const MAGIC: [u8; 8] = *b"STTRLOG\0";
 const HEADER_USED: usize = 60;
-/// Checksum and length, before every body.
+/// Bytes of the checksum and length fields that precede each record's body.
 const FRAME_BYTES: usize = 8;
-/// Kind and group.
+/// Bytes of the kind and group fields, with which each record's body starts.
 const BODY_MIN: usize = 9;
 const HEAD_BODY: usize = BODY_MIN + 32;
 const ENTRY_FIXED: usize = BODY_MIN + 17;
@@ -65,28 +65,28 @@ const ENTRY_AGAIN: u8 = 7;
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// Whether the segment is in use. While recovery fills it, it is not.
+    /// Whether the segment is part of the log. False while recovery is still copying records into it.
     pub(crate) in_chain: bool,
-    /// Its incarnation.
+    /// The segment's sequence number. A reused file gets a new one.
     pub(crate) incarnation: u64,
     /// The end of the previous segment; zeros if this is the first one.
     pub(crate) previous: Position,
     /// The file's length.
     pub(crate) file_bytes: u64,
-    /// The log's salt.
+    /// The salt of the record checksums, which is the same in all segments.
     pub(crate) salt: u64,
 }
 
 /// The result of reading a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeaderResult {
-    /// A header.
+    /// A valid header.
     Header(Header),
     /// Zeros: the file was never used.
     Blank,
     /// A header of a version that is not known here.
     Version(u32),
-    /// Anything else.
+    /// The bytes are neither zeros nor a valid header.
     Broken,
 }
 
@@ -141,7 +141,7 @@ impl<'a> Body<'a> {
 /// A decoded record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Frame<'a> {
-    /// Its length on disk.
+    /// The record's length on disk, in bytes.
     pub(crate) len: usize,
     pub(crate) group: GroupId,
     pub(crate) body: Body<'a>,
@@ -152,7 +152,7 @@ pub(crate) struct Frame<'a> {
 pub(crate) enum DecodeError {
     /// The bytes are not a complete record of this incarnation.
     Unwritten,
-    /// The checksum is correct, but the content has no meaning.
+    /// The checksum is correct, but the record has an unknown kind or the wrong length.
     Malformed(&'static str),
 }
 
@@ -293,7 +293,7 @@ fn begin(out: &mut Vec<u8>, body: usize, kind: u8, group: GroupId) -> usize {
     let start = out.len();
     out.reserve(FRAME_BYTES + body);
     out.extend_from_slice(&[0; 4]);
-    // A record is at most a quarter of a segment, which is at most 1 GiB.
+    // The length fits in `u32`: a record is at most a quarter of a segment, and a segment at most 1 GiB.
     out.extend_from_slice(&(body as u32).to_le_bytes());
     out.push(kind);
     out.extend_from_slice(&group.0.to_le_bytes());
@@ -315,7 +315,8 @@ pub(crate) fn decode(bytes: &[u8], seed: u32) -> Result<Frame<'_>, DecodeError> 
     decode_body(bytes.get(FRAME_BYTES..len).ok_or(DecodeError::Unwritten)?)
 }
 
-/// The length of the record and its checksum, if the length is possible.
+/// Reads a record's total length and stored checksum. `None` if the length is too small for a record or exceeds
+/// `bytes`.
 fn frame(bytes: &[u8]) -> Option<(usize, u32)> {
     let mut reader = Reader(bytes);
     let sum = reader.u32()?;
@@ -365,8 +366,8 @@ fn decode_fields(bytes: &[u8]) -> Option<Frame<'_>> {
     reader.0.is_empty().then_some(Frame { len: FRAME_BYTES + bytes.len(), group, body })
 }
 
-/// Copies records with the checksums of another incarnation, without the heads. Stops at the first invalid record,
-/// which earlier checks have accepted as the end.
+/// Copies records for another segment, recomputing their checksums with `new_seed`. Skips head records, and stops at
+/// the first invalid record.
 pub(crate) fn reseal(records: &[u8], old_seed: u32, new_seed: u32) -> Vec<u8> {
     let mut out = Vec::with_capacity(records.len());
     let mut rest = records;
@@ -389,7 +390,8 @@ pub(crate) fn find_head(bytes: &[u8], from: usize, seed: u32) -> Option<(usize, 
     let mut pattern = [0; 5];
     pattern[..4].copy_from_slice(&(HEAD_BODY as u32).to_le_bytes());
     pattern[4] = HEAD;
-    // The pattern follows the checksum. Pages of zeros, which fill most of a new segment, are skipped.
+    // Search for the length and kind of a head record, which follow its 4-byte checksum. Skip pages of zeros, which
+    // fill most of a new segment.
     for start in (from..bytes.len()).step_by(ZEROS.len()) {
         let page = bytes.get(start + 4..)?;
         let page = &page[..page.len().min(ZEROS.len() + pattern.len() - 1)];

@@ -24,7 +24,7 @@ mod live;
 
 pub(crate) use self::live::Live;
 
-/// The place of a record.
+/// The location of a record in the log's segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The segment's incarnation.
@@ -48,9 +48,9 @@ impl Place {
 pub struct Located {
     /// The entry's index.
     pub index: u64,
-    /// Its term.
+    /// The entry's Raft term.
     pub term: u64,
-    /// Where it is.
+    /// The location of the entry's record in the log.
     pub place: Place,
 }
 
@@ -69,9 +69,10 @@ struct Group {
     /// The index of the first of `entries`: one after the mark, except during replay.
     first: u64,
     entries: VecDeque<Slot>,
-    /// Entries that do not adjoin `entries`. Empty except during replay.
+    /// Entries that a gap in the indexes separates from `entries`. Empty except during replay.
     apart: BTreeMap<u64, Slot>,
-    /// Entries up to this index may have been rewritten, and can be anywhere. Later ones are in order.
+    /// Entries up to this index may have been copied to newer segments, so their positions are unordered. Later entries
+    /// are stored in index order.
     rewritten_to: u64,
     tombstone_at: Option<Place>,
 }
@@ -87,7 +88,7 @@ impl Index {
     /// Adds a record at its place.
     ///
     /// # Errors
-    /// How the record contradicts the index. The index is then unchanged.
+    /// The record contradicts earlier ones, for example because its group was removed. The record is not added.
     pub(crate) fn apply(
         &mut self,
         id: GroupId,
@@ -154,7 +155,7 @@ impl Index {
         Ok(())
     }
 
-    /// The term of an entry, or of the mark.
+    /// The term of the entry at `index`, which may also be the group's truncation mark.
     pub(crate) fn term(&self, id: GroupId, index: u64) -> Option<u64> {
         let group = self.groups.get(&id)?;
         if index == group.mark.index {
@@ -163,12 +164,12 @@ impl Index {
         group.entries.get(usize::try_from(index.checked_sub(group.first)?).ok()?).map(|e| e.term)
     }
 
-    /// The mark that the group's log starts after.
+    /// The group's truncation mark: the entry just before its log starts.
     pub(crate) fn mark(&self, id: GroupId) -> Option<Mark> {
         self.groups.get(&id).filter(|group| group.tombstone_at.is_none()).map(|group| group.mark)
     }
 
-    /// The index of the last entry, or of the mark.
+    /// The index of the group's last entry, or of its truncation mark if it has no entries.
     pub(crate) fn last(&self, id: GroupId) -> Option<u64> {
         self.groups.get(&id).filter(|group| group.tombstone_at.is_none()).map(Group::last)
     }

@@ -61,7 +61,7 @@ pub use self::writer::{Log, LogWriter, SegmentFiller, WriterStep};
 /// An entry of a group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its index.
+    /// The entry's index in its group's Raft log.
     pub index: u64,
     /// The term it was proposed in.
     pub term: u64,
@@ -85,9 +85,9 @@ pub struct HardState {
 /// The last entry before the start of a group's log. The log contains neither this entry nor earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// Its index.
+    /// The Raft index of the last dropped entry.
     pub index: u64,
-    /// Its term.
+    /// The Raft term of the last dropped entry.
     pub term: u64,
 }
 
@@ -96,21 +96,21 @@ pub struct Mark {
 pub enum Record {
     /// An entry. It replaces all entries of the group from its index on. There must be no gap before it.
     Entry {
-        /// The group.
+        /// The Raft group that the entry belongs to.
         group: GroupId,
-        /// The entry.
+        /// The entry to append.
         entry: LogEntry,
     },
     /// The group's hard state, which replaces the last one. It is written after all other records of its batch.
     HardState {
-        /// The group.
+        /// The Raft group that the hard state belongs to.
         group: GroupId,
-        /// The hard state.
+        /// The new term, vote and commit index.
         state: HardState,
     },
     /// Drops the group's entries up to the mark. The mark must not be after the last entry.
     Truncate {
-        /// The group.
+        /// The Raft group whose log is truncated.
         group: GroupId,
         /// The last entry to drop.
         mark: Mark,
@@ -118,14 +118,14 @@ pub enum Record {
     /// Starts the group's log again after the mark, without entries: a snapshot was installed, or the group was
     /// created, with an artificial first snapshot (R14). The hard state is kept.
     Reset {
-        /// The group.
+        /// The Raft group whose log is reset.
         group: GroupId,
-        /// The mark that the log starts after.
+        /// The index and term of the snapshot. The group's log continues after this index.
         mark: Mark,
     },
     /// Removes the group from this node for good. The log accepts no later records of the group.
     Tombstone {
-        /// The group.
+        /// The Raft group to remove.
         group: GroupId,
     },
 }
@@ -149,11 +149,11 @@ impl Record {
 pub struct GroupRecovery {
     /// The last hard state, or the default one. Its commit index may be after the last entry (R12).
     pub hard_state: HardState,
-    /// The mark that the group's log starts after.
+    /// The group's truncation mark: the entry just before its log starts.
     pub mark: Mark,
     /// The terms of the entries from `mark.index + 1` on, without gaps.
     pub terms: Vec<u64>,
-    /// Whether the group was removed for good. Then nothing else is known of it.
+    /// Whether the group was permanently removed. If so, the other fields have their default values.
     pub tombstone: bool,
 }
 
@@ -233,10 +233,10 @@ pub struct LogStats {
     pub writes: u64,
     /// Syncs of files completed.
     pub syncs: u64,
-    /// Records completed, including rewritten ones.
+    /// The number of records written and synced, including rewritten ones.
     pub records: u64,
     /// Records rewritten to release a segment.
     pub rewritten: u64,
-    /// Bytes staged and not yet completed.
+    /// Bytes that the log has accepted but not synced yet.
     pub pending_bytes: u64,
 }

@@ -1,4 +1,4 @@
-//! Turns that wait until the log accepts their records, and the records that may overtake others.
+//! Queues the records of a host's turns until the log accepts them. Records that free log space may skip the queue.
 //!
 //! A turn that is larger than one batch is written in pieces, in the order of its records. Only the last piece has the turn's number, so a turn is reported as
 //! synced after all of its records.
@@ -27,7 +27,7 @@ pub struct LogQueue {
     pieces: VecDeque<Piece>,
 }
 
-/// A batch, and the turn that ends with it.
+/// One batch of a turn's records. `turn` is set only in the turn's last batch.
 #[derive(Debug)]
 struct Piece {
     turn: Option<u64>,
@@ -44,7 +44,7 @@ impl LogQueue {
         }
     }
 
-    /// The next batch to write, with the turn that is complete once it is synced.
+    /// The next batch to write, with its turn's number if it is the last batch of that turn.
     #[must_use]
     pub fn front(&self) -> Option<(Option<u64>, &[Record])> {
         self.pieces.front().map(|piece| (piece.turn, &piece.records[..]))
@@ -55,19 +55,19 @@ impl LogQueue {
         self.pieces.pop_front();
     }
 
-    /// Whether nothing waits.
+    /// Whether no batch is queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// The bytes of everything that waits.
+    /// The total size of the queued records, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.pieces.iter().map(|piece| LogCore::weight(&piece.records)).sum()
     }
 
-    /// Drops everything that waits.
+    /// Drops all queued batches.
     pub fn clear(&mut self) {
         self.pieces.clear();
     }

@@ -16,7 +16,7 @@ use crate::machine::GroupId;
 const GAP_BYTES: u64 = 4096;
 /// Maximum bytes that are read at once, unless one entry is larger.
 const SPAN_BYTES: u64 = 1 << 20;
-/// How often entries may be released or replaced during a read before it fails.
+/// Maximum attempts of a read. It is retried if its entries are moved or replaced meanwhile.
 const TRIES: usize = 16;
 
 /// Where an entry is, and how to check its record.
@@ -26,9 +26,9 @@ pub struct Source {
     pub index: u64,
     /// The segment's file.
     pub file: SegmentFile,
-    /// The record's place.
+    /// The segment, offset and length of the entry's record.
     pub place: Place,
-    /// The seed of its checksum.
+    /// The seed needed to verify the record's checksum.
     pub seed: u32,
 }
 

@@ -1,9 +1,9 @@
 //! Opens a log: reads the segments, distinguishes a torn tail from corruption, and returns each group's state.
 //!
 //! # Which segments are in use
-//! The last one is the segment in the chain with the highest incarnation. Each header names the previous segment and
-//! its end. The chain goes back to the first segment that the last [`Head`](super::format::Head) calls needed. All
-//! other files are spare.
+//! The last segment is the one with the highest incarnation among those marked `in_chain`. Each header names the
+//! previous segment and its end. Recovery follows these links back to `first_needed` of the last
+//! [`Head`](super::format::Head). All other files are spare.
 //!
 //! # Where the log ends
 //! The log ends in the last segment, at the first bytes that are not a valid record. But if any head in this segment,
@@ -11,11 +11,10 @@
 //! segment, because that was synced completely before the next header was written.
 //!
 //! # Where writing continues
-//! Nothing is ever appended after an end that was found. If the last segment is at least half full, it stays as it is,
-//! and a new one follows. Otherwise, its records are copied into the new one, which replaces it, so that repeated
-//! restarts do not use up the size limit. A fuller segment is copied, too, if the limit has no room for another one.
-//! Until the copy is synced, its header says that it is not in the chain. Its incarnation is never used again, in any
-//! case.
+//! Recovery always starts a new segment, with a new incarnation. If the old last segment is more than half full, the
+//! new one follows it. Otherwise, or if the size limit allows no further segment, its records are copied into the new
+//! one, which replaces it. So repeated restarts do not use up the size limit. The copy is marked `in_chain` only after
+//! it is synced.
 //!
 //! The directory and the last segment are synced before the log uses them: the page cache may contain files and data of a
 //! killed process that are not on the disk.
@@ -99,8 +98,8 @@ impl<'a> Opening<'a> {
         Ok(opening)
     }
 
-    /// Returns `first_needed` of the last head in the log. A new segment may not have a head yet; the previous one then
-    /// has it.
+    /// Returns the incarnation of the oldest needed segment, from the log's last head record. Searches earlier segments
+    /// if the last one has no head yet.
     fn find_first_needed(&self, mut header: Header) -> Result<u64> {
         let mut head = self.last.last_head;
         while head.is_none()
@@ -127,7 +126,8 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// Reads all records before it writes anything, so that a log that cannot be opened stays as it was.
+    /// Replays all records and starts a new segment. Writes only after all reads have succeeded, so a damaged log stays
+    /// unchanged.
     fn finish(mut self) -> Result<(RecoveredLog, Recovery)> {
         let former = self.chain.pop_back();
         for (segment, header) in &self.chain {
@@ -266,8 +266,8 @@ fn segment(file: SegmentFile, header: &Header, end: u64) -> Segment {
     Segment { incarnation, file, file_bytes, end, zeroed: end }
 }
 
-/// Adds the records of a segment, whose checksums are verified, to the index. `read` is the segment that they were read
-/// from.
+/// Adds the verified records in `bytes` to the index, as located in `segment`. Errors name the file of `read`, the
+/// segment that the bytes came from.
 fn add_records(
     index: &mut Index,
     segment: &Segment,

@@ -18,9 +18,9 @@ use crate::log::{Log, Position};
 pub(crate) struct Sealed {
     pub(crate) incarnation: u64,
     pub(crate) file: SegmentFile,
-    /// The end of its records.
+    /// The file offset at which the segment's records end.
     pub(crate) end: u64,
-    /// The seed of their checksums.
+    /// The seed of the record checksums in this segment.
     pub(crate) seed: u32,
 }
 
@@ -93,7 +93,8 @@ impl Sealed {
                 whole += record.len;
             }
             if whole > 0 || left == 0 {
-                // A record that is cut off, or damaged, is the first one of the next call.
+                // Stop after the last valid record. The next call starts at the following record, and reports it if it
+                // is damaged.
                 return Ok(from + whole as u64);
             }
             match claimed_bytes(&bytes) {

@@ -39,7 +39,8 @@ mod tests;
 use self::state::{Done, State};
 pub use self::steps::{LogWriter, SegmentFiller, WriterStep};
 
-/// How long an idle writer waits after a failed read of entries to rewrite, before it tries again.
+/// How long an idle writer waits before it retries a failed read of the entries that it must copy out of the oldest
+/// segment.
 const READ_AGAIN: Duration = Duration::from_secs(1);
 
 /// A node's log. Several hosts can share it.
@@ -55,7 +56,7 @@ pub(super) struct Shared {
     wake_filling: Condvar,
     pub(super) files: Files,
     batches_max: usize,
-    /// [`READ_AGAIN`], except in tests.
+    /// The pause before a failed read of old entries is retried: [`READ_AGAIN`], except in tests.
     read_again: Duration,
 }
 
@@ -152,19 +153,20 @@ impl Log {
         })
     }
 
-    /// The term of an entry, including staged ones, or of the mark. `None` for any other index.
+    /// The term of the entry at `index`, which may be staged or be the group's truncation mark. `None` for any other
+    /// index.
     #[must_use]
     pub fn term(&self, group: GroupId, index: u64) -> Option<u64> {
         self.shared.state().core.term(group, index)
     }
 
-    /// The mark that the group's log starts after; `None` for an unknown or removed group.
+    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or removed group.
     #[must_use]
     pub fn mark(&self, group: GroupId) -> Option<Mark> {
         self.shared.state().core.mark(group)
     }
 
-    /// The index of the group's last entry, including staged ones, or of the mark.
+    /// The index of the group's last entry, including staged ones. Without entries, the index of its truncation mark.
     #[must_use]
     pub fn last_index(&self, group: GroupId) -> Option<u64> {
         self.shared.state().core.last_index(group)
@@ -195,7 +197,7 @@ impl Log {
         let mut state = self.shared.state();
         let accepts = state.core.accepts_entries();
         if !accepts {
-            // The writer may have to create a segment, and no batch will wake it.
+            // Wake the writer, which may have to create a segment. No batch will wake it while entries are refused.
             self.shared.wake(&mut state);
         }
         accepts
@@ -260,7 +262,7 @@ impl Shared {
         if waiting >= self.batches_max {
             return Err(Error::LogBusy(format!("{waiting} batches wait")));
         }
-        // A refusal also wakes the thread, because it may have to create a segment.
+        // The writer is woken below even if the batch is refused, because it may have to create a segment.
         let staged = state.core.stage(batch);
         if staged.is_ok() && planted(Mutation::PersistedBeforeSync) {
             drop(state);

@@ -26,18 +26,19 @@ use crate::key::{hex, partition_ranges};
 /// The checksum of a replica's data at one applied index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionChecksum {
-    /// The applied index.
+    /// The index of the last applied entry that the checksum covers.
     pub index: u64,
-    /// The sum of the hashes.
+    /// The wrapping sum of the hashes of all key-value pairs.
     pub sum: u64,
-    /// The items that were counted.
+    /// The number and size of the items that were read for the checksum.
     pub counted: Counters,
-    /// The counters in the applied record. For a whole partition, they are the same in a healthy replica.
+    /// The item count and size that the applied record stores. In a healthy replica, they equal `counted` if the whole
+    /// partition was read.
     pub recorded: Counters,
 }
 
-/// Reads all data of a partition and calculates its checksum. `None` if the replica does not have the data as of one
-/// index, or if it applied more entries meanwhile.
+/// Reads all data of a partition and calculates its checksum. `None` if the replica's data is incomplete, or changed
+/// during the read.
 ///
 /// # Errors
 /// A fault of the engine, or an item or record that is corrupt.
@@ -66,7 +67,8 @@ pub struct PartitionView {
 }
 
 impl PartitionApplier {
-    /// The current data of this replica. `None` if it is not the data as of one index.
+    /// Returns a view of this replica's current data. `None` if the data is incomplete, as during a snapshot
+    /// installation.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -88,8 +90,8 @@ impl PartitionView {
         self.record.mark.index
     }
 
-    /// Starts to calculate the checksum of the partition's items whose partition keys have these hashes. If these are
-    /// all its items, the checksum also covers the data that does not belong to items.
+    /// Starts a checksum of the items whose partition key hashes are in `hashes`. If the range covers the whole
+    /// partition, the checksum includes its other data, such as settings and the change log.
     #[must_use]
     pub fn sum(self, hashes: &RangeInclusive<u64>) -> Summing {
         let PartitionSpec { group, table_id, hash_start, hash_end, .. } = *self.spec;
@@ -120,15 +122,16 @@ impl Summing {
     /// A fault of the engine, or an item that is corrupt.
     pub fn step(&mut self, bytes_max: usize) -> Result<Option<usize>> {
         if self.sum.left.is_empty() {
-            // The engine keeps the files of an open snapshot, and the applier may be waiting for disk space.
+            // Close the snapshot before `finish`, which needs the applier. The snapshot keeps old files, and the
+            // applier may be waiting for their disk space.
             self.view.snapshot = None;
             return Ok(None);
         }
         self.sum.add(self.view.reader(), bytes_max).map(Some)
     }
 
-    /// The checksum, or `None` if the view has become invalid. The replica's applier has to be free for this, so that
-    /// no batch is in progress: without snapshots, the items of a batch could be visible before its record.
+    /// Returns the checksum, or `None` if the data changed while it was read. Borrowing the applier ensures that no
+    /// batch is half written during this check.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.

@@ -1,6 +1,5 @@
-//! Decodes bytes that may be invalid: every read checks what is left, and removes its part from the front. Also
-//! contains the frame of the small records that are stored besides items: a version before them, and a checksum after
-//! them.
+//! Bounds-checked decoding of untrusted bytes. Also frames a partition's metadata records with a leading version and a
+//! trailing checksum.
 
 use std::fmt::{self, Display};
 
@@ -46,20 +45,20 @@ impl Cursor {
         (len <= self.0.len()).then(|| self.0.split_to(len))
     }
 
-    /// Bytes that follow their length in four bytes.
+    /// Reads a 4-byte length and then that many bytes.
     pub(super) fn long(&mut self) -> Option<Bytes> {
         let len = self.u32()?;
         self.bytes(len.try_into().ok()?)
     }
 
-    /// A text that follows its length in two bytes. `None` if it is longer than `max`.
+    /// Reads a 2-byte length and then that many bytes of UTF-8. `None` if the length exceeds `max`.
     pub(super) fn text(&mut self, max: usize) -> Option<String> {
         let len = usize::from(self.u16()?);
         let bytes = self.bytes(len).filter(|_| len <= max)?;
         String::from_utf8(bytes.into()).ok()
     }
 
-    /// Up to `max` numbers that follow their count in two bytes.
+    /// Reads a 2-byte count and then that many `u64` values. `None` if the count exceeds `max`.
     pub(super) fn numbers(&mut self, max: usize) -> Option<Vec<u64>> {
         let count = usize::from(self.u16()?);
         if count > max {
@@ -69,8 +68,7 @@ impl Cursor {
     }
 }
 
-/// Appends bytes for [`Cursor::long`]. Nothing here is longer than four bytes can express. If it were, the length would
-/// not match, and decoding would fail.
+/// Appends a 4-byte length and the bytes, for [`Cursor::long`]. The length must fit in `u32`, or decoding fails.
 pub(super) fn put_long(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.put_slice(bytes);
@@ -90,22 +88,22 @@ pub(super) fn put_numbers(out: &mut Vec<u8>, numbers: &[u64]) {
     }
 }
 
-/// A count in two bytes. If it is too large, the result does not match, so that decoding fails.
+/// Converts a length to `u16`. A larger length saturates, so that decoding fails.
 pub(super) fn count(len: usize) -> u16 {
     u16::try_from(len).unwrap_or(u16::MAX)
 }
 
 const CRC_BYTES: usize = 4;
 
-/// Completes a record that begins with its version. The checksum includes the engine key, so that a record under a
-/// wrong key is detected.
+/// Appends the checksum to an encoded record. The checksum covers the engine key, so that a record under a wrong key is
+/// detected.
 pub(super) fn close(key: &[u8], mut record: Vec<u8>) -> Bytes {
     let crc = checksum(key, &record);
     record.put_u32(crc);
     record.into()
 }
 
-/// A record in the engine, for errors: what it is, and its key. The text is built only for an error.
+/// The kind and engine key of a record, for error messages. They are formatted only if an error occurs.
 #[derive(Clone, Copy)]
 pub(super) struct KeyedRecord<'a>(pub(super) &'static str, pub(super) &'a [u8]);
 

@@ -31,10 +31,10 @@ pub enum ReadError {
     /// The requested data is not in the partition's range. The caller has used an outdated route, and needs one that is
     /// newer than this generation.
     Moved {
-        /// The partition's generation here.
+        /// The version of the partition's hash range on this replica.
         generation: u64,
     },
-    /// The error for the client, for example a filter that does not fit an item.
+    /// An error to return to the client, for example because the filter cannot be evaluated on an item.
     Refused(RequestError),
     /// A fault of storage.
     Fault(Error),
@@ -55,7 +55,7 @@ impl From<RequestError> for ReadError {
 /// Why a page gets no more items from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The partition's range has no more items. The page can continue with the hash after this one.
+    /// The partition has no more items in the range. The page can continue after `last_hash`.
     End {
         /// The last hash that was read.
         last_hash: u64,
@@ -88,8 +88,8 @@ pub fn get(
     }
 }
 
-/// Reads a page of a Query. It ends when it is full, or after some items when the deadline has passed, and says where
-/// to continue.
+/// Reads one page of a Query, until the page is full or the deadline has passed. The page includes the position to
+/// continue from.
 ///
 /// # Errors
 /// `Moved` if the partition key is not in the partition; `Refused` if the filter does not fit an item; `Fault` if the engine
@@ -174,8 +174,8 @@ struct PageSource<'a> {
 }
 
 impl PageSource<'_> {
-    /// Converts a key and its value for a page: to the key after which the next page continues, and the item. `None` if
-    /// the item has left this position in the index meanwhile, which is possible if the engine has no snapshots.
+    /// Returns the pagination key and the item for a scanned key and value. For a local index, looks up the item, and
+    /// returns `None` if it was deleted or its index key has changed.
     fn resolve(
         &self,
         reader: &dyn Reader,
@@ -216,8 +216,8 @@ fn fill(
     }
     let view = engine.snapshot();
     let reader: &dyn Reader = view.as_deref().unwrap_or(engine);
-    // Otherwise, an item that moves within an index could leave its old position before the scan gets there, and take a
-    // new one that the scan has already passed.
+    // Without a snapshot, block writes during the scan. Otherwise, the scan could miss an item that moves to an index
+    // position that it has already passed.
     let _held = view.is_none().then(|| engine.hold_writes());
     let mut stop = Stop::End { last_hash: reading.last_hash };
     let mut refused = None;

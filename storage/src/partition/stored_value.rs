@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::item::StoredItem;
 use crate::key::{EngineKey, hex};
 
-/// Checks the value of a key. Returns the item, if it is one.
+/// Validates a stored value according to its kind of key. Returns the item if the key is an item key.
 ///
 /// # Errors
 /// `Error::Corruption` if the value is not what was stored, or if a partition cannot have this key; `Error::Version` if

@@ -16,11 +16,11 @@ use crate::engine::{Direction, Engine, KeyRange, Reader};
 use crate::item::Region;
 use crate::machine::{AppliedMark, Applier, Committed, Draft, Evaluated, Evaluator, GroupId};
 
-/// The artificial first index and term of every group here.
+/// The artificial log index at which every test group starts.
 pub(super) const FIRST: u64 = 10;
 pub(super) const FIRST_TERM: u64 = 1;
 
-/// The term of the leaders here.
+/// The Raft term in which test leaders lead.
 pub(super) const TERM: u64 = 2;
 
 pub(super) fn schema() -> KeySchema {
@@ -50,7 +50,7 @@ pub(super) fn first_mark() -> AppliedMark {
     AppliedMark { index: FIRST, term: FIRST_TERM, voters: vec![1, 2, 3] }
 }
 
-/// One engine of each mode.
+/// Two memory engines: one with snapshots and one without.
 pub(super) fn engines() -> [Arc<MemoryEngine>; 2] {
     [Arc::new(MemoryEngine::new()), Arc::new(MemoryEngine::without_snapshots())]
 }
@@ -90,7 +90,7 @@ pub(super) fn put_if(p: &str, s: i64, v: i64, condition: &str, x: Option<i64>) -
     put.prepare(&schema()).unwrap()
 }
 
-/// The same write without a request for the old item.
+/// Changes a write so that it returns no attributes.
 pub(super) fn blind(write: PreparedWrite) -> PreparedWrite {
     PreparedWrite { return_values: ReturnValues::None, ..write }
 }
@@ -150,7 +150,7 @@ pub(super) fn create_replica(engine: &Arc<MemoryEngine>, spec: &PartitionSpec) -
     open(engine, spec)
 }
 
-/// A replica that joins its group.
+/// Creates a replica without data, which waits for a snapshot.
 pub(super) fn join(engine: &Arc<MemoryEngine>, spec: &PartitionSpec) -> PartitionApplier {
     initialise(engine.as_ref(), spec, None).unwrap();
     open(engine, spec)
@@ -232,7 +232,7 @@ impl Leader {
         &self.log[usize::try_from(index - FIRST).unwrap()..]
     }
 
-    /// The result of a strong read.
+    /// Reads an item from the leader's engine, which has only applied writes.
     pub(super) fn get(&self, p: &str, s: i64) -> Option<Item> {
         let found = get(self.engine.as_ref(), &spec(), &key(p, s)).unwrap();
         found.map(|item| item.decode().unwrap())

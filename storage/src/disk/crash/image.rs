@@ -1,4 +1,4 @@
-//! The content of a file: visible, durable, and the changes in between.
+//! The content of a simulated file: the bytes that reads see, the synced bytes, and the unsynced changes.
 
 use crate::disk::Crash;
 
@@ -53,7 +53,7 @@ impl Content {
         }
     }
 
-    /// The unsynced changes will never be durable.
+    /// Simulates a failed sync: the unsynced changes stay visible, but no later sync makes them durable.
     pub(super) fn drop_unsynced(&mut self) {
         self.changes.clear();
     }
@@ -91,7 +91,7 @@ impl Content {
             change.apply(bytes);
         }
         if let Some(Change::Write { offset, data }) = self.changes.get(keep) {
-            // Torn at a sector of the file, wherever the write began.
+            // Tear the next write: keep it only up to a random sector boundary, counted from the start of the file.
             let sectors = (offset + data.len()) / SECTOR - offset / SECTOR;
             let cut = (offset / SECTOR + rng.below(sectors as u64 + 1) as usize) * SECTOR;
             let len = cut.saturating_sub(*offset).min(data.len());

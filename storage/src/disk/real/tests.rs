@@ -59,7 +59,7 @@ fn names_stay_in_the_directory() {
     }
 }
 
-/// After a failed sync, the cache may contain data that is not on the disk.
+/// Opening a file must drop its page cache, which may contain data that a failed sync did not write.
 #[test]
 fn the_first_read_is_from_the_disk() {
     let dir = tempfile::tempdir().unwrap();

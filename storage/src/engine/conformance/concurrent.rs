@@ -60,7 +60,7 @@ pub(super) fn no_read_is_older_than_one_before_it(fixture: &mut Fixture) {
     const BATCHES: u8 = 60;
     let engine = fixture.engine();
     let batch = |n: u8| (0..KEYS).map(move |key| (key.to_be_bytes().to_vec(), vec![n; 20]));
-    // The first key of a batch. Writing the rest takes some time.
+    // Read the first key of each batch, which could become visible while the rest is still being written.
     let key = 0u16.to_be_bytes();
     let only = KeyRange {
         start: Bytes::copy_from_slice(&key),

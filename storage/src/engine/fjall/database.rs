@@ -23,23 +23,24 @@ use crate::error::{Error, Result};
 /// size.
 const KEYSPACE: &str = "node";
 
-/// Whether the files of each level have a partitioned index. The last entry applies to all further levels. See the
-/// caveat about merges.
+/// Whether the files of each level have a partitioned index, which saves memory during merges (see `fjall.rs`). The
+/// last entry applies to all further levels.
 const PARTITIONED_INDEXES: [bool; 2] = [false, true];
 
 /// The smallest journal limit that fjall accepts.
 const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 
-/// Writes wait above these limits. A commit of fjall sleeps at 4 sealed memtables, or at 30 runs in the first level.
+/// Writes wait if more memtables than this are sealed, or if level 0 has `RUNS_MAX` runs. fjall's own limits are 4 and
+/// 30, where a commit may block forever.
 const SEALED_MAX: usize = 2;
 const RUNS_MAX: usize = 24;
-/// fjall determines the oldest snapshot again after this many were closed.
+/// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
 const SNAPSHOTS_CLOSED: u32 = 10_000;
-/// Number and length of the waits of one write: a minute in total.
+/// A stalled write sleeps for `STALL` at most this many times (a minute in total), and then fails.
 const STALLS: u32 = 12_000;
 const STALL: Duration = Duration::from_millis(5);
 
-/// The open database. The handle of the keyspace also holds its lock.
+/// An open fjall database. Its directory stays locked until both `db` and `keyspace` are dropped.
 pub(super) struct OpenDatabase {
     /// The snapshot that readers share. It was opened while no commit was in progress.
     pub(super) view: RwLock<Arc<fjall::Snapshot>>,
@@ -47,7 +48,7 @@ pub(super) struct OpenDatabase {
     pub(super) in_use_snapshots: ReadSnapshots,
     /// Locked while a batch is committed and the next snapshot is opened.
     pub(super) commits: Mutex<()>,
-    /// Locked while this file or `reclaim.rs` merges files.
+    /// Locked during the compactions that `wait_for_room` and `reclaim.rs` run.
     pub(super) merging: Mutex<()>,
     pub(super) keyspace: Keyspace,
     pub(super) db: Database,
@@ -59,7 +60,8 @@ pub(super) struct OpenDatabase {
 }
 
 impl OpenDatabase {
-    /// Opens the database. If the newest journal makes fjall refuse, cuts the journal and tries again.
+    /// Opens the database. If fjall rejects the newest journal, truncates it to its valid part and tries again. Also
+    /// returns the number of journal bytes removed.
     pub(super) fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
         let data = dir.join("data");
         remove_interrupted(&data)?;
@@ -67,7 +69,8 @@ impl OpenDatabase {
         let lost_bytes = journal::cut_at_damage(dir, &data)?;
         let error = match Self::attempt(&data, options) {
             Ok(open) => return Ok((open, lost_bytes)),
-            // Another process has opened it, or the system refuses. The journal is not the reason.
+            // Cutting the journal does not help with an IO error, a full disk, or a database that another process has
+            // open.
             Err(error @ (Error::Io { .. } | Error::Full(_))) => return Err(error),
             Err(error) => error,
         };
@@ -96,7 +99,7 @@ impl OpenDatabase {
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        // Three may be sealed and wait for their flush while one fills.
+        // Four memtables share the buffer: the active one, and up to three sealed ones that wait for their flush.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, merging, slow_scans, failed) = Default::default();
@@ -131,7 +134,8 @@ impl OpenDatabase {
             let mut view = self.view.write().unwrap_or_else(PoisonError::into_inner);
             std::mem::replace(&mut *view, new)
         };
-        // No new reader can get the old snapshot, so the count includes all its readers.
+        // Track the old snapshot if readers still use it. The reference count is reliable, because no new reader can
+        // get this snapshot.
         if Arc::strong_count(&old) > 1 {
             self.in_use_snapshots.add(&old);
         }
@@ -166,12 +170,13 @@ impl OpenDatabase {
         Ok(())
     }
 
-    /// Makes fjall determine the oldest snapshot. Takes a millisecond.
+    /// Opens and closes enough snapshots to make fjall recompute the oldest open one. Takes about a millisecond.
     pub(super) fn close_snapshots(&self) {
         (0..SNAPSHOTS_CLOSED).for_each(|_| drop(self.db.snapshot()));
     }
 
-    /// Waits until a commit cannot run into the endless waits of fjall.
+    /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside fjall, which has no
+    /// timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         for _ in 0..STALLS {
@@ -179,7 +184,8 @@ impl OpenDatabase {
             if tree.sealed_memtable_count() <= SEALED_MAX && runs < RUNS_MAX {
                 return Ok(());
             }
-            // Of all calls that write nothing, only this one reports that a thread of fjall has died.
+            // Fail if a background thread of fjall has died. `persist` is the only call besides a write that reports
+            // this.
             self.db.persist(PersistMode::Buffer).map_err(|e| fault("waiting", e))?;
             if runs >= RUNS_MAX {
                 let strategy = Arc::clone(&self.keyspace.config.compaction_strategy);
@@ -193,7 +199,7 @@ impl OpenDatabase {
     }
 }
 
-/// Opens the database. A panic counts as a refusal, because debug assertions of fjall check the data that it reads.
+/// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
         Database::builder(data)

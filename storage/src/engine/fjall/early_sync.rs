@@ -15,20 +15,21 @@ use std::time::Duration;
 
 /// A file is synced after it has grown by this many bytes.
 const PIECE_BYTES: u64 = 1 << 20;
-/// The interval between two checks for such files.
+/// The interval between two checks for growing files.
 const INTERVAL: Duration = Duration::from_millis(10);
 /// After this many checks without growth, a file counts as complete. After this many checks without any new file, the
 /// thread ends.
 const IDLE_CHECKS_MAX: u32 = 50;
 
-/// Whether a thread is running, for the files of one directory.
+/// Runs at most one thread that syncs the growing files of a directory.
 #[derive(Debug, Default)]
 pub(super) struct EarlySync {
     is_running: Arc<AtomicBool>,
 }
 
 impl EarlySync {
-    /// Starts the thread, because new files are expected in this directory. `complete` has the ids of the complete files.
+    /// Starts the thread that syncs new files in `dir`, unless it is running. It skips the files whose ids are in
+    /// `complete`.
     pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) {
         if self.is_running.swap(true, Ordering::AcqRel) {
             return;

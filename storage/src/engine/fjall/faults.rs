@@ -20,7 +20,7 @@ pub(super) fn fault(what: &str, error: fjall::Error) -> Error {
     }
 }
 
-/// The error of a call that needs a database which is already open.
+/// Returns the error for a database directory that is locked because it is already open.
 pub(super) fn in_use(context: &str) -> Error {
     Error::Io {
         context: context.to_owned(),

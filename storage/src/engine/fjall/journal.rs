@@ -48,10 +48,10 @@ pub(super) fn drop_page_cache(data: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A journal, and its valid part.
+/// A prepared replacement of a damaged journal by its valid prefix.
 pub(super) struct JournalCut {
     journal: PathBuf,
-    /// The original journal, in the engine's directory.
+    /// The path at which the damaged original is kept, in the engine's directory.
     refused: PathBuf,
     /// The scratch database, whose journal is the valid part.
     scratch: Scratch,
@@ -69,7 +69,7 @@ impl JournalCut {
         if scratch.opens(&journal, complete)? {
             return Ok(None);
         }
-        // The empty journal opens, and the complete one does not.
+        // Binary search for the longest prefix that opens. The empty prefix opens, and the complete journal does not.
         let (mut opens, mut refused) = (0, complete);
         while refused - opens > 1 {
             let middle = opens + (refused - opens) / 2;
@@ -162,7 +162,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // If this fails, the next scratch database removes it.
+        // Ignore errors: the next `Scratch::new` removes a leftover directory.
         let _ = fs::remove_dir_all(&self.dir);
     }
 }

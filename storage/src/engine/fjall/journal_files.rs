@@ -59,14 +59,14 @@ impl JournalFiles {
     /// Syncs every journal that may have been written to since the last call.
     ///
     /// # Errors
-    /// A write has failed since then, even if this was already reported elsewhere.
+    /// A journal write has failed since the last call, even if fjall has already received that error.
     pub(super) fn sync(&self) -> Result<()> {
         self.open_new()?;
         let mut files = self.files();
         for (number, file) in files.iter() {
             file.sync_all().map_err(|e| context("syncing", &self.path(*number), &e))?;
         }
-        // Nobody writes to the older ones any more.
+        // Close all journals but the newest, because fjall writes only to the newest.
         while files.len() > 1 {
             files.pop_first();
         }

@@ -23,7 +23,8 @@ struct Level {
 }
 
 impl OpenDatabase {
-    /// Bytes that merges may write before they free any, without those that running merges have already written.
+    /// Estimates the additional disk space that merges may need before they free any. Subtracts the bytes that running
+    /// merges have already written.
     pub(super) fn bytes_to_merge(&self) -> u64 {
         let version = self.keyspace.tree.current_version();
         let levels = version
@@ -36,7 +37,7 @@ impl OpenDatabase {
         all.saturating_sub(self.bytes_after(newest.unwrap_or_default()))
     }
 
-    /// Bytes of the files that are being written: newer than this one, and not in the tree yet.
+    /// Bytes of the files that are still being written: those with an id above `newest` that are not in the tree yet.
     fn bytes_after(&self, newest: u64) -> u64 {
         if self.db.active_compactions() == 0 && self.merging.try_lock().is_ok() {
             return 0;
@@ -61,7 +62,8 @@ fn parallel_merges(memtable_bytes: u64, levels: &[Level]) -> u64 {
     // large, fjall starts a new level above it instead.
     let below = others.first().map_or(0, |level| level.bytes.min(2 * LEVEL_BYTES));
     let from_first = memtable_bytes + first.bytes + below;
-    // In other levels, it reads one file and what overlaps with it. fjall selects the file with the least overlap.
+    // A merge from a deeper level reads one file and the overlapping files of the next level. fjall selects the file
+    // with the least overlap.
     let pairs = others.windows(2).map(|pair| match pair[0] {
         level if level.bytes > LEVEL_BYTES => {
             (level.bytes + pair[1].bytes).div_euclid(level.files).min(OVERLAP_BYTES_MAX)

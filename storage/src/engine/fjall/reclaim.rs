@@ -33,20 +33,21 @@ use crate::engine::{Batch, Change, KeyRange, bounds};
 use crate::error::{Error, Result};
 use crate::key::ENGINE_TAG;
 
-/// Compactions start if at least this many bytes are dead, and at least one `DEAD_PART`th of the engine's files.
+/// The minimum bytes of deleted data that start a run of compactions. They must also be at least `1 / DEAD_PART` of the
+/// size of the engine's files.
 const DEAD_BYTES_MIN: u64 = 16 << 20;
 const DEAD_PART: u64 = 4;
-/// If the disk is short of space, this many dead bytes are enough.
+/// The minimum bytes of deleted data that start a run of compactions if the disk is short of space.
 const DEAD_BYTES_MIN_SHORT: u64 = 1 << 20;
-/// The size of merged files: fjall's own, or less if the disk is short of space.
+/// The target size of merged files, as in fjall. On a nearly full disk, it shrinks down to `MERGED_FILE_BYTES_MIN`.
 const FILE_BYTES: u64 = 64 << 20;
 const MERGED_FILE_BYTES_MIN: u64 = 4 << 20;
 /// The first level is split into at least this many files, so that each overlaps with little of the last level.
 const PARTS_MIN: u64 = 16;
 const PART_BYTES_MIN: u64 = 16 << 10;
-/// A run ends after this many steps in a row without anything to compact.
+/// A run of compactions ends after this many steps in a row that merge nothing.
 const IDLE_STEPS_MAX: u32 = 20;
-/// A run has at least this many steps, as long as there is something to compact.
+/// A run of compactions is allowed at least this many steps, however small the tree is.
 const STEPS_MIN: usize = 64;
 
 /// Counts dead bytes, and runs the compactions that free them.
@@ -54,14 +55,14 @@ const STEPS_MIN: usize = 64;
 pub(super) struct Reclaim {
     /// Estimated bytes of values deleted since the last run started. Each counts with the average size in its file.
     dead_bytes: AtomicU64,
-    /// Whether this includes deletes of an earlier process.
+    /// Whether `dead_bytes` includes the deletes from before the engine was opened.
     has_counted_earlier: AtomicBool,
     run: Mutex<Option<Run>>,
 }
 
-/// A run of compactions. It ends even if data is deleted all the time.
+/// A series of compactions. Its number of steps is limited, so that it ends even if deletes keep arriving.
 struct Run {
-    /// The dead bytes when it started.
+    /// The estimated bytes of deleted data when the run started.
     dead_bytes: u64,
     steps_left: usize,
     idle_steps: u32,
@@ -81,7 +82,7 @@ impl Reclaim {
         self.has_counted_earlier.store(true, Ordering::Relaxed);
     }
 
-    /// Counts the bytes that the deletes of a batch make dead.
+    /// Adds the estimated size of the values that a batch deletes to `dead_bytes`.
     pub(super) fn count_deletes(&self, open: &OpenDatabase, batch: &Batch) {
         let mut version = None;
         let mut dead_bytes = 0;
@@ -136,13 +137,13 @@ impl Reclaim {
         prepare: impl FnOnce(),
     ) -> Result<bool> {
         let tree = &open.keyspace.tree;
-        // The next merge may need the space that the last one has freed.
+        // Delete the files that the last merge has replaced, because the next merge may need their space.
         if tree.version_free_list_len() > 0 {
             open.release()?;
         }
         let Some(run) = current else {
             if !self.has_counted_earlier.load(Ordering::Relaxed) {
-                // A memtable that is being flushed is neither in a file nor in the active memtable.
+                // Wait for running flushes, because `count_earlier` does not see the tombstones in sealed memtables.
                 if tree.sealed_memtable_count() > 0 {
                     return Ok(true);
                 }
@@ -153,13 +154,14 @@ impl Reclaim {
             }
             open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
             let dead_bytes = self.dead_bytes.swap(0, Ordering::Relaxed);
-            // Each step merges or moves at least one file, and merges may create small ones.
+            // Limit the steps by the number of files, including the small ones that merges may create. Each step merges
+            // or moves at least one file.
             let files = 2 * tree.table_count() as u64 + tree.disk_space() / MERGED_FILE_BYTES_MIN;
             let steps_left = usize::try_from(files).unwrap_or(usize::MAX).max(STEPS_MIN);
             *current = Some(Run { dead_bytes, steps_left, idle_steps: 0 });
             return Ok(true);
         };
-        // fjall's own threads have priority: one compaction at a time is enough.
+        // Skip this step while fjall's own threads flush or compact.
         if tree.sealed_memtable_count() > 0 || open.db.active_compactions() > 0 {
             return Ok(true);
         }
@@ -192,7 +194,8 @@ impl OpenDatabase {
             let Some(bounds) = bounds(&range) else { continue };
             let version = tree.current_version();
             let is_within = |key: &[u8]| range.contains(key);
-            // Each call creates a new version of the tree, even if it drops nothing.
+            // Call `drop_range` only if a file lies within the range, because each call creates a new version of the
+            // tree.
             let drops = version.iter_tables().any(|table| {
                 let keys = &table.metadata.key_range;
                 is_within(keys.min()) && is_within(keys.max())
@@ -223,7 +226,8 @@ impl OpenDatabase {
         let version = self.keyspace.tree.current_version();
         let level_bytes: Vec<_> = version.iter_levels().map(|level| level.size()).collect();
         let file_bytes = merged_file_bytes(&level_bytes, free_bytes);
-        // Allows data only in the last level, so this selects the deepest level above it that has files.
+        // With a threshold of zero, every level but the last counts as too large, so fjall merges the deepest of them
+        // that has files.
         self.compact(Leveled::default().with_l0_threshold(0).with_table_target_size(file_bytes))
     }
 
@@ -231,13 +235,13 @@ impl OpenDatabase {
         let tree = &self.keyspace.tree;
         let oldest = self.db.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
-        // Errors must distinguish damage in the files that it reads from a full disk.
+        // Use `read_fault`, so that a damaged input file is reported as corruption.
         tree.compact(Arc::new(strategy), oldest).map_err(|e| read_fault("reclaiming", e.into()))
     }
 
-    /// One of several steps that make further merges possible. They write a key after all others to a file of its own,
-    /// and move this file down to the last level, where it stays. The other end needs no such key, because the first
-    /// keys of a node are never rewritten.
+    /// Runs one step to extend the key range of the last level, because fjall merges a file down only if the level
+    /// below covers its keys. The steps write a sentinel key above all others to a file of its own, and move that file
+    /// to the last level. No low sentinel is needed, because a node never rewrites its first keys.
     fn unblock(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         let version = tree.current_version();
@@ -246,7 +250,8 @@ impl OpenDatabase {
         }
         let highest: Vec<_> =
             version.iter_tables().map(|table| table.metadata.key_range.max()).collect();
-        // The last file is in the last level.
+        // Files are listed by level. If the last one has the highest key, the last level covers all keys and needs no
+        // sentinel.
         let (Some(last), Some(all)) = (highest.last(), highest.iter().max()) else { return Ok(()) };
         if last == all {
             return Ok(());
@@ -257,7 +262,7 @@ impl OpenDatabase {
             vec![ENGINE_TAG]
         };
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        // Otherwise, the key would share its file with recent writes.
+        // Write the sentinel key only into an empty memtable, so that it gets a file of its own.
         if tree.active_memtable().is_empty() {
             let mut changes = self.db.batch();
             changes.insert(&self.keyspace, key, []);
@@ -273,14 +278,14 @@ impl OpenDatabase {
         let tree = &self.keyspace.tree;
         let dir = self.tables_dir();
         let failed = |e: &io::Error| Error::io(format!("cleaning {}", dir.display()), e);
-        // Lists the files first. A file in this list that is still being written is detected below, or has been added
-        // to the tree.
+        // List the files before checking for running flushes and compactions, so that a file created later is not
+        // mistaken for an orphan.
         let listed = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let listed = listed.map_err(|e| failed(&e))?;
         self.release()?;
         let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
         let _flushing = tree.get_flush_lock();
-        // A reader may still open the files of an old version.
+        // Remove nothing while a compaction writes files, or while a reader may open the files of an old tree version.
         if self.db.active_compactions() > 0 || tree.version_free_list_len() > 0 {
             return Ok(());
         }
@@ -298,12 +303,13 @@ impl OpenDatabase {
     /// Drops old versions of the tree, and the files that only they contain.
     pub(super) fn release(&self) -> Result<()> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        // A snapshot reads the last version before it, so the new one must be younger than the latest version.
+        // Advance the sequence number, so that the new snapshot reads the latest tree version and does not keep an
+        // older one alive.
         let supervisor = &self.db.supervisor;
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         self.renew_view(&commits);
-        // This also closes journals that fjall has removed, which take disk space while they are open. The next write
-        // or flush reports a failure.
+        // Syncing closes the journals that fjall has deleted, which frees their disk space. If it fails, the next write
+        // or flush reports the error.
         let _ = self.failed.record(self.journal_files.sync());
         self.drop_versions(&commits)
     }
@@ -317,8 +323,8 @@ fn merged_file_bytes(level_bytes: &[u64], free_bytes: u64) -> u64 {
     if between.iter().any(|&bytes| bytes > 0) {
         return file_bytes;
     }
-    // The files of the first level become a new level. If one of them overlaps with more of the last level than one
-    // merge reads, it would stay there.
+    // Split the first level into small files. A file that overlaps more of the last level than one merge reads could
+    // never be merged down.
     let parts = PARTS_MIN.max(last / (10 * file_bytes));
     (first / parts).clamp(PART_BYTES_MIN, MERGED_FILE_BYTES_MIN)
 }
@@ -331,7 +337,7 @@ pub(super) fn bytes_on_disk(dir: &Path) -> io::Result<u64> {
         bytes += match fs::symlink_metadata(&path) {
             Ok(found) if found.is_dir() => bytes_on_disk(&path)?,
             Ok(found) => found.blocks() * 512,
-            // Removed in the meantime.
+            // The file was removed after the directory was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(error),
         };

@@ -11,13 +11,13 @@ use crate::clock::now;
 const SCAN_ITEMS_MIN: u32 = 16;
 pub(super) const SCAN_SLOW: Duration = Duration::from_micros(4);
 const SCAN_SLOW_KIB: Duration = Duration::from_micros(2);
-/// After this many slow scans in a row, the memtable is rotated, if it has at least this size and the last such
-/// rotation is long enough ago.
+/// After this many slow scans in a row, the memtable is rotated early. It must have at least `MEMTABLE_BYTES_MIN`, and
+/// early rotations are at least `ROTATED_EVERY` apart.
 pub(super) const SLOW_SCANS: u64 = 3;
 const MEMTABLE_BYTES_MIN: u64 = 128 << 10;
 const ROTATED_EVERY: Duration = Duration::from_millis(500);
-/// Such rotations create small files. Four of them are merged with everything between their first and last key, up to
-/// `MERGED_BYTES_MAX`. The rotations must not cause more writes per second than `REWRITTEN_BYTES_PER_SECOND`.
+/// The most data that one merge is assumed to rewrite. Every four early memtable rotations cause a merge, so they are
+/// spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
 const MERGED_BYTES_MAX: u64 = 256 << 20;
 const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 
@@ -32,9 +32,9 @@ pub(super) fn thread_cpu_time() -> Duration {
 pub(super) struct SlowScans {
     /// The number of slow scans in a row.
     slow_scans: AtomicU64,
-    /// The number of rotations for this reason after which scans were still slow.
+    /// The number of early rotations since the last fast scan. Each doubles the pause before the next, up to 256 times.
     useless_rotations: AtomicU32,
-    /// The time of the last such rotation.
+    /// When slow scans last caused a rotation.
     rotated: Mutex<Option<Instant>>,
 }
 
@@ -50,8 +50,7 @@ impl SlowScans {
         }
     }
 
-    /// Whether to rotate the memtable. A small one has few versions of anything. `sorted_bytes` returns the size of the
-    /// sorted files.
+    /// Whether slow scans justify rotating the memtable now. `sorted_bytes` returns the size of the sorted files.
     pub(super) fn needs_rotation(
         &self,
         memtable_bytes: u64,

@@ -20,8 +20,7 @@ const PAGE: usize = 4_096;
 const FLUSHED: u8 = 4;
 const BATCHES: u8 = 8;
 
-/// Copies a directory as it is, as after a crash that lost no page. Of the zeros that a journal allocates in advance,
-/// one page is enough.
+/// Copies a directory, to simulate a crash that loses no page. Keeps only one page of each journal's trailing zeros.
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -145,7 +144,7 @@ fn a_cut_journal_opens_with_the_batches_before_the_cut() {
 fn zeros_after_an_incomplete_batch_lose_only_that_batch() {
     let crash = Crash::new();
     let last = crash.ends[usize::from(BATCHES - 1)];
-    // The start of the batch, and the fields of its first item.
+    // Start the zeros at each byte of the last batch's header and of its first item's header.
     for at in last..last + 36 {
         let (found, _) = crash.open_damaged(|journal| journal[at..].fill(0));
         assert_eq!(found, BATCHES - 1, "zeros from {} on", at - last);
@@ -172,7 +171,7 @@ fn a_lost_page_loses_only_the_batches_from_there_on() {
     assert!(cuts > 3, "only {cuts} cases needed a cut of the journal");
 }
 
-/// After a failed sync, the cache may contain data that is not on the disk.
+/// Opening must bypass the page cache, which may contain data that a failed sync did not write.
 #[test]
 fn the_journal_is_read_from_the_disk() {
     let dir = TempDir::new().unwrap();
@@ -189,19 +188,20 @@ fn the_journal_is_read_from_the_disk() {
     }
 }
 
-/// As if one of fjall's threads had already got the error.
+/// Simulates a sync error that only the engine's own descriptor reports, because a thread of fjall has consumed fjall's
+/// report.
 #[test]
 fn a_failed_sync_is_not_repaired_by_the_next_one() {
     let dir = TempDir::new().unwrap();
     let (engine, _) = FjallEngine::new(dir.path(), &EngineOptions::default()).unwrap();
     engine.write(&batch(1)).unwrap();
     engine.flush().unwrap();
-    // A device that cannot be synced.
+    // Add `/dev/null` as a journal, because syncing it fails.
     let device = fs::File::open("/dev/null").unwrap();
     engine.slot.get().unwrap().journal_files.files().insert(99, device);
     engine.write(&batch(2)).unwrap();
     let failed = engine.flush().unwrap_err();
-    // The error is reported once.
+    // Remove the failing file, because the kernel reports a write error only once. The engine must keep failing.
     engine.slot.get().unwrap().journal_files.files().remove(&99);
     assert_eq!(engine.flush(), Err(failed.clone()));
     assert_eq!(engine.write(&batch(3)), Err(failed), "it would never be flushed");
@@ -285,7 +285,7 @@ fn a_reopening_waits_for_running_scans() {
         seen += 1;
         let engine = Arc::clone(&engine);
         reopening.get_or_insert_with(|| std::thread::spawn(move || engine.reopen()));
-        // Longer than fjall itself waits for the directory's lock.
+        // Keep the scan running for longer than fjall itself waits for the directory's lock.
         sleep(Duration::from_millis(250));
         Ok(std::ops::ControlFlow::Continue(()))
     };

@@ -20,7 +20,7 @@ impl ReadSnapshots {
     /// Adds a snapshot, and removes those that nobody reads any more.
     pub(super) fn add(&self, snapshot: &Arc<fjall::Snapshot>) {
         let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Most snapshots are read for microseconds only.
+        // Remove closed snapshots before the vector has to grow. Most are open for only microseconds.
         if in_use_snapshots.len() == in_use_snapshots.capacity() {
             in_use_snapshots.retain(|old| old.strong_count() > 0);
         }
@@ -48,10 +48,10 @@ impl OpenDatabase {
         let mut versions = self.keyspace.tree.get_version_history_lock();
         let (mut read, mut dropped) = (Vec::new(), Ok(()));
         for seqno in in_use_snapshots.into_iter().chain([current]) {
-            // Keeps the version of this snapshot, and newer ones.
+            // Drop the tree versions that are older than the one that this snapshot reads.
             dropped = versions.maintenance(path, seqno);
-            // The latest version must not be put back: dropping it another time would delete the manifest of the
-            // engine.
+            // Never add the latest version to `read`. It would be listed twice, and dropping the duplicate would delete
+            // the engine's manifest.
             if dropped.is_err() || versions.len() == 1 {
                 break;
             }

@@ -11,23 +11,23 @@ use std::path::Path;
 use crate::engine::open::{BOOT, remove, sync_dir, write_file};
 use crate::error::{Error, Result};
 
-/// Written to the file instead of an id.
+/// The content of the boot file, instead of a boot id, once the engine may have lost data.
 const NOT_TRUSTED: &str = "not trusted";
 
-/// The record of an open engine.
+/// Manages the boot file, which holds the machine's boot id while the engine is open.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Boot {
     trusted: bool,
 }
 
 impl Boot {
-    /// Reads the record of the last start, and writes a new one.
+    /// Reads the boot file to decide whether the engine is trusted, and rewrites it for this start.
     pub(super) fn begin(dir: &Path) -> Result<Self> {
         Self::begin_at(dir, current())
     }
 
-    /// The same for a given boot id. `None` if the system does not provide one; then any unclean end counts as the
-    /// death of the machine.
+    /// Like `begin`, with the boot id `current`. If the system provides no id (`None`), every unclean shutdown counts
+    /// as a machine crash.
     pub(super) fn begin_at(dir: &Path, current: Option<String>) -> Result<Self> {
         let path = dir.join(BOOT);
         let trusted = match fs::read_to_string(&path) {

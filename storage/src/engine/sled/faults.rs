@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::key::hex;
 
-/// Damage to the value of a key.
+/// Returns a corruption error for the value of `key`.
 pub(super) fn corruption(key: &[u8], what: &str) -> Error {
     Error::corruption(format!("sled: key {}", hex(key)), 0, what)
 }

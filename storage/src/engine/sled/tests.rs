@@ -136,7 +136,7 @@ fn an_engine_that_could_not_be_synced_is_not_trusted() {
     put(&engine, b"a", b"1");
     engine.flush().unwrap();
     let mut open = OpenDatabase::new(&dir.path().join("other"), &EngineOptions::within(0)).unwrap();
-    // A device that cannot be synced.
+    // Replace the data file by `/dev/null`, because syncing it fails.
     open.file = File::open("/dev/null").unwrap();
     engine.slot = Slot::new(open);
     let failed = engine.flush().unwrap_err();
@@ -161,7 +161,7 @@ fn a_damaged_page_is_found_and_recorded() {
     assert_eq!(engine.find_damage(), Ok(None));
     let file = file_of(dir.path());
     let data = fs::OpenOptions::new().write(true).open(&file).unwrap();
-    // Many places, because most of the file has old versions of pages.
+    // Damage many places to hit a live page, because most of the file holds obsolete ones.
     for at in (0..data.metadata().unwrap().len() * 3 / 4).step_by(64 << 10) {
         data.write_all_at(&[0x55; 100], at + 5_000).unwrap();
     }

@@ -1,9 +1,8 @@
 //! Fills the next segment with zeros while the current one is being written.
 //!
-//! The first write to space that is only reserved makes the file system update its journal. A sync has to wait for
-//! that, and so do other syncs at the same time. So the next segment is written once before it is needed, in pieces,
-//! next to the log's own writes. This starts when part of the current segment is full, so a log that is hardly used
-//! does without it.
+//! The first write to preallocated space makes the file system update its journal, which delays all concurrent syncs.
+//! So the next segment is filled with zeros in advance, in pieces, in parallel with the log's writes. Filling starts
+//! when an eighth of the current segment is full, so a nearly idle log skips it.
 //!
 //! # Invariants
 //! - A segment that is being filled is not a spare one, so zeros never overwrite records.
@@ -13,12 +12,12 @@
 use crate::log::core::{DiskOp, LogCore, Spare};
 use crate::log::format::HEADER_BYTES;
 
-/// Bytes that are written at once. The log's own syncs wait for no more than that.
+/// Bytes of zeros per write. A sync of the log waits for at most one such write.
 const PIECE_BYTES: u64 = 1 << 20;
 /// The next segment is filled once this fraction (one eighth) of the current one is full.
 const BEGUN: u64 = 8;
 
-/// A piece of the next segment to fill with zeros, next to other writes.
+/// A piece of the next segment to fill with zeros, in parallel with the log's writes.
 #[derive(Debug)]
 pub struct Fill {
     spare: Spare,
@@ -39,7 +38,7 @@ impl LogCore {
     /// Whether [`LogCore::fill`] would return a piece.
     #[must_use]
     pub fn wants_filling(&self) -> bool {
-        // Another spare segment must be left for records meanwhile.
+        // Fill a spare segment only if a second one stays available for records.
         let next = self.spares.last().filter(|_| self.spares.len() > 1 && !self.is_filling);
         let active = self.active();
         self.failed.is_none()
@@ -56,8 +55,8 @@ impl LogCore {
         Some(Fill { spare, offset, bytes })
     }
 
-    /// The piece is written, or has failed. After a failure, the segment is used as it is, and later writes will report
-    /// the error.
+    /// Call this when a fill has ended. If it failed, the segment is used without further filling, and later writes
+    /// report any disk error.
     pub fn filled(&mut self, fill: Fill, is_written: bool) {
         let Fill { mut spare, offset, bytes } = fill;
         spare.zeroed = if is_written { offset + bytes } else { self.options.segment_bytes };

@@ -11,14 +11,15 @@ use crate::log::read::{Source, read_within};
 use crate::log::{LogEntry, Position};
 use crate::machine::GroupId;
 
-/// How far ahead of its records a segment is filled with zeros, if that was not done before. Writing to space that is
-/// only reserved makes each sync half as long again, so it is done in larger pieces.
+/// A segment that was not zeroed in advance is zeroed ahead of its records, in steps of this size. Steps are large,
+/// because the first write to preallocated space makes a sync 50% slower.
 const ZERO_AHEAD_BYTES: u64 = 1 << 20;
-/// Maximum bytes of small records that are rewritten in one write.
+/// Maximum bytes of small records (hard states, marks and tombstones) that one write copies out of old segments.
 const REWRITE_BYTES: u64 = 256 << 10;
-/// The same limit for entries, which must be read first. Until they are moved, no other batch can use the space.
+/// Maximum bytes of entries that one write copies out of the oldest segment.
 const REWRITE_ENTRIES_BYTES: u64 = 4 << 20;
-/// Maximum number of reads for this. A read that is not cached takes 0.1 to 1 ms, and nothing is synced meanwhile.
+/// Maximum disk reads to fetch the entries that one write copies. An uncached read takes 0.1 to 1 ms, and the log syncs
+/// nothing meanwhile.
 const REWRITE_READS: usize = 256;
 
 impl LogCore {
@@ -63,7 +64,8 @@ impl LogCore {
     fn write_pending(&mut self) -> Option<Write> {
         self.rewrite_ahead();
         if !self.unfit.is_empty() && self.is_short() {
-            // These files count against the size limit until a write removes them, and a full log may get no more batches.
+            // Force a write, which deletes the `unfit` files. They count against the size limit until then, and a full
+            // log may get no more batches.
             self.stage_head();
         }
         if self.pending.is_empty() {
@@ -94,7 +96,7 @@ impl LogCore {
         Some(Write { kind, ops })
     }
 
-    /// How far a write that ends at `end` should fill the segment.
+    /// Returns the offset up to which a write that ends at `end` must be padded with zeros.
     fn zero_ahead(&mut self, incarnation: u64, end: u64) -> u64 {
         let Some(segment) = self.chain.iter_mut().rfind(|it| it.incarnation == incarnation) else {
             return end;
@@ -110,7 +112,7 @@ impl LogCore {
     /// Rewrites small records if nothing else keeps the oldest segments from being released.
     fn rewrite_ahead(&mut self) {
         if self.pending.is_empty() && !self.is_short() {
-            // They are added to the next write.
+            // Space is not short, so copy the records with the next batch instead of starting a write for them.
             return;
         }
         let mut budget = REWRITE_BYTES;
@@ -180,15 +182,15 @@ impl LogCore {
         }
     }
 
-    /// The entries that [`LogCore::stranded`] listed could not be read. Damage stops the log, because synced data is
-    /// lost. Other errors may be temporary, and the driver can try again.
+    /// Call this if reading the entries from [`LogCore::stranded`] failed. Corruption stops the log, because synced
+    /// data is lost. After other errors, the driver can try again.
     pub fn unreadable(&mut self, error: &Error) {
         if matches!(error, Error::Corruption { .. }) {
             self.failed = Some(error.to_string());
         }
     }
 
-    /// The write has succeeded.
+    /// Call this when all operations of a write have succeeded.
     pub fn completed(&mut self, write: Write) {
         self.in_flight = false;
         match write.kind {
@@ -215,8 +217,8 @@ impl LogCore {
         }
     }
 
-    /// An operation of the write has failed, which stops the log. Only a failure to create a spare segment does not: no
-    /// record depends on it, and it will be created again from the beginning.
+    /// Call this when an operation of a write has failed. The log stops, unless the write only created a spare segment,
+    /// which can be retried.
     pub fn failed(&mut self, write: &Write, error: &Error) {
         self.in_flight = false;
         self.retries_spare = false;
@@ -234,7 +236,7 @@ impl LogCore {
     }
 
     fn keep_buffer(&mut self, mut buffer: Vec<u8>) {
-        // Buffers for a header's page, and those of a rare huge write, are not worth keeping.
+        // Keep up to two buffers for reuse, but not tiny ones (segment headers) or huge ones.
         if self.buffers.len() < 2 && (8192..4 << 20).contains(&buffer.capacity()) {
             buffer.clear();
             self.buffers.push(buffer);
@@ -251,7 +253,8 @@ impl LogCore {
             self.chain.pop_front();
             self.index.live.forget(oldest.incarnation);
             self.end_shortage();
-            // The segment that is reserved for opening the log may be in use, and is given back.
+            // Delete the file instead of reusing it if the log has grown into the space that is reserved for opening
+            // it.
             let files_max = self.options.budget_bytes - self.options.segment_bytes;
             let is_reserve = self.file_bytes() + oldest.file_bytes > files_max;
             if oldest.file_bytes == self.options.segment_bytes && !is_reserve {

@@ -23,9 +23,9 @@ use crate::log::scrub::Sealed;
 use crate::log::{LogOptions, LogStats, Record};
 use crate::mutation::{Mutation, planted};
 
-/// Entries in a segment count as few if they take at most this fraction (1/64) of it.
+/// Entries that fill at most `1 / FEW` of the oldest segment are copied out of it even if the log has enough space.
 const FEW: u64 = 64;
-/// Size of the largest small record, in bytes.
+/// Maximum bytes of a small record: a hard state, a mark, a tombstone or an empty entry.
 pub(super) const SMALL_RECORD_BYTES: u64 = 41;
 
 /// Whether the log has run out of space since it last created or released a segment.
@@ -112,8 +112,8 @@ impl LogCore {
         }
     }
 
-    /// Whether a host may accept more entries. It must stop before the log refuses one. Otherwise, this entry would block all later records, even votes of other
-    /// groups and requests for snapshots, and these may be what the log needs to be truncated.
+    /// Whether a host may accept more entries. Turns false before the log is full, because a refused entry blocks all
+    /// later records, including the votes and snapshot requests that may be needed to truncate the log.
     ///
     /// The margin is a quarter of a segment, so the log may still refuse a larger turn. Poll this while it returns false: each call makes the next flush try again
     /// to create a missing segment.
@@ -139,8 +139,9 @@ impl LogCore {
         self.no_room.is_some()
     }
 
-    /// Bytes that new records must leave free for entries to rewrite. If these do not fit, they need the segment that is reserved for opening the log. It is
-    /// created only when no spare segment is left, so new records must be accepted until then.
+    /// Bytes that new records must leave free for copying entries out of the oldest segment. Zero if the copies do not
+    /// fit while a spare segment remains: they then need the reserve segment, which is created only after new records
+    /// have used up the spares.
     fn rewrite_reservation(&self) -> u64 {
         let bytes = self.stranded_bytes();
         if self.spare_count() == 0 || self.fits_again(bytes) { bytes } else { 0 }
@@ -151,7 +152,8 @@ impl LogCore {
         let (bytes, largest) = self.measure(batch)?;
         let keep = batch.iter().map(|record| match record {
             record if self.releases(record) => 0,
-            // This includes the first, empty entry of a new leader. If the log refused it, all later records would wait, even votes of other groups.
+            // Small records may use more of the reserve. They include a new leader's empty entry, which would block the
+            // votes of other groups if it were refused.
             record if record_bytes(record) <= SMALL_RECORD_BYTES => self.options.capacity() / 4,
             _ => self.options.capacity() / 2,
         });
@@ -184,7 +186,7 @@ impl LogCore {
         Ok((bytes, largest))
     }
 
-    /// Why there is no space: only for now, or until something is released.
+    /// Returns the error for a batch that does not fit: `LogBusy` if a segment is being prepared, otherwise `LogFull`.
     fn full(&mut self) -> Error {
         if let Some(message) = self.no_room.clone() {
             self.begin_shortage();
@@ -223,16 +225,16 @@ impl LogCore {
         self.file_bytes() + segments * self.options.segment_bytes <= self.options.budget_bytes
     }
 
-    /// Whether the log can only shrink with the segment that is reserved for opening it: the entries in the oldest segment
-    /// are worth rewriting, and do not fit anywhere else.
+    /// Whether the log must use the segment reserved for opening it, because the entries to copy out of the oldest
+    /// segment fit nowhere else.
     fn needs_reserve(&self) -> bool {
         self.spare_count() == 0
             && self.is_much_unneeded()
             && !self.fits_again(self.oldest_entry_bytes())
     }
 
-    /// Whether there is room to write entries again that take so many bytes. New entries are refused when half a segment is
-    /// left. An eighth stays free for truncations, which are small, and the rest is for these entries.
+    /// Whether the log has space to copy `bytes` of old entries. Space must remain for all small records, plus an
+    /// eighth of a segment for truncations.
     pub(super) fn fits_again(&self, bytes: u64) -> bool {
         let small = self.index.live.small_bytes();
         bytes + small + self.options.capacity() / 8 <= self.room(self.options.record_bytes_max())
@@ -244,7 +246,8 @@ impl LogCore {
         oldest.map_or(0, |oldest| self.index.live.entry_bytes_in(oldest.incarnation))
     }
 
-    /// Whether much of the full segments is not needed.
+    /// Whether the needed records would fill at most three quarters of the full segments, so that copying them frees
+    /// space.
     fn is_much_unneeded(&self) -> bool {
         let live = &self.index.live;
         let sealed = (self.chain.len() as u64 - 1) * self.options.capacity();
@@ -257,16 +260,16 @@ impl LogCore {
         chain + unfit + self.spare_count() as u64 * self.options.segment_bytes
     }
 
-    /// Whether to rewrite small records that alone keep a segment. If they are few, this is done at once; otherwise
-    /// only if segments are running out and much of the log is not needed.
+    /// Whether to copy small records out of old segments that hold nothing else of use. True if all small records fit
+    /// in half a segment, or if space is short and much of the log is obsolete.
     pub(super) fn wants_rewriting(&self) -> bool {
         self.index.live.small_bytes() <= self.options.capacity() / 2
             || self.is_short() && self.is_much_unneeded()
     }
 
-    /// Bytes of entries to rewrite, so that the oldest segment can be released. If they are few, this is done once
-    /// there is a segment between it and the current one, because a start has to read all segments. Otherwise, it is
-    /// done only if segments are running out and much of the log is not needed.
+    /// Bytes of entries to copy so that the oldest segment can be released, or zero if copying is not worthwhile. A few
+    /// entries are copied once three segments are in use, which speeds up the next start. More are copied only if space
+    /// is short and much of the log is obsolete.
     pub(super) fn stranded_bytes(&self) -> u64 {
         let bytes = self.oldest_entry_bytes();
         let are_few = self.chain.len() > 2 && bytes <= self.options.capacity() / FEW;

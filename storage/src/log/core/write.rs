@@ -30,30 +30,30 @@ impl fmt::Display for SegmentFile {
 pub enum DiskOp {
     /// Create a file with a length, and reserve its space.
     Create {
-        /// The file.
+        /// The segment file to create.
         file: SegmentFile,
         /// Its length in bytes.
         len: u64,
     },
     /// Write at an offset.
     Write {
-        /// The file.
+        /// The segment file to write to.
         file: SegmentFile,
         /// The offset in bytes.
         offset: u64,
-        /// The data.
+        /// The bytes to write.
         data: Vec<u8>,
     },
     /// Make the content of a file durable.
     Sync {
-        /// The file.
+        /// The segment file to sync.
         file: SegmentFile,
     },
     /// Make file names durable.
     SyncDir,
     /// Remove a file.
     Remove {
-        /// The file.
+        /// The segment file to remove.
         file: SegmentFile,
     },
 }
@@ -64,7 +64,7 @@ pub enum DiskOp {
 #[derive(Debug)]
 pub struct Write {
     pub(super) kind: WriteKind,
-    /// The operations.
+    /// The disk operations, in the order in which they must run.
     pub ops: Vec<DiskOp>,
 }
 
@@ -116,7 +116,7 @@ impl Part {
         let mut bytes = Vec::with_capacity(HEAD_BYTES as usize);
         encode_head(&mut bytes, seed, &Head { len: buffer.len() as u64, ..head });
         buffer[..bytes.len()].copy_from_slice(&bytes);
-        // Writes the whole page. Otherwise, the page would have to be read first.
+        // Pad with zeros to a page boundary, because the kernel would have to read a partly written page first.
         buffer.resize((padded_end - start) as usize, 0);
         ops.push(DiskOp::Write { file, offset: start, data: buffer });
         ops.push(DiskOp::Sync { file });

@@ -12,7 +12,7 @@ struct GroupState {
     mark: Mark,
     last: u64,
     removed: bool,
-    /// Whether the group's entries are still those in the index.
+    /// True until the batch appends to or resets this group. After that, the terms in the index may be outdated.
     untouched: bool,
 }
 
@@ -20,7 +20,7 @@ impl Index {
     /// Checks that the batch can be staged, in this order.
     ///
     /// # Errors
-    /// What it contradicts, as text.
+    /// A record contradicts the log, for example by leaving a gap. The text names the problem and the group.
     pub(crate) fn check<'a>(&self, batch: impl Iterator<Item = &'a Record>) -> Result<(), String> {
         let mut states = BTreeMap::new();
         for record in batch {

@@ -37,8 +37,8 @@ impl Live {
         self.small
     }
 
-    /// Whether nothing in the segment is needed, and everything that replaced its records is in this write or an
-    /// earlier one.
+    /// Whether the segment can be released: none of its records is needed, and the writes that made them obsolete are
+    /// completed.
     pub(crate) fn is_released(&self, segment: u64, completed_write: u64) -> bool {
         self.segments.get(&segment).is_none_or(|segment_use| {
             let keeps_small = segment_use.small > 0 && !planted(Mutation::HardStateFreed);
@@ -84,7 +84,7 @@ impl Live {
         *at = Some(place);
     }
 
-    /// A small record is not needed any more.
+    /// Stops counting the small record at `at` as needed, and clears `at`.
     pub(super) fn remove(&mut self, at: &mut Option<Place>) {
         if let Some(place) = at.take() {
             let segment_use = self.segments.entry(place.segment).or_default();

@@ -1,4 +1,4 @@
-//! Which records may overtake others, and what a crash leaves then.
+//! Tests which records may skip the log's queue, and the state after a crash if they do.
 
 use super::*;
 use crate::disk::{Crash, CrashDisk};
@@ -122,7 +122,7 @@ fn a_snapshot_frees_a_log_that_its_own_group_has_filled() {
             }
             assert!(write(&mut node, &mut waiting).1, "the log should be full again");
         }
-        // A vote, writes of other groups, and the snapshot.
+        // Queue a vote, an entry of another group, and then the reset to the snapshot.
         waiting.push(1000, vec![hard(1, 7, 2, 12), entry(2, 11, 5, vec![2; 1000])], 4 << 10);
         waiting.push(1001, vec![reset(1, 500, 7), hard(1, 8, 0, 500)], 4 << 10);
         let releasing = waiting.releasing(4 << 10, |record| node.core.releases(record));

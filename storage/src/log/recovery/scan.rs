@@ -10,7 +10,7 @@ use crate::mutation::{Mutation, planted};
 /// The content of a segment.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
-    /// Its complete records.
+    /// The bytes of the segment's complete records.
     pub(super) bytes: Vec<u8>,
     /// The end of the records in the file.
     pub(super) end: u64,
@@ -23,8 +23,8 @@ pub(super) struct Scan {
 /// Reads a segment: up to `end` if the next segment's header gives one, otherwise as far as there are valid records.
 ///
 /// # Errors
-/// `Corruption` for an invalid record before a known end, or before the position that some head of the segment calls
-/// synced.
+/// `Corruption` for an invalid record in the synced part: before `end`, or before a synced position that a head record
+/// stores.
 pub(super) fn scan(
     files: &Files,
     file: SegmentFile,
@@ -71,7 +71,8 @@ pub(super) fn scan(
     Ok(Scan { bytes, end: found_end, last_head, torn: write_end > at as u64 })
 }
 
-/// Whether a head after the end that was found says that more was synced.
+/// Whether a later head record shows that the log was synced beyond `end`. If so, the invalid bytes at `end` are
+/// corruption and not a torn tail.
 fn is_below_synced(bytes: &[u8], mut at: usize, seed: u32, end: Position) -> bool {
     while let Some((found, head)) = find_head(bytes, at, seed) {
         if head.synced > end {

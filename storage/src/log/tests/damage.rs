@@ -80,7 +80,7 @@ fn a_record_damaged_while_the_log_is_open_is_not_read() {
 
 #[test]
 fn files_of_a_killed_process_are_made_durable_before_they_are_used() {
-    // The log creates no more files, which would make the others durable, too.
+    // Use the smallest budget, so that the log creates no more files. That would sync the directory and hide the bug.
     let options = LogOptions { budget_bytes: 4 * small().segment_bytes, ..small() };
     let disk = CrashDisk::new();
     // The process is killed after it has created its last spare segment, and before it syncs the directory.
@@ -108,6 +108,6 @@ fn a_missing_segment_is_noticed() {
         Node::open(&damaged, &small()).map(|_| ())
     });
     let missed = opened.filter(|opened| matches!(opened, Err(Error::Corruption { .. }))).count();
-    // All segments in use except for the last one. If that one is missing, it looks as if it had never been written.
+    // Recovery detects the loss of any used segment except the last, which then looks as if it had never been written.
     assert_eq!(missed, SEGMENTS - 1);
 }

@@ -62,7 +62,7 @@ fn repeated_restarts_take_no_space() {
         assert_eq!(terms, n - 1);
         node.core.stage(&[entry(1, n, n, vec![0; 50]), hard(1, n, 1, 0)]).unwrap();
         node.flush().unwrap();
-        // In the end, the written records fill a segment, and segments are sealed when they are half full.
+        // Allow a few segments, because the records accumulate and a restart seals a segment that is half full.
         assert!(node.core.stats().segments <= 4, "{:?}", node.core.stats());
         disk = node.crash(Crash::Pages(n));
     }
@@ -72,7 +72,7 @@ fn repeated_restarts_take_no_space() {
 /// it.
 #[test]
 fn a_crash_while_a_segment_is_filled_loses_no_records() {
-    // The segment that was written last is then the next one to be used after a start.
+    // With only four segments, the next segment after a restart reuses a file that still has old records.
     let options = LogOptions { budget_bytes: 4 * (16 << 10), ..small() };
     for seed in 0..64 {
         let (mut node, _) = Node::open(&CrashDisk::new(), &options).unwrap();

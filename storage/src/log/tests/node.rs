@@ -55,7 +55,7 @@ impl Node {
         Ok(())
     }
 
-    /// Runs the first operations of the next write of batches, and stops there.
+    /// Runs only the first `ops` disk operations of the next batch write, to simulate an interrupted write.
     pub(crate) fn flush_part(&mut self, ops: usize) -> Result<usize> {
         while let Some(write) = self.next_write()? {
             if write.number().is_some() {

@@ -76,7 +76,7 @@ enum Step {
 enum Ending {
     Filled,
     Failed,
-    /// A power cut, after so many operations.
+    /// A power cut after `ops` disk operations of the fill.
     Crash {
         ops: usize,
         crash: u8,
@@ -135,7 +135,7 @@ fn crash_of(kind: u8, seed: u64) -> Crash {
     }
 }
 
-/// The state that results from records, including the data of entries.
+/// The expected state of each group, with its entries, after a sequence of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Model(BTreeMap<GroupId, (GroupRecovery, Vec<LogEntry>)>);
 
@@ -174,8 +174,7 @@ impl Model {
 
 struct Run {
     node: Node,
-    /// All records staged since the log was last opened, in the order in which they are written. `base` is the state
-    /// before them.
+    /// The state when the log was last opened. `staged` has all records since then, in write order.
     base: Model,
     staged: Vec<Record>,
     completed: usize,
@@ -239,7 +238,7 @@ impl Run {
         self.staged.extend(batch.iter().filter(is_last).cloned());
     }
 
-    /// The log is full. After its groups are truncated, it accepts entries again.
+    /// Truncates all groups of a full log, and checks that it accepts entries again.
     fn relieve(&mut self) {
         self.flush();
         let batch = self.truncate_all();
@@ -278,7 +277,7 @@ impl Run {
         self.completed = self.staged.len();
     }
 
-    /// Runs the next write after staging more batches.
+    /// Starts the next write, stages the steps in `then` while it is in flight, and completes it.
     fn flush_while(&mut self, then: &[Step]) {
         let staged = self.staged.len();
         let Some(write) = self.node.next_write().unwrap() else { return };
@@ -292,7 +291,7 @@ impl Run {
         self.node.core.completed(write);
     }
 
-    /// Fills the next segment after more writes.
+    /// Starts to fill the next segment, runs the steps in `then` meanwhile, and ends the fill as `ends` specifies.
     fn fill_while(&mut self, then: &[Step], ends: Ending) {
         let Some(fill) = self.node.core.fill() else { return };
         self.is_writing = true;

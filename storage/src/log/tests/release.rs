@@ -1,4 +1,4 @@
-//! When segments are released.
+//! Tests of when the log releases its segments.
 
 use crate::disk::{Crash, CrashDisk, Disk, Fault, FaultOp};
 use crate::error::Error;
@@ -7,9 +7,8 @@ use crate::log::tests::{entry, hard, small, truncate};
 use crate::log::{LogOptions, Record};
 use crate::machine::GroupId;
 
-/// The records that replace the content of the oldest segment are staged while the previous write is in flight. The end
-/// of that write must not release the segment. Otherwise, the next head would record the release, and could survive a
-/// torn write that loses the truncation after it.
+/// A truncation that makes the oldest segment obsolete is staged during an earlier write. Completing that write must
+/// not release the segment, because a crash could still lose the truncation.
 #[test]
 fn a_segment_is_kept_until_the_records_that_replace_it_are_synced() {
     let disk = CrashDisk::new();
@@ -56,7 +55,8 @@ fn fill(node: &mut Node, mut batch: impl FnMut(u64) -> Record) -> u64 {
 fn a_group_that_cannot_truncate_does_not_fill_the_log() {
     let disk = CrashDisk::new();
     let (mut node, _) = Node::open(&disk, &small()).unwrap();
-    // Its entries are mixed with those of others, so they are rewritten in several steps, and end up after newer ones.
+    // Interleave the entries of groups 1 and 2, so that those of group 1 are copied in several steps and end up out of
+    // order.
     let (mut last, mut rewritten) = (0, 0);
     for index in 1..=12 {
         node.core.stage(&[entry(1, index, 1, vec![index as u8; 400])]).unwrap();
@@ -78,7 +78,7 @@ fn a_group_that_cannot_truncate_does_not_fill_the_log() {
         let write = node.next_write().unwrap();
         let held = node.core.mark(GroupId(1)).unwrap_or_default().index + 1
             ..node.core.last_index(GroupId(1)).unwrap() + 1;
-        // This also applies while they are being rewritten.
+        // The entries of group 1 must be readable even while they are being copied.
         let entries = node.entries(1, held.clone()).unwrap();
         assert!(entries.iter().map(|it| it.index).eq(held.clone()), "{held:?}");
         assert!(entries.iter().all(|it| *it.data == [it.index as u8; 400]));
@@ -104,7 +104,7 @@ fn a_group_that_cannot_truncate_does_not_fill_the_log() {
 /// even if they are found only when it is full.
 #[test]
 fn the_smallest_log_recovers_although_one_group_cannot_truncate() {
-    // A segment has room for eleven.
+    // Keep up to ten entries, one fewer than fit in a segment.
     for kept in 1..=10 {
         recovers_with(kept);
     }
@@ -135,8 +135,8 @@ fn recovers_with(kept: u64) {
     assert_eq!(entries.len() as u64, kept);
 }
 
-/// The few entries of an idle group do not keep all later records of others in the log. A start would have to read
-/// them.
+/// A few old entries of an idle group must not keep all later segments in use, because a restart would have to read
+/// them all.
 #[test]
 fn an_idle_group_does_not_keep_old_segments() {
     let disk = CrashDisk::new();
@@ -243,7 +243,7 @@ fn limited_logs() -> [Node; 2] {
     [Node::open(&CrashDisk::new(), &small()).unwrap().0, Node::open(&disk, &large).unwrap().0]
 }
 
-/// A refused entry would block the host's later records, such as votes and the empty entries of new leaders.
+/// `accepts_entries` must turn false early, because a refused entry would block later records, such as votes.
 #[test]
 fn a_log_stops_accepting_entries_before_it_refuses_them() {
     for bytes in [100, 1000, 2500, 3000] {
@@ -256,7 +256,7 @@ fn a_log_stops_accepting_entries_before_it_refuses_them() {
     }
 }
 
-/// Lagging followers would need snapshots for the newer entries.
+/// A full log keeps its newer half if it can, so that lagging followers do not need snapshots.
 #[test]
 fn a_full_log_is_truncated_only_to_half_if_that_releases_segments() {
     for (mut node, segments) in limited_logs().into_iter().zip([3, 2]) {

@@ -15,7 +15,7 @@ pub(in crate::log) struct State {
     pub(super) is_closing: bool,
     /// Whether the writer's thread is asleep.
     pub(super) is_idle: bool,
-    /// Wakes the task of a writer that is idle and has no thread.
+    /// Wakes an idle writer that runs as an async task instead of a thread.
     pub(super) waker: Option<Waker>,
 }
 

@@ -12,10 +12,11 @@ use crate::log::read::read_sources;
 use crate::log::{DiskOp, Write};
 use crate::mutation::{Mutation, planted};
 
-/// How many writes start after a failed read of entries to rewrite, before the writer tries again. A fast disk takes about a second for them.
+/// After a failed read of old entries to copy, the writer retries only after this many writes (about a second on a fast
+/// disk).
 const PASSED_OVER: u32 = 1024;
-/// Minimum time between the starts of two writes, if batches arrive faster than they are written. Many small writes would save less time than they cost, because
-/// each wakes several threads and others use the same disk. A single caller that waits for each batch is not delayed.
+/// Minimum time between the starts of two writes under load. It combines batches into fewer writes, since each write
+/// wakes several threads and occupies the disk. A single caller that waits for each batch is not delayed.
 const WRITE_EVERY: Duration = Duration::from_millis(1);
 
 /// The result of a step of the writer.
@@ -30,7 +31,7 @@ pub enum WriterStep {
         /// Whether more batches were staged during the write.
         has_more: bool,
     },
-    /// A write has failed, and with it the log.
+    /// A write has failed. This stops the log, unless the write only created a spare segment.
     Failed,
     /// There is nothing to write.
     Idle,
@@ -43,10 +44,10 @@ pub struct LogWriter {
     shared: Arc<Shared>,
     /// The write in progress, and how many of its operations are done.
     write: Option<(Write, usize)>,
-    /// Whether the last mark has been written.
+    /// Whether the writer has issued the final head record, which confirms all earlier writes when the log closes.
     is_marked: bool,
-    /// How many writes to start before entries to rewrite are read again after a failed read. So a failing disk is not read for every write, and a temporary error
-    /// does not keep the log from shrinking.
+    /// The number of writes left until the writer retries a failed read of old entries. This avoids reading a failing
+    /// disk before every write.
     pass_over: u32,
 }
 
@@ -99,8 +100,8 @@ impl LogWriter {
         self.end(result)
     }
 
-    /// Starts the next write. If there is nothing to write, calls `park` with the lock, so that no batch can be staged before the thread sleeps. The last argument
-    /// of `park` says whether entries must be read again after a while.
+    /// Starts the next write. If there is nothing to write, calls `park` with the lock held, so that no wake-up is
+    /// missed. The last argument of `park` is true if a failed read must be retried later.
     fn begin(&mut self, park: impl FnOnce(&Shared, MutexGuard<'_, State>, bool)) -> WriterStep {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
@@ -134,13 +135,14 @@ impl LogWriter {
         WriterStep::Idle
     }
 
-    /// Ends the write in progress, and runs the completions of its batches.
+    /// Ends the write in progress, and runs the callbacks of its batches.
     fn end(&mut self, result: Result<()>) -> WriterStep {
         let Some((write, _)) = self.write.take() else { return WriterStep::Idle };
         let (number, is_failed) = (write.number(), result.is_err());
         let mut state = self.shared.state();
         let done = state.finish(write, result);
-        // Check this before the callbacks run. Otherwise, a single caller that sends its next batch from there would be delayed.
+        // Check for waiting batches before the callbacks run. Otherwise, a lone caller's next batch would count as
+        // load, and be delayed by `WRITE_EVERY`.
         let has_more = !state.waiting.is_empty();
         if state.core.wants_filling() {
             self.shared.wake_filling.notify_one();
@@ -221,7 +223,7 @@ impl SegmentFiller {
 }
 
 impl Shared {
-    /// Sleeps until the writer is woken, for at most `pause`. Returns whether the time is over.
+    /// Sleeps until the writer is woken, for at most `pause`. Returns true on timeout.
     fn sleep(&self, mut state: MutexGuard<'_, State>, pause: Duration) -> bool {
         state.is_idle = true;
         let (mut state, waited) =

@@ -146,7 +146,7 @@ fn append(log: &Log, batch: &[Record]) -> Result<()> {
     wait.recv().unwrap()
 }
 
-/// Such a batch does not wait for the next write, which may come much later.
+/// The callback of a batch without effect must not wait for the next write, which may come much later.
 #[test]
 fn a_batch_that_changes_nothing_is_done_without_a_write() {
     let (log, _) = Log::open(Arc::new(CrashDisk::new()), &small()).unwrap();
@@ -339,7 +339,7 @@ fn a_group_that_cannot_truncate_does_not_stop_the_others() {
     for index in 1..=300 {
         let mut batch = vec![entry(2, index, 1, vec![0; 2000])];
         batch.extend((index > 3).then(|| truncate(2, index - 3, 1)));
-        // A refusal also wakes the thread, which then frees space.
+        // Retry a refused batch: the refusal wakes the writer, which frees space.
         let mut tries = (0..2000).map(|_| append(&log, &batch)).inspect(|result| {
             if result.is_err() {
                 std::thread::sleep(std::time::Duration::from_millis(1));
@@ -362,7 +362,7 @@ fn the_next_segment_is_filled_before_it_is_used() {
     let options = LogOptions { segment_bytes: 64 << 10, budget_bytes: 6 * (64 << 10), ..small() };
     let disk = RecordingDisk(RealDisk::open(dir.path()).unwrap(), events.clone());
     let (log, _) = Log::open(Arc::new(disk), &options).unwrap();
-    // The whole segment except for its header.
+    // The expected fill: zeros for the whole segment except its header.
     let zeros = vec![0; (options.segment_bytes - 4096) as usize];
     let filled = || {
         let events = events.0.lock().unwrap();

@@ -45,22 +45,22 @@ pub struct ChangePosition {
     pub ordinal: u32,
 }
 
-/// The leader's data about a write that is logged.
+/// Data that the leader attaches to a write, so that each replica can build the write's change log record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// Whether the item existed before.
     pub existed: bool,
     /// Whether the change log stores the new item.
     pub keeps_new: bool,
-    /// Whether the database made this change itself, without a request.
+    /// Whether the database made this change without a request, by deleting an expired item.
     pub by_itself: bool,
     /// Whether only the stamp changes. Other regions get this change, but streams do not.
     pub is_silent: bool,
-    /// Whether nothing changes, because a version from another region is older and has lost a conflict. `old` is then
-    /// that version.
+    /// Whether this only records a conflict: a version from another region has lost to the current item. `old` holds
+    /// the losing version.
     pub is_conflict: bool,
-    /// Whether this version comes from another region that had not received the old item. The old item has then lost a
-    /// conflict.
+    /// Whether this write from another region wins a conflict: it replaces a local version that its region had not
+    /// received.
     pub beats: bool,
     /// The leader's wall clock, in milliseconds since the Unix epoch. Hybrid time may run ahead of it for a long time.
     pub wall_ms: u64,
@@ -79,18 +79,19 @@ pub struct ItemChange {
     pub existed: bool,
     /// Whether the item exists after the change.
     pub exists: bool,
-    /// Whether the database made this change itself, without a request.
+    /// Whether the database made this change without a request, by deleting an expired item.
     pub by_itself: bool,
     /// Whether only the stamp changed. Streams skip such changes.
     pub is_silent: bool,
-    /// Whether nothing changed: `old` and `stamp` belong to a version that lost a conflict with the current item.
+    /// Whether this only records a conflict. The item is unchanged, and `old` and `stamp` describe the losing version.
     pub is_conflict: bool,
-    /// Whether this version comes from another region that had not received the old item. The old item has then lost a
-    /// conflict.
+    /// Whether this write from another region won a conflict: it replaced a local version that its region had not
+    /// received.
     pub beats: bool,
     /// When the partition accepted the write, by its leader's wall clock, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// When and where the item was written. In another region, this may have been much earlier.
+    /// When and in which region the item was written. For a write from another region, this may be long before
+    /// `wall_ms`.
     pub stamp: Stamp,
     /// The old item, if it is stored.
     pub old: Option<EncodedItem>,
@@ -264,7 +265,8 @@ impl ChangePosition {
     }
 }
 
-/// Format, flags, wall clock, time and length of the stamp, length of the key, checksum.
+/// Bytes of the fixed-size fields of an encoded change: format, flags, wall clock, stamp time, region length, key
+/// length and checksum.
 const FIXED_BYTES: usize = 1 + 1 + 8 + 8 + 2 + 4 + 4;
 
 fn stored_bytes(region: Region, key: usize, old: Option<usize>, new: Option<usize>) -> u64 {
@@ -286,7 +288,8 @@ fn stamp(cursor: &mut Cursor) -> Option<Stamp> {
     Some(Stamp { time: cursor.u64()?, region: Region::new(&cursor.text(Region::MAX_BYTES)?)? })
 }
 
-/// The old item, if the flags say that it is stored.
+/// Decodes the old item. Returns `Some(None)` if the flags show that it is not stored, and `None` if the bytes are
+/// invalid.
 fn old(cursor: &mut Cursor, flags: u8) -> Option<Option<EncodedItem>> {
     if flags & WITH_OLD == 0 {
         return Some(None);
@@ -298,7 +301,7 @@ fn old(cursor: &mut Cursor, flags: u8) -> Option<Option<EncodedItem>> {
 /// to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<ItemChange> {
     let key = ChangePosition { index: 7, ordinal: 1 }.key(GroupId(7));
     let _ = ItemChange::decode(&key, &Bytes::copy_from_slice(data));

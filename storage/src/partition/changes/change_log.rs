@@ -34,16 +34,16 @@ pub struct ChangeLog {
     pub trimmed: u64,
     /// The number of changes.
     pub changes: u64,
-    /// Their size in bytes, including their keys.
+    /// The total size of the changes in bytes, including their keys.
     pub size_bytes: u64,
 }
 
 /// Changes to delete from the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// The indexes of their entries, ascending, with the number of changes of each.
+    /// The indexes of the Raft entries whose changes are deleted, ascending, each with its number of changes.
     pub entries: Vec<(u64, u32)>,
-    /// The size of all those changes, in bytes.
+    /// The total size of the changes to delete, in bytes.
     pub size_bytes: u64,
 }
 
@@ -52,7 +52,7 @@ pub struct Trim {
 pub struct Changes {
     /// The changes, each with its position.
     pub changes: Vec<(ChangePosition, ItemChange)>,
-    /// Where to continue. There is no change between the last one and this position, and there will never be one.
+    /// The position for the next read. Continuing there skips no change, present or future.
     pub next: ChangePosition,
 }
 
@@ -64,8 +64,8 @@ impl ChangeLog {
         Self { changes, size_bytes: self.size_bytes.saturating_add(size_bytes), ..self }
     }
 
-    /// The log after deleting these changes. `None` if it does not contain them as described, because they are already
-    /// trimmed.
+    /// The size of the log after deleting the changes in `trim`. `None` if `trim` is empty or invalid, or its changes
+    /// are already deleted.
     #[must_use]
     pub fn without(self, trim: &Trim) -> Option<Self> {
         let (&(first, _), &(last, _)) = (trim.entries.first()?, trim.entries.last()?);
@@ -110,7 +110,7 @@ impl ChangeLog {
     /// The size of a group's change log. Empty if it never had a change.
     ///
     /// # Errors
-    /// Those of [`ChangeLog::decode`], or a fault of the engine.
+    /// The errors of [`ChangeLog::decode`], or a fault of the engine.
     pub fn read(reader: &dyn Reader, group: GroupId) -> Result<Self> {
         let value = reader.get(&key_of(group))?;
         value.map_or_else(|| Ok(Self::default()), |value| Self::decode(group, &value))
@@ -125,8 +125,8 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
 /// Reads changes from a position on, up to those of the entry `through`: at least one, and then at most `changes_max`
 /// and about `bytes_max` bytes.
 ///
-/// That entry must have been applied before the reader's snapshot was taken, or before the call. The changes of an
-/// entry that is applied meanwhile may be incomplete.
+/// The entry `through` must have been applied before the reader's snapshot was taken, or before the call if there is no
+/// snapshot. Otherwise, some of its changes may be missing.
 ///
 /// # Errors
 /// A fault of the engine, or a change that is corrupt.
@@ -176,8 +176,7 @@ pub fn first_since(
     step(reader, group, start, end, wall_ms, STEPS_BYTES_MAX)
 }
 
-/// Finds a change that was made at `wall_ms` or later, with only older ones before it, if times increase from entry to
-/// entry. This is a binary search over the indexes of entries.
+/// Binary search for the first change made at `wall_ms` or later. Assumes that times increase from entry to entry.
 fn search(
     reader: &dyn Reader,
     group: GroupId,
@@ -185,7 +184,7 @@ fn search(
     end: ChangePosition,
     wall_ms: u64,
 ) -> Result<ChangePosition> {
-    // All changes before `low` are older. Those from `high` on are not.
+    // Changes before `low` are older than `wall_ms`. Changes from `high` on are not.
     let (mut low, mut high) = (from, end);
     while low < high {
         let index = low.index + (high.index - low.index) / 2;

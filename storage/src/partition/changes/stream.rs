@@ -48,7 +48,7 @@ impl<'a> StreamShard<'a> {
         &self.stream
     }
 
-    /// The name of this region in the others, if there are any.
+    /// The name by which other regions know this one. `None` if the table is in one region only.
     #[must_use]
     pub const fn own_region(&self) -> Option<Region> {
         self.own_region
@@ -75,8 +75,8 @@ impl<'a> StreamShard<'a> {
         Ok(if has_older { found } else { ChangePosition::default() })
     }
 
-    /// Whether changes at this position or after it have been trimmed. This is never the case at the very beginning: a
-    /// reader that starts there gets what is left.
+    /// Whether a reader at `from` has missed changes because they were trimmed. Always false for the default position,
+    /// which means the oldest remaining change.
     #[must_use]
     pub fn has_lost(&self, from: ChangePosition) -> bool {
         from != ChangePosition::default()
@@ -105,7 +105,7 @@ impl<'a> StreamShard<'a> {
             true => tells_conflicts,
             false => !change.is_silent,
         });
-        // Without snapshots of the engine, some changes may have been trimmed during the read.
+        // Read the trim position again: on an engine without snapshots, changes may have been trimmed during the read.
         let log = ChangeLog::read(self.reader, self.group)?;
         let now = Self { log, ..*self };
         if from == ChangePosition::default() && now.has_lost(begin) {

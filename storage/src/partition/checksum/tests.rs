@@ -20,14 +20,14 @@ fn the_checksum_differs_for_any_difference_in_items() {
         change(&mut batch);
         engine.write(&batch).unwrap();
     };
-    // The same item under another key.
+    // Moving an item to another key changes the checksum.
     write(&|batch| {
         batch.delete(here.clone());
         batch.put(there.clone(), stored.seal(&there));
     });
     assert_eq!(sum().counted, before.counted);
     assert_ne!(sum().sum, before.sum);
-    // The original item again, with another stamp.
+    // Restore the item with a different stamp, which also changes the checksum.
     let mut later = stored.clone();
     later.stamp.time += 1;
     write(&|batch| {
@@ -79,7 +79,7 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
             while summing.step(bytes_max).unwrap().is_some() {
                 steps += 1;
             }
-            // The applier may be waiting for disk space, and the engine keeps the files of an open view.
+            // The last step must close this view's snapshot, so that the engine can delete old files.
             assert_eq!(engine.open_snapshots(), if has_snapshots { views.len() } else { 0 });
             (summing.finish(applier).unwrap(), steps)
         };

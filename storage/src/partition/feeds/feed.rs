@@ -40,7 +40,8 @@ use crate::partition::spec::PartitionSpec;
 
 /// Maximum number of items in a delivery.
 const VERSIONS_MAX: usize = 1000;
-/// Maximum number of items that are read for a delivery. Most of them may not be for this receiver.
+/// Maximum number of items that the initial sync scans for one delivery, including items that this receiver does not
+/// get.
 const SCANNED_MAX: usize = 10_000;
 
 /// The bytes before the hash in a key: a tag and a table's id.
@@ -60,10 +61,10 @@ pub enum Follower {
 pub struct Feed<'a> {
     /// The partition that sends.
     pub spec: &'a PartitionSpec,
-    /// The receiver.
+    /// The region or global index that receives the items.
     pub to: &'a Follower,
-    /// The hashes of the receiving partition: those that the two partitions have in common, or those of an index's
-    /// entries.
+    /// The hash range to send. For a region, it is the overlap of the two partitions; for an index, the range of the
+    /// index partition.
     pub hashes: RangeInclusive<u64>,
     /// Approximate maximum bytes of items in a delivery.
     pub bytes_max: usize,
@@ -74,24 +75,25 @@ pub struct Feed<'a> {
 pub struct FeedPlace {
     /// The next change to send.
     pub next: ChangePosition,
-    /// While items are copied: the key of the last one; empty at the start.
+    /// During initial sync, the key of the last copied item, or empty before the first. `None` after the sync.
     pub copying: Option<Bytes>,
 }
 
 /// The next delivery of a feed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery {
-    /// The items.
+    /// The item versions to send, including deletions.
     pub versions: Vec<Version>,
-    /// The state that the receiver should store. The caller sets the number of deliveries, which the receiver knows.
+    /// The feed state that the receiver should store. The caller must fill in `deliveries`, based on the receiver's
+    /// count.
     pub source: Source,
     /// Whether there is nothing else to send.
     pub is_all: bool,
-    /// Whether there are already later changes.
+    /// Whether the change log has more changes than this delivery covers.
     pub lags: bool,
-    /// Whether there were changes, even if the receiver gets none of them.
+    /// Whether the feed read any changes from the change log, even if none of them is for this receiver.
     pub has_passed: bool,
-    /// When the first of its changes was made, by the leader's wall clock at that time.
+    /// When the oldest change in this delivery was made, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<u64>,
 }
 
@@ -152,7 +154,8 @@ impl DeliveryDraft {
             || self.scanned >= SCANNED_MAX
     }
 
-    /// Copied items have limits of their own. Otherwise, the copy might never end while there are many writes.
+    /// Resets the limits before the initial sync adds its items, so that a steady flow of changes cannot starve the
+    /// sync.
     fn begin_copying(&mut self) {
         (self.changed, self.bytes, self.scanned) = (self.versions.len(), 0, 0);
     }
@@ -172,7 +175,7 @@ impl DeliveryDraft {
 }
 
 impl<'a> Receiver<'a> {
-    /// Returns `None` if this partition has nothing for the receiver.
+    /// Looks up the region or index `to` in the partition's settings. `None` if they do not list it.
     fn of(to: &Follower, settings: &'a Settings) -> Option<Self> {
         match to {
             Follower::Region(name) => {
@@ -194,7 +197,8 @@ impl<'a> Receiver<'a> {
 }
 
 impl Feed<'_> {
-    /// The delivery after a position, or the first one. `None` if the receiver gets nothing from this partition.
+    /// Builds the delivery that follows `place`, or the first one if `place` is `None`. Returns `None` if the
+    /// partition's settings do not list the receiver.
     ///
     /// It reads the current data of this replica, which must be the leader. A replica that lags could send an old
     /// version of an item after the receiver has learned that the item is deleted.
@@ -205,12 +209,13 @@ impl Feed<'_> {
         let group = self.spec.group;
         let settings = Settings::read(reader, group)?;
         let Some(to) = Receiver::of(self.to, &settings) else { return Ok(None) };
-        // Read first: later writes have higher stamps than this record, and are sent the next time.
+        // Read the applied record before the items. Writes after this point have higher stamps, and go into the next
+        // delivery.
         let record = AppliedRecord::expect(reader, group)?;
         let log = ChangeLog::read(reader, group)?;
         let known = place.filter(|place| place.next.index > log.trimmed).cloned();
-        // The first delivery contains only the start position. A receiver may accept only part of a delivery, and
-        // another leader may then send the rest. So this leader must know the start position, too.
+        // The first delivery has no items, only the start position. The receiver stores it, so that a new leader
+        // resumes from the same position after a partly accepted delivery.
         let is_begun = known.is_some();
         let mut place = known.unwrap_or_else(|| FeedPlace::begin(record.mark.index));
         let (from, bytes_max) = (place.next.index, self.bytes_max);
@@ -246,7 +251,7 @@ impl Feed<'_> {
                 },
                 knows_until: self.knows_until(&sources, &to),
                 knows_yours_until: self.knows_yours_until(&sources, &to),
-                // Read again, because the delivery may contain newer versions of items.
+                // Read the highest stamp again, because the delivery may contain items written after `record` was read.
                 latest: AppliedRecord::expect(reader, group)?.highest_stamp,
                 first_hash: self.spec.hash_start,
                 last_hash: self.spec.hash_end,
@@ -260,7 +265,7 @@ impl Feed<'_> {
         }))
     }
 
-    /// Up to which time this partition has received everything from all regions except for the receiver.
+    /// The stamp time up to which this partition has received all writes from every other region except the receiver's.
     fn knows_until(&self, sources: &Sources, to: &Receiver<'_>) -> u64 {
         let Receiver::Region(regions, to) = to else { return u64::MAX };
         let third = regions.others.iter().filter(|other| other.name != to.name);
@@ -268,7 +273,8 @@ impl Feed<'_> {
         until.unwrap_or(u64::MAX)
     }
 
-    /// Up to which time it has received everything from the receiving partition; 0 if it has received nothing.
+    /// The stamp time up to which this partition has received all writes from the feed's target partition; 0 if it has
+    /// received nothing.
     fn knows_yours_until(&self, sources: &Sources, to: &Receiver<'_>) -> u64 {
         let Receiver::Region(_, to) = to else { return 0 };
         let overlapping = sources.iter().filter(|(name, source)| {
@@ -279,7 +285,8 @@ impl Feed<'_> {
         overlapping.map(|(_, source)| source.heard_until).min().unwrap_or(0)
     }
 
-    /// Adds the changed items. Returns `None` if these are all of them, and otherwise the highest of their stamps.
+    /// Adds items from the change log to `draft`. Returns `None` at the end of the log, otherwise the highest stamp
+    /// time of the local changes processed.
     fn changes(
         &self,
         reader: &dyn Reader,
@@ -301,7 +308,8 @@ impl Feed<'_> {
             }
             let is_own = change.stamp.region.is_local();
             if is_own {
-                // The deletion of an expired item has an older stamp.
+                // Use the maximum, because stamps are not in log order: the deletion of an expired item has an old
+                // stamp.
                 sent_until = sent_until.max(change.stamp.time);
             }
             match to {
@@ -333,7 +341,7 @@ impl Feed<'_> {
         }
         draft.oldest_ms.get_or_insert(change.wall_ms);
         let version = self.current_version(reader, regions, change)?;
-        // The receiver has written this version itself.
+        // Do not send a version back to the region that wrote it.
         if version.stamp.region != to.name {
             draft.push(version);
         }
@@ -351,13 +359,14 @@ impl Feed<'_> {
             let stored = StoredItem::open(&value, &change.key)?;
             return self.version(regions, &change.key, stored.stamp, Some(stored.item));
         }
-        // The tombstone may be deleted, if all regions have received it. Then they have also received something later
-        // than this change.
+        // The item is deleted. If its tombstone is already removed, use the change's stamp: all regions have received
+        // the deletion anyway.
         let deleted = tombstone::read(reader, &change.key)?.map_or(change.stamp, |it| it.stamp);
         self.version(regions, &change.key, deleted, None)
     }
 
-    /// Adds existing items and tombstones, from the one after `after` on. Returns `None` after the last one.
+    /// Adds existing items and tombstones with keys above `after`, until the delivery is full. Returns the last key
+    /// read, or `None` if the copy is complete.
     fn copy(
         &self,
         reader: &dyn Reader,

@@ -14,14 +14,14 @@ use bytes::BufMut;
 use crate::item::{Region, Stamp};
 use crate::partition::cursor::{self, Cursor};
 
-/// Maximum number of other regions that a partition may know. It is greater than the number that a table may be in,
-/// because regions that do not know each other yet may add some at the same time.
+/// Maximum number of other regions in a partition's settings. It exceeds the limit per table, because several regions
+/// may add new ones concurrently.
 pub const OTHERS_MAX: usize = 16;
 
 /// The regions of a table, from the view of one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Regions {
-    /// This region.
+    /// The name of the local region.
     pub own: Region,
     /// Whether this region is new, so that some items may still be missing.
     pub is_new: bool,
@@ -32,11 +32,11 @@ pub struct Regions {
 /// Another region of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OtherRegion {
-    /// Its name.
+    /// The other region's name.
     pub name: Region,
     /// When the two regions were connected. If this value increases, all items are sent again.
     pub epoch: u64,
-    /// Whether it is new.
+    /// Whether the other region has just joined, and may still lack some items.
     pub is_new: bool,
 }
 
@@ -47,19 +47,20 @@ impl Regions {
         self.others.iter().find(|other| other.name == name)
     }
 
-    /// Whether regions forward what they receive.
+    /// Whether a table with three or more regions has a new one. While it does, regions forward the changes that they
+    /// receive.
     #[must_use]
     pub fn is_growing(&self) -> bool {
         self.others.len() > 1 && (self.is_new || self.others.iter().any(|other| other.is_new))
     }
 
-    /// A stamp that always has the name of its region, as all regions see it.
+    /// Adds this region's name to a local stamp, so that the stamp means the same in all regions.
     #[must_use]
     pub const fn named(&self, stamp: Stamp) -> Stamp {
         if stamp.region.is_local() { Stamp { region: self.own, ..stamp } } else { stamp }
     }
 
-    /// The reverse: a stamp as this region stores it, without its own name.
+    /// Removes this region's own name from a stamp, because local stamps are stored without it.
     #[must_use]
     pub fn unnamed(&self, stamp: Stamp) -> Stamp {
         let region = if stamp.region == self.own { Region::default() } else { stamp.region };

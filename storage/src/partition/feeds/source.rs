@@ -26,29 +26,31 @@ use crate::partition::spec::PartitionSpec;
 /// The format that is written, and the newest one that can be read.
 pub const FORMAT: u8 = 1;
 
-/// Identifies a source: its region, and its group there.
+/// Identifies a partition that sends changes to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SourceName {
-    /// The region.
+    /// The region of the sending partition.
     pub region: Region,
-    /// The group.
+    /// The Raft group of the sending partition, in its own cluster.
     pub group: u64,
 }
 
 /// The state that a partition stores for a source. Partitions also send this to each other.
 pub use stator_model::api::SourceState as Source;
 
-/// The sources of a partition.
+/// The replication state of each partition that sends changes to this one.
 pub type Sources = BTreeMap<SourceName, Source>;
 
 /// The progress of replication from a region into a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// The lowest [`Source::heard_until`] of all sources in the range.
+    /// The stamp time up to which all writes of the region have arrived: the lowest [`Source::heard_until`] in the
+    /// range.
     pub until: u64,
-    /// The lowest [`Source::knows_until`] of all sources in the range.
+    /// The stamp time up to which the sending region has received the writes of third regions: the lowest
+    /// [`Source::knows_until`] in the range.
     pub knows: u64,
-    /// Whether [`Source::is_whole`] is true for all sources in the range.
+    /// Whether all sources in the range have finished their initial sync ([`Source::is_whole`]).
     pub is_whole: bool,
 }
 
@@ -104,7 +106,7 @@ fn parse(cursor: &mut Cursor) -> Option<Source> {
 /// The states of all sources of a partition.
 ///
 /// # Errors
-/// Those of [`decode`], or a fault of the engine.
+/// The errors of [`decode`], or a fault of the engine.
 pub fn read(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Sources> {
     let mut sources = Sources::new();
     reader.scan(&spec.ranges().sources, Direction::Forward, &mut |key, value| {
@@ -146,7 +148,7 @@ pub fn heard(sources: &Sources, from: &OtherRegion, spec: &PartitionSpec) -> Hea
 /// to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<Source> {
     let key = SourceName { region: Region::default(), group: 7 }.key(GroupId(7));
     let _ = decode(&key, &Bytes::copy_from_slice(data));

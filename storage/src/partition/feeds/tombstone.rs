@@ -32,7 +32,7 @@ pub const FORMAT: u8 = 1;
 pub struct Tombstone {
     /// When and where the item was deleted.
     pub stamp: Stamp,
-    /// The highest time of a stamp that the partition had assigned or seen by then.
+    /// The partition's hybrid time when it stored the tombstone. It decides when the tombstone can be removed.
     pub taken: u64,
 }
 
@@ -67,17 +67,17 @@ pub fn open(key: &[u8], value: &Bytes) -> Result<Tombstone> {
 /// The tombstone of the item with this key, if there is one.
 ///
 /// # Errors
-/// Those of [`open`], or a fault of the engine.
+/// The errors of [`open`], or a fault of the engine.
 pub fn read(reader: &dyn Reader, item_key: &[u8]) -> Result<Option<Tombstone>> {
     let key = tombstone_key(item_key);
     reader.get(&key)?.map(|value| open(&key, &value)).transpose()
 }
 
-/// Finds a partition's tombstones that were created at `time` or before, starting after one item. Returns the keys of
-/// their items, and the last item that was checked if there may be more.
+/// Checks up to `scanned_max` tombstones, starting after the item key `after`. Returns the item keys of those created
+/// at or before `time`, and the key to resume after if the limit was reached.
 ///
 /// # Errors
-/// Those of [`open`], or a fault of the engine.
+/// The errors of [`open`], or a fault of the engine.
 pub fn until(
     reader: &dyn Reader,
     spec: &PartitionSpec,

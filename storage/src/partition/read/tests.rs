@@ -9,7 +9,7 @@ use crate::engine::Batch;
 use crate::engine::memory::MemoryEngine;
 use crate::item::Stamp;
 
-/// Engines of both modes with the artists `a` to `d`, each with 40 songs.
+/// Two memory engines, with and without snapshots. Each has 40 items under each of the partition keys `a` to `d`.
 fn engines_with_items() -> Vec<Arc<MemoryEngine>> {
     let engines = engines().map(|engine| {
         let mut leader = Leader::new(engine, &spec());
@@ -275,7 +275,7 @@ fn a_page_contains_an_item_that_moves_within_the_index_meanwhile() {
     let mut moving = Some(change(&before, &after));
     let (done, is_done) = mpsc::channel();
     let page = std::thread::scope(|scope| {
-        // Called after some items are read. The last item of the index becomes its first one.
+        // The query calls this deadline check in mid-scan. Use it to move the last item of the index to the front.
         let mut expired = || {
             if let Some(batch) = moving.take() {
                 let (engine, done) = (engine.clone(), done.clone());

@@ -10,14 +10,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::mutation::{Mutation, planted};
 
-/// Counts how often a replica's range was closed and opened. Shared by the replica's applier and its readers.
+/// A counter that increases whenever reads of a replica's data are blocked or allowed again. Readers use it to detect
+/// that the data was replaced during a read.
 #[derive(Debug, Default)]
 pub struct DataGeneration {
-    /// Even while the range is closed, odd while it is open.
+    /// An odd number while reads are allowed, and an even number while they are blocked.
     changes: AtomicU64,
 }
 
-/// A generation in which the range was open, for checking it again later.
+/// The data generation at the start of a read, which the reader checks again at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GenerationTicket(u64);
 
@@ -29,20 +30,20 @@ impl DataGeneration {
         (now % 2 == 1).then_some(GenerationTicket(now))
     }
 
-    /// Whether the range has been open all the time since `ticket`, so that the data read since then is valid.
+    /// Whether reads were never blocked since `ticket` was taken, so that the data read since then is valid.
     #[must_use]
     pub fn holds(&self, ticket: GenerationTicket) -> bool {
         self.changes.load(Ordering::SeqCst) == ticket.0 || planted(Mutation::GenerationKept)
     }
 
-    /// Closes the range, which makes reads in progress invalid. Only the range's applier calls this.
+    /// Blocks reads of the replica's data, and invalidates reads in progress. Only the replica's applier calls this.
     pub(in crate::partition) fn close(&self) {
         if self.note().is_some() {
             self.changes.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    /// Opens the range. Only the range's applier calls this.
+    /// Allows reads of the replica's data. Only the replica's applier calls this.
     pub(in crate::partition) fn open(&self) {
         if self.note().is_none() {
             self.changes.fetch_add(1, Ordering::SeqCst);

@@ -22,8 +22,8 @@ use crate::error::{Error, Result};
 use crate::key::{EngineKey, PartitionRanges, partition_ranges};
 use crate::machine::{AppliedMark, GroupId};
 
-/// Starts a replica: an empty one at this mark, which the founder of the group has chosen, or without a mark one that
-/// waits for a snapshot. Does nothing if the replica has already started with the same record.
+/// Creates a replica in the engine. With `first`, it starts empty at that applied mark; without, it waits for a
+/// snapshot. Does nothing if the replica exists with the same spec.
 ///
 /// # Errors
 /// `Error::Corruption` if the range overlaps with that of another replica on this node, which has to be deleted first;
@@ -54,7 +54,7 @@ pub fn initialise_all(
     Ok(())
 }
 
-/// Starts a replica, given the existing ones.
+/// Creates one replica, after checking that it does not conflict with the `existing` replicas on this node.
 fn initialise_one(
     engine: &dyn Engine,
     existing: &[PartitionSpec],
@@ -79,7 +79,7 @@ fn initialise_one(
     }
     let mut record = AppliedRecord::worthless(ReplicaState::AwaitingSnapshot, spec.generation);
     if let Some(mark) = first {
-        // Existing items would not be counted, and would be on this replica only.
+        // Check that the range is empty. Leftover items would be missing from the counters and from the other replicas.
         let mut found = Batch::default();
         stage_deletes(engine, &mut spec.ranges().in_order(), 1, &mut found)?;
         if !found.changes.is_empty() {
@@ -97,13 +97,13 @@ fn initialise_one(
 /// The deletion of a replica that has no applier any more, including its records. Data of other replicas on this node
 /// is not touched.
 ///
-/// Each step continues where the last one has stopped. An engine may keep deleted keys for a while, and starting from
-/// the beginning would read all of them. Every step increases a counter in the applied record, so that a step which
-/// finds an earlier one lost starts again.
+/// Each step resumes where the last one stopped, to avoid scanning deleted keys that the engine still keeps. Each step
+/// also increases a counter in the applied record. If the counter shows that the engine has lost a step, the deletion
+/// starts over.
 #[derive(Clone, Debug)]
 pub struct Deletion {
     spec: PartitionSpec,
-    /// The ranges to delete, in order, and what is left of them.
+    /// All ranges to delete, in order. `left` has the parts that are not deleted yet.
     ranges: Vec<KeyRange>,
     left: VecDeque<KeyRange>,
     /// The step counter in the applied record after the last step; `None` before the first one.
@@ -111,8 +111,8 @@ pub struct Deletion {
 }
 
 impl Deletion {
-    /// The deletion of a replica. `existing` has the replicas on this node, which may include this one. Replicas that start
-    /// there later have other ranges, as long as this deletion is not complete.
+    /// Prepares the deletion of the replica `spec`. Skips hashes that belong to other replicas in `existing`, the list
+    /// of this node's replicas. No overlapping replica can start until the deletion is complete.
     #[must_use]
     pub fn new(existing: &[PartitionSpec], spec: PartitionSpec) -> Self {
         let PartitionRanges { settings, change_log, sources, changes, expiry, .. } = spec.ranges();
@@ -155,7 +155,7 @@ impl Deletion {
     /// Deletes up to `limit` keys. Returns true when the replica is deleted completely.
     ///
     /// # Errors
-    /// A fault of the engine, or a corrupt record. The next step continues.
+    /// A fault of the engine, or a corrupt record. The call can be repeated.
     pub fn step(&mut self, engine: &dyn Engine, limit: usize) -> Result<bool> {
         let group = self.spec.group;
         let stored = self.stored_steps(engine)?;
@@ -170,7 +170,7 @@ impl Deletion {
             batch.delete(record::key_of(group));
             batch.delete(EngineKey::Replica { group }.encode());
         }
-        // The step counts only if it is written.
+        // Clear the counter first, so that the next step starts over if this write fails.
         self.steps = None;
         engine.write(&batch)?;
         self.steps = Some(stored + 1);
@@ -178,9 +178,8 @@ impl Deletion {
     }
 }
 
-/// Frees the disk space that the engine can free at once, without writing. All deletions then start again, because
-/// older versions of deleted keys may reappear. Before this, the removal of the replicas must be durable, in the log or
-/// in the engine.
+/// Removes the engine files that contain only data of these replicas. Restarts each deletion, because older versions of
+/// deleted keys may reappear. The removal of the replicas must already be durable, in the log or in the engine.
 ///
 /// # Errors
 /// A fault of the engine.

@@ -24,7 +24,8 @@ pub const FORMAT: u8 = 1;
 /// The state of the data in a replica's range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaState {
-    /// The partition as of the applied index, once this index has reached [`AppliedRecord::complete_from`].
+    /// The replica applies entries. Its data is consistent once the applied index has reached
+    /// [`AppliedRecord::complete_from`].
     Serving,
     /// No usable data: the replica waits for its first snapshot, or a crash has interrupted the installation of one.
     /// The installation has to start again.
@@ -38,7 +39,7 @@ pub enum ReplicaState {
 pub struct Counters {
     /// The number of items.
     pub item_count: u64,
-    /// Their total size in bytes, as DynamoDB calculates it.
+    /// The total size of the items in bytes, as DynamoDB calculates it.
     pub size_bytes: u64,
 }
 
@@ -49,17 +50,17 @@ pub struct AppliedRecord {
     pub state: ReplicaState,
     /// The last applied entry: index 0 while the range has no usable data.
     pub mark: AppliedMark,
-    /// The partition's generation.
+    /// The version of the partition's hash range.
     pub generation: u64,
-    /// The greatest time of an applied stamp.
+    /// The partition's highest hybrid timestamp as of the last applied entry.
     pub highest_stamp: u64,
     /// The number and size of the items.
     pub counters: Counters,
-    /// From this applied index on, the range contains the partition as of one index. Before that, the items may be as
-    /// of different indexes, because they are from a snapshot that was taken during writes (R18).
+    /// The applied index from which the data is consistent. A snapshot taken during writes mixes items from different
+    /// indexes until the log is applied up to here (R18).
     pub complete_from: u64,
-    /// Counts all steps of installations and deletions. If an installation finds another value than its own, the engine
-    /// has lost one of its batches.
+    /// Counts the batches of snapshot installations and replica deletions. An unexpected value shows that the engine
+    /// has lost a batch.
     pub install_steps: u64,
 }
 
@@ -78,7 +79,7 @@ impl AppliedRecord {
         }
     }
 
-    /// Whether the range contains the partition as of the applied index.
+    /// Whether the replica has all data of the partition, consistent as of its applied index.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.state == ReplicaState::Serving && self.mark.index >= self.complete_from
@@ -143,13 +144,13 @@ impl AppliedRecord {
     /// The record of a group's replica, if the engine has one.
     ///
     /// # Errors
-    /// Those of [`AppliedRecord::decode`], or a fault of the engine.
+    /// The errors of [`AppliedRecord::decode`], or a fault of the engine.
     pub fn read(reader: &dyn Reader, group: GroupId) -> Result<Option<Self>> {
         let value = reader.get(&key_of(group))?;
         value.map(|value| Self::decode(group, &value)).transpose()
     }
 
-    /// The record of a replica that must have one.
+    /// Reads the applied record, and reports a missing one as corruption.
     pub(in crate::partition) fn expect(reader: &dyn Reader, group: GroupId) -> Result<Self> {
         Self::read(reader, group)?.ok_or_else(|| {
             Error::corruption(
@@ -175,7 +176,7 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
 /// to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<AppliedRecord> {
     let group = GroupId(7);
     let _ = AppliedRecord::decode(group, &Bytes::copy_from_slice(data));

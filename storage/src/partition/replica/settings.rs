@@ -26,7 +26,7 @@ use crate::machine::GroupId;
 use crate::partition::cursor::{self, Cursor};
 use crate::partition::regions::{self, Regions};
 
-/// The format of most settings.
+/// The format version for tables without other regions or global indexes.
 pub const FORMAT: u8 = 1;
 
 /// The format for tables in several regions or with global indexes, and the newest one that can be read.
@@ -50,16 +50,16 @@ pub struct TableSettings {
     pub expires_by: Option<String>,
     /// The regions that the table is in, if there are several.
     pub regions: Option<Regions>,
-    /// Its global indexes.
+    /// The table's global indexes.
     pub indexes: Vec<TableIndex>,
 }
 
 /// A global index, as partitions of its table know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableIndex {
-    /// Its definition.
+    /// The index's name, keys and projection.
     pub index: GlobalIndex,
-    /// When it was created. An index with another value is a different index.
+    /// When the index was created. This distinguishes it from an earlier index of the same name.
     pub epoch: u64,
 }
 
@@ -70,7 +70,7 @@ pub struct TableStream {
     pub label: u64,
     /// The images of each item that the stream contains.
     pub view: StreamView,
-    /// Whether it is enabled. A disabled stream can be read as long as its changes are kept.
+    /// Whether the stream is enabled. A disabled stream can be read as long as its changes are kept.
     pub is_on: bool,
 }
 
@@ -87,8 +87,8 @@ pub struct Settings {
     pub regions: Option<Regions>,
     /// The table's global indexes.
     pub indexes: Vec<TableIndex>,
-    /// The last entry that may have changes of other regions which must be forwarded. The maximum value while this is
-    /// enabled.
+    /// Changes received from other regions are forwarded if their entry index is at most this value. `u64::MAX` while a
+    /// new region is joining.
     pub passed_on_until: u64,
 }
 
@@ -97,34 +97,35 @@ pub struct Settings {
 pub struct Expiry {
     /// The attribute with the expiry time, in seconds since the Unix epoch.
     pub attribute: String,
-    /// Whether all items are in the expiry queue. Items from before expiry was enabled may not be yet.
+    /// Whether all expiring items are in the expiry queue. False until the items written before expiry was enabled have
+    /// been added.
     pub is_queued: bool,
 }
 
 /// A stream in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stream {
-    /// As in [`TableStream`].
+    /// The stream's id: when it was enabled, in milliseconds since the Unix epoch.
     pub label: u64,
     /// The images of each item that the stream contains.
     pub view: StreamView,
-    /// The index of the entry that enabled it. The stream has the changes from there on.
+    /// The index of the entry that enabled the stream. The stream has the changes from there on.
     pub first: u64,
-    /// The index of the entry that disabled it, if it is disabled.
+    /// The index of the entry that disabled the stream; `None` while it is enabled.
     pub last: Option<u64>,
 }
 
 /// Which images of an item the change log stores, besides its key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Images {
-    /// The item before the change.
+    /// Whether the item before the change is stored.
     pub old: bool,
-    /// The item after the change.
+    /// Whether the item after the change is stored.
     pub new: bool,
 }
 
 impl Settings {
-    /// These settings after the entry at `index` has applied newer ones of the table.
+    /// Returns the partition's settings after the entry at `index` applies the new table settings `table`.
     #[must_use]
     pub fn take_up(&self, table: &TableSettings, index: u64) -> Self {
         let dropped = table.streams.len().saturating_sub(STREAMS_MAX);
@@ -155,21 +156,21 @@ impl Settings {
         Self { version, streams, expiry, regions, indexes, passed_on_until }
     }
 
-    /// Which images of items that change here are stored. `None` if nobody needs the changes. Other regions and global
-    /// indexes read the items themselves.
+    /// Which item images the change log stores for local writes. `None` if no stream, region or global index needs the
+    /// changes. Only streams need images.
     #[must_use]
     pub fn images(&self) -> Option<Images> {
         self.images_if(self.regions.is_some() || !self.indexes.is_empty())
     }
 
-    /// The same for items that another region has changed.
+    /// Which item images the change log stores for writes from other regions. `None` if such writes are not logged.
     #[must_use]
     pub fn images_of_merged(&self) -> Option<Images> {
         self.images_if(self.passes_on() || !self.indexes.is_empty())
     }
 
-    /// The part of an old item that is stored if no stream needs all of it: the attributes that are keys of global
-    /// indexes.
+    /// Extracts the attributes that are keys of global indexes. The change log stores only these if no stream needs the
+    /// whole old item.
     ///
     /// # Errors
     /// `Error::Corruption` if the item is invalid.
@@ -319,7 +320,7 @@ impl Settings {
     /// The settings of a group's partition, or the default ones if it has none.
     ///
     /// # Errors
-    /// Those of [`Settings::decode`], or a fault of the engine.
+    /// The errors of [`Settings::decode`], or a fault of the engine.
     pub fn read(reader: &dyn Reader, group: GroupId) -> Result<Self> {
         let value = reader.get(&key_of(group))?;
         value.map_or_else(|| Ok(Self::default()), |value| Self::decode(group, &value))
@@ -335,7 +336,7 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
 /// to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<Settings> {
     let group = GroupId(7);
     let _ = Settings::decode(group, &Bytes::copy_from_slice(data));

@@ -33,7 +33,7 @@ use crate::key::{EngineKey, PartitionRanges, hash_range, partition_ranges, prefi
 use crate::machine::GroupId;
 use crate::partition::cursor::{self, Cursor};
 
-/// The format of most partitions.
+/// The format version for partitions of a table, as opposed to a global index.
 pub const FORMAT: u8 = 1;
 
 /// The format for partitions of a global index, and the newest one that can be read.
@@ -52,14 +52,14 @@ pub const MEMBERS_MAX: usize = 32;
 pub struct Member {
     /// The replica's id in Raft, which is never reused (R8).
     pub replica: u64,
-    /// The node that it is on.
+    /// The id of the node that hosts the replica.
     pub node: u64,
 }
 
 /// A partition, from the view of one of its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionSpec {
-    /// The group that replicates it.
+    /// The Raft group that replicates the partition.
     pub group: GroupId,
     /// The table's id.
     pub table_id: u32,
@@ -82,7 +82,7 @@ pub struct PartitionSpec {
 }
 
 impl PartitionSpec {
-    /// Whether it contains entries of a global index, which come from the partitions of its table.
+    /// Whether this partition belongs to a global index instead of a table.
     #[must_use]
     pub const fn is_index(&self) -> bool {
         !self.key_schema.behind.is_empty()
@@ -269,7 +269,7 @@ fn key(cursor: &mut Cursor) -> Option<Vec<KeyAttribute>> {
             3 => KeyType::B,
             _ => return None,
         };
-        // The length of a name is limited in characters, not in bytes.
+        // Allow four bytes per character, because the limit on names counts characters.
         let name = cursor.text(4 * KEY_ATTRIBUTE_NAME_BYTES_MAX)?;
         attributes.push(Some(KeyAttribute { name, key_type }).filter(|it| !it.name.is_empty())?);
         if kind & MORE_ATTRIBUTES == 0 {
@@ -320,7 +320,7 @@ pub(in crate::partition) fn projection(cursor: &mut Cursor) -> Option<IndexProje
 /// Adds the record of a replica to a batch.
 ///
 /// # Errors
-/// The errors of reading it: nothing is written that could not be read again.
+/// `Error::Corruption` if the spec is invalid, so that its record could not be decoded again.
 pub fn put_spec(batch: &mut Batch, spec: &PartitionSpec) -> Result<()> {
     let value = spec.encode();
     PartitionSpec::decode(spec.group, &value)?;
@@ -331,7 +331,7 @@ pub fn put_spec(batch: &mut Batch, spec: &PartitionSpec) -> Result<()> {
 /// The record of a group's replica on this node, if it has one.
 ///
 /// # Errors
-/// Those of [`PartitionSpec::decode`], or a fault of the engine.
+/// The errors of [`PartitionSpec::decode`], or a fault of the engine.
 pub fn read_spec(reader: &dyn Reader, group: GroupId) -> Result<Option<PartitionSpec>> {
     let value = reader.get(&key_of(group))?;
     value.map(|value| PartitionSpec::decode(group, &value)).transpose()
@@ -340,7 +340,7 @@ pub fn read_spec(reader: &dyn Reader, group: GroupId) -> Result<Option<Partition
 /// The records of all replicas on this node, by group.
 ///
 /// # Errors
-/// Those of [`PartitionSpec::decode`], or a fault of the engine.
+/// The errors of [`PartitionSpec::decode`], or a fault of the engine.
 pub fn list_specs(reader: &dyn Reader) -> Result<Vec<PartitionSpec>> {
     list_each_spec(reader)?.into_iter().map(|(_, spec)| spec).collect()
 }
@@ -369,7 +369,7 @@ pub fn list_each_spec(reader: &dyn Reader) -> Result<Vec<(GroupId, Result<Partit
 /// to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<PartitionSpec> {
     let group = GroupId(data.get(8).copied().unwrap_or_default().into());
     let _ = PartitionSpec::decode(group, &Bytes::copy_from_slice(data));

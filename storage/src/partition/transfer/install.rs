@@ -33,8 +33,8 @@ use crate::partition::spec::PartitionSpec;
 /// A snapshot that is being installed.
 pub(in crate::partition) struct Installation {
     reader: SnapshotReader,
-    /// Ranges that may still contain old data; empty when everything is cleared. Parts that were deleted are not read
-    /// again, because an engine may keep deleted keys for a while.
+    /// The ranges that may still contain old data. They shrink as keys are deleted, so that no step scans deleted keys
+    /// again.
     to_clear: VecDeque<KeyRange>,
     /// The step counter in the applied record after the last step.
     steps: u64,

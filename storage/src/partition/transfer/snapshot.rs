@@ -66,13 +66,13 @@ pub struct SnapshotHeader {
     pub hash_start: u64,
     /// The last hash of the range, included.
     pub hash_end: u64,
-    /// The partition's generation.
+    /// The version of the partition's hash range.
     pub generation: u64,
-    /// S: the last entry that the snapshot contains, and the voters at that time.
+    /// The last applied entry when the snapshot started (S in the module's description), and the voters at that time.
     pub mark: AppliedMark,
-    /// The partition's highest stamp at S.
+    /// The partition's highest stamp as of `mark`.
     pub highest_stamp: u64,
-    /// The partition's counters at S.
+    /// The partition's item count and size as of `mark`.
     pub counters: Counters,
 }
 
@@ -81,18 +81,19 @@ pub struct SnapshotHeader {
 pub struct SnapshotFooter {
     /// The number of chunks.
     pub chunks: u32,
-    /// The number of pairs in them.
+    /// The number of key-value pairs in all chunks.
     pub pairs: u64,
-    /// E: until this index is applied, the pairs are as of different entries.
+    /// The sender's applied index after it read the last chunk. The receiver's data is consistent once it has applied
+    /// this index.
     pub end_index: u64,
 }
 
 /// How far a snapshot has been read, so that another writer can continue it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotPosition {
-    /// The number of chunks.
+    /// The number of chunks read so far.
     pub chunks: u32,
-    /// The number of pairs in them.
+    /// The number of key-value pairs read so far.
     pub pairs: u64,
     /// The engine key of the last pair.
     pub last_key: Option<Bytes>,
@@ -122,7 +123,8 @@ impl SnapshotHeader {
         }
     }
 
-    /// The ranges to send. They exclude changes after S, because those are in the log, like their items.
+    /// The key ranges to send. They exclude change log records after `mark`, which the receiver creates when it applies
+    /// the later entries.
     fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges =
             partition_ranges(self.group, self.table_id, self.hash_start, self.hash_end);
@@ -224,7 +226,7 @@ impl SnapshotFooter {
 /// encodes to the same bytes. Returns the pairs, if the bytes are a chunk.
 ///
 /// # Panics
-/// If it does not.
+/// If a decoded header encodes to different bytes, or a chunk's pairs are miscounted.
 pub fn fuzz_frames(data: &[u8]) -> Option<Vec<(Bytes, Bytes)>> {
     let _ = SnapshotHeader::decode(&Bytes::copy_from_slice(data));
     let frame = cursor::close(&[], data.to_vec());

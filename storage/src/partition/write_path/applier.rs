@@ -41,15 +41,15 @@ pub struct PartitionApplier {
     pub(in crate::partition) installation: Option<Box<Installation>>,
     /// The cached applied record after the last batch. Valid until the data generation changes.
     cached: Option<(GenerationTicket, AppliedRecord)>,
-    /// The highest index that was ever in the engine, or may have been. It is above the record's index after the engine
-    /// has lost batches.
+    /// The highest applied index that readers may have seen. If the engine loses batches, reads are blocked until this
+    /// index is applied again.
     pub(in crate::partition) highest_index: u64,
 }
 
 /// Writes a batch that was filled by [`PartitionApplier::stage`]: the data and the applied index together (R12).
 ///
 /// # Errors
-/// Those of the engine.
+/// The engine fails to write the batch.
 pub fn write_entries(engine: &dyn Engine, batch: &Batch) -> Result<()> {
     if planted(Mutation::AppliedApart) {
         let is_record = |change: &Change| {
@@ -153,12 +153,13 @@ impl PartitionApplier {
             self.stage_entry(committed, &mut record, batch)?;
         }
         record.put(self.spec.group, batch);
-        // A batch that failed may still be readable, and be lost when the engine is reopened.
+        // Raise the index before the write, because readers may see even a batch whose write fails.
         self.highest_index = self.highest_index.max(record.mark.index);
         Ok(Staged(record))
     }
 
-    /// The engine has the batch with these entries.
+    /// Call this after the staged batch is written to the engine. Caches the applied record, and allows reads if the
+    /// data is complete.
     pub fn written(&mut self, Staged(record): Staged) {
         self.open_if_complete(&record);
         self.cached = self.generation.note().map(|ticket| (ticket, record));
@@ -222,8 +223,7 @@ impl PartitionApplier {
     }
 
     pub(in crate::partition) fn open_if_complete(&self, record: &AppliedRecord) {
-        // Data that was applied once may have been read. While lost entries are being applied again, the range has
-        // older data.
+        // Allow reads only once all lost entries are applied again, so that no client sees older data than before.
         if record.is_complete() && record.mark.index >= self.highest_index {
             self.generation.open();
         }
@@ -234,7 +234,7 @@ impl PartitionApplier {
     }
 }
 
-/// The range may be deleted next, so all reads that use this applier's generation become invalid (R5).
+/// Invalidates reads in progress, because the replica's data may be deleted once its applier is dropped (R5).
 impl Drop for PartitionApplier {
     fn drop(&mut self) {
         self.generation.close();

@@ -38,7 +38,7 @@ pub fn open(key: &[u8], value: &Bytes) -> Result<u64> {
 /// The size of the collection with this engine key, in bytes; zero if it has no items.
 ///
 /// # Errors
-/// Those of [`open`], or a fault of the engine.
+/// The errors of [`open`], or a fault of the engine.
 pub fn read(reader: &dyn Reader, key: &[u8]) -> Result<u64> {
     reader.get(key)?.map_or(Ok(0), |value| open(key, &value))
 }

@@ -34,7 +34,7 @@ use crate::partition::change::Note;
 use crate::partition::cursor::{Cursor, put_long};
 use crate::partition::record::Counters;
 
-/// The format of most entries.
+/// The format version of an entry that neither requests checksums nor affects the change log.
 pub const FORMAT: u8 = 1;
 
 /// The format of an entry that requests checksums.
@@ -58,19 +58,19 @@ const LOGGED_PUT: u8 = 3;
 const LOGGED_DELETE: u8 = 4;
 const TRIMMED: u8 = 5;
 
-/// The flag of an entry that requests checksums, in the version that concerns the change log.
+/// The flag that requests checksums in an entry of `FORMAT_WITH_CHANGES`.
 const ASKS_FOR_SUMS: u8 = 1;
 
 /// The header of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EntryHeader {
-    /// The term under which it was evaluated.
+    /// The Raft term in which the leader evaluated the entry.
     pub term: u64,
-    /// The partition's generation under which it was evaluated.
+    /// The version of the partition's hash range when the leader evaluated the entry.
     pub generation: u64,
-    /// The partition's highest stamp after it.
+    /// The partition's highest stamp after this entry.
     pub highest_stamp: u64,
-    /// The partition's counters after it.
+    /// The partition's item count and size after this entry.
     pub counters: Counters,
     /// Whether each replica should calculate a checksum of its data after this entry.
     pub asks_for_sums: bool,
@@ -79,24 +79,24 @@ pub struct EntryHeader {
 /// A decoded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its header.
+    /// The entry's term and generation, and the partition's counters after it.
     pub header: EntryHeader,
-    /// Its writes, in order.
+    /// The entry's writes, in order.
     pub writes: Vec<Write>,
 }
 
 /// An operation of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Make a change.
+    /// Put or delete a key.
     Plain(Change),
-    /// Make a change, and add it to the change log.
+    /// Put or delete an item, and record this in the change log.
     Logged(Change, Box<Note>),
     /// Delete the changes of an entry from the change log.
     Trimmed {
-        /// The entry's index.
+        /// The index of the entry whose changes are deleted.
         index: u64,
-        /// How many changes it has.
+        /// The number of changes to delete: all that the entry at `index` has logged.
         changes: u32,
     },
 }
@@ -149,7 +149,7 @@ fn put_write(payload: &mut Vec<u8>, kinds: [u8; 2], key: &[u8], value: Option<&[
     }
 }
 
-// While a payload is being filled, its first two bytes are already those of the sealed entry.
+// Switches an unsealed payload to `FORMAT_WITH_CHANGES`, keeping any request for checksums.
 
 fn use_change_log_format(payload: &mut [u8]) {
     payload[1] = if asks_for_sums(payload) { ASKS_FOR_SUMS } else { 0 };
@@ -176,14 +176,14 @@ pub fn asks_for_sums(data: &[u8]) -> bool {
     }
 }
 
-/// Splits committed entries after each one that requests checksums. When a part is applied, the engine contains the
-/// partition exactly as of this entry.
+/// Splits committed entries after each one that requests checksums, so that the checksum can be taken exactly at that
+/// entry.
 pub fn up_to_sums(entries: &[Committed]) -> impl Iterator<Item = &[Committed]> {
     let are_late = planted(Mutation::SumsLate);
     entries.split_inclusive(move |entry| asks_for_sums(&entry.data) && !are_late)
 }
 
-/// Writes the header into a payload with this number of writes, and returns the bytes of the entry.
+/// Writes the header and the number of writes into the payload, and returns the bytes of the entry.
 #[must_use]
 pub fn seal(mut payload: Vec<u8>, header: &EntryHeader, writes: u32) -> Bytes {
     begin(&mut payload);
@@ -290,10 +290,11 @@ impl Entry {
 /// For fuzzing. Decodes any bytes, and checks that the result encodes to the same bytes.
 ///
 /// # Panics
-/// If it does not.
+/// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<Entry> {
     let entry = Entry::decode(0, &Bytes::copy_from_slice(data)).ok()?;
-    // An entry with a newer version than necessary can be read, but is never written.
+    // Skip the comparison if the input uses the change log format without needing it, because `encode` then chooses an
+    // older format.
     let uses_change_log = |write: &Write| !matches!(write, Write::Plain(_));
     if data[0] != FORMAT_WITH_CHANGES || entry.writes.iter().any(uses_change_log) {
         assert_eq!(entry.encode(), data, "{entry:?}");

@@ -137,9 +137,9 @@ impl Evaluator for PartitionEvaluator {
     type Request = PartitionRequest;
     type Outcome = PartitionOutcome;
 
-    /// The bytes of the keys and whole items in the request. The result of an update is not known yet. It counts like
-    /// the newest image in the overlay, or [`UPDATE_WEIGHT_BYTES`], and may exceed that by the size of an item. So may
-    /// the old items for the change log, by up to [`LOGGED_WRITE_BYTES_MAX`].
+    /// Estimates the bytes that the request adds to an entry. An update counts as the size of its item in the overlay,
+    /// or as [`UPDATE_WEIGHT_BYTES`]. The real size may be larger by one item, and by up to [`LOGGED_WRITE_BYTES_MAX`]
+    /// of old items for the change log.
     fn weight(&self, request: &PartitionRequest) -> usize {
         match request {
             PartitionRequest::Write(write) => self.write_weight(write),
@@ -270,7 +270,7 @@ impl Evaluator for PartitionEvaluator {
                 let usage = self.usage.take().unwrap_or_default();
                 let Evaluated { outcome, rests_on } = evaluated?;
                 let outcome = PartitionOutcome::Metered(Box::new(outcome), usage);
-                // The inner call has counted the writes.
+                // Return early, because the recursive call has already updated `draft.writes`.
                 return Ok(Evaluated { outcome, rests_on });
             }
         };
@@ -313,7 +313,7 @@ impl Evaluator for PartitionEvaluator {
         }
     }
 
-    /// Also removes all entries that were evaluated after this one.
+    /// Undoes the entry at `index` and all entries that were evaluated after it.
     fn refused(&mut self, index: u64) {
         self.overlay.refused(index);
         self.collections.refused(index);

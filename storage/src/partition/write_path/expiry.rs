@@ -29,7 +29,7 @@ use crate::machine::GroupId;
 /// The position of an item in the expiry queue, as far as its leader knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueuePosition {
-    /// The time that it is queued under, in seconds since the Unix epoch.
+    /// The time under which the item is queued, in seconds since the Unix epoch.
     pub at: u64,
     /// Whether this is the exact position. Otherwise, the item may be queued under an earlier time.
     pub is_exact: bool,
@@ -38,14 +38,14 @@ pub struct QueuePosition {
 /// An item that may have expired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// The time that it is queued under, in seconds since the Unix epoch.
+    /// The time under which the item is queued, in seconds since the Unix epoch.
     pub at: u64,
-    /// Its hash and primary key: the part of its engine key after the table's id.
+    /// The item's hash and primary key: the part of its engine key after the table's id.
     pub item: Bytes,
 }
 
 impl Due {
-    /// The engine key of its queue entry.
+    /// The engine key of the item's entry in the expiry queue.
     #[must_use]
     pub fn queue_key(&self, group: GroupId) -> Bytes {
         queue_key(group, self.at, &self.item)
@@ -84,9 +84,8 @@ pub fn expires_at(item: &EncodedItem, attribute: &str) -> Result<Option<u64>> {
     stator_model::expiry::expires_at(item, attribute).map_err(|error| corrupt(item, &error))
 }
 
-/// The assumed position of an item in the expiry queue, if its leader does not know it. If the item's time has a
-/// fraction, it may not be queued at all, because version 0.1.0 skipped such items. So it counts as not queued, and its
-/// next write queues it.
+/// Derives an item's position in the expiry queue from its attribute, for when no position is cached. Returns `None`
+/// for a fractional time, because version 0.1.0 did not queue such items; the next write queues them.
 ///
 /// # Errors
 /// `Error::Corruption` if the item is malformed.

@@ -27,9 +27,8 @@ use stator_model::key::hash64;
 use super::expiry::QueuePosition;
 use crate::mutation::{Mutation, planted};
 
-/// The first two numbers identify the item. The third has the hash of its image, with its position in the expiry queue
-/// in the lowest bits. The last has the era, with the size in the lowest bits. An empty slot has zeros, so it takes no
-/// memory until it is used.
+/// One cached item. Words 0 and 1 are the key's fingerprint, word 2 packs the item's hash and expiry queue position,
+/// and word 3 the era and size. Empty slots are zero, so their pages take no memory until used.
 type Slot = [u64; 4];
 
 /// The number of bits for a size. Items have at most 400 KB.
@@ -42,7 +41,7 @@ const POSITION_BITS: u32 = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Era(u64);
 
-/// The cache of a node.
+/// A node's cache of the size, hash and expiry queue position of recently written items.
 pub struct KnownItems {
     slots: Mutex<Vec<Slot>>,
     last_era: AtomicU64,
@@ -52,9 +51,9 @@ pub struct KnownItems {
 /// The cached facts about an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CachedItem {
-    /// Its size in bytes; `None` if it is absent.
+    /// The item's size in bytes; `None` if it does not exist.
     pub size: Option<u64>,
-    /// Its position in the expiry queue, if it has one.
+    /// The item's position in the expiry queue, if it has one.
     pub queued: Option<QueuePosition>,
     hash: u64,
 }
@@ -71,14 +70,16 @@ impl CachedItem {
 }
 
 impl KnownItems {
-    /// A table that takes at most this many bytes, but has at least one slot. Nobody else may know the secrets.
+    /// Creates a cache of at most `bytes_max` bytes, but at least one slot. `secrets` seed the key fingerprints, and
+    /// must be unknown to clients.
     #[must_use]
     pub fn new(bytes_max: usize, secrets: [u64; 2]) -> Self {
         let slots = vec![Slot::default(); (bytes_max / size_of::<Slot>()).max(1)];
         Self { slots: Mutex::new(slots), last_era: AtomicU64::new(0), secrets }
     }
 
-    /// A new era, for a replica that starts to lead.
+    /// Starts a new era, in which a replica sees nothing that it cached before. Called when it starts to lead or its
+    /// settings change.
     #[must_use]
     pub fn begin(&self) -> Era {
         Era(self.last_era.fetch_add(1, Ordering::Relaxed) + 1)
@@ -93,7 +94,8 @@ impl KnownItems {
         item: Option<(&EncodedItem, u64, Option<QueuePosition>)>,
     ) {
         let (hash, size, queued) = item.map_or((0, 0, 0), |(image, size, queued)| {
-            // A time that is too late does not fit.
+            // Pack the time and `is_exact` into one number. An overflow gives `u64::MAX`, which fails the `fits` check
+            // below.
             let position = |it: QueuePosition| {
                 it.at.checked_mul(2).map_or(u64::MAX, |at| at | u64::from(it.is_exact))
             };

@@ -22,18 +22,18 @@ use crate::item::Stamp;
 pub struct Image {
     /// The item with its size in bytes; `None` if it is deleted.
     pub item: Option<(EncodedItem, u64)>,
-    /// When and where it was written, or deleted.
+    /// When and in which region the item was written or deleted.
     pub stamp: Stamp,
-    /// Its position in the expiry queue, if it has one.
+    /// The item's position in the expiry queue, if it has one.
     pub queued: Option<QueuePosition>,
 }
 
-/// The values that entries in flight write: images of items, or other values that an engine has by key.
+/// The values that proposed but unapplied entries write, by engine key: item images, or the sizes of item collections.
 #[derive(Debug)]
 pub struct Overlay<V = Image> {
     /// The images of each key, with the indexes of their entries, oldest first.
     images: BTreeMap<Bytes, Vec<(u64, V)>>,
-    /// The keys of which each entry has images, oldest entry first.
+    /// The index of each entry in flight with the keys that it writes, oldest entry first.
     entries: VecDeque<(u64, Vec<Bytes>)>,
 }
 

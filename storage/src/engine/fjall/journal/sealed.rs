@@ -1,4 +1,4 @@
-//! Cuts the journals at damage in a sealed one, and keeps the originals.
+//! Finds damage in sealed (full) journals, and removes everything from the damage on. Keeps the original files.
 //!
 //! fjall reads a journal up to the first entry that it cannot decode, ignores the rest of that journal, and continues
 //! with the next one. So batches in the middle would be missing, although the applied marks in later batches say that
@@ -33,7 +33,7 @@ const TRAILER: [u8; 4] = *b"FJL\x03";
 /// The length of an item's fields after its tag.
 const ITEM_FIELDS: usize = 20;
 
-/// The directory for the journals that were last set aside, and the name of the cut journal while it is being written.
+/// The directory that keeps the original journals from the latest cut.
 const ASIDE: &str = "refused";
 const NEW: &str = "cut.jnl";
 
@@ -89,7 +89,7 @@ fn cut(dir: &Path, data: &Path, damaged: u64, kept: u64) -> Result<u64> {
         Err(e) if e.kind() != ErrorKind::NotFound => return Err(context("clearing", &aside, &e)),
         _ => fs::create_dir(&aside).map_err(|e| context("making", &aside, &e))?,
     }
-    // If a journal cannot be read, the zeros at its end count as well.
+    // Measures a journal without its trailing zeros. Falls back to the file length if the journal cannot be read.
     let bytes = |path: &Path| {
         written(path)
             .or_else(|_| Ok(path.metadata()?.len()))
@@ -131,16 +131,17 @@ impl Batches {
         })
     }
 
-    /// Reads up to the zeros at the end.
+    /// Reads and checks all batches, up to the zero padding at the end of the journal.
     ///
     /// # Errors
-    /// `Error::Corruption` if there is anything else; another error if the file cannot be read at the moment.
+    /// `Error::Corruption` if a batch is invalid or the journal is empty; another error if the file is temporarily
+    /// unreadable.
     fn read_all(&mut self, path: &Path) -> Result<()> {
         let mut read = || {
             while self.read_batch()? {
                 self.complete_bytes = self.position;
             }
-            // A journal is sealed only when it is full.
+            // An empty sealed journal is damaged, because fjall seals a journal only when it is full.
             if self.complete_bytes == 0 { Err(damage("it is empty")) } else { Ok(()) }
         };
         let read = read();

@@ -16,14 +16,14 @@ fn sorted_bytes(dir: &Path) -> u64 {
     files.map(|file| file.len()).sum()
 }
 
-/// Keys of a table, spread over it.
+/// Returns `count` keys that are scattered over a table's key range.
 fn keys(table: u8, count: u32) -> impl Iterator<Item = Vec<u8>> {
     (0..count).map(move |n| [&[table][..], &n.wrapping_mul(0x9e37_79b9).to_be_bytes()].concat())
 }
 
 fn fill(engine: &dyn Engine, table: u8, count: u32) {
     for key in keys(table, count) {
-        // Every batch of a node also overwrites a key before all items.
+        // Also overwrite a key below all items, as a node does with its applied mark in every batch.
         let batch = puts([(key, vec![table; VALUE_BYTES]), (vec![1], vec![table])]);
         engine.write(&batch).unwrap();
     }
@@ -149,7 +149,7 @@ fn the_output_of_a_failed_compaction_is_removed() {
         "files of the reader's version may be among them"
     );
     drop(reader);
-    // Not while a compaction may still be writing it.
+    // Retry, because orphans are not removed while a compaction is running.
     let is_removed = || {
         std::thread::sleep(std::time::Duration::from_millis(10));
         open.remove_orphans().unwrap();

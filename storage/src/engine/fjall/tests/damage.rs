@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use super::*;
 use crate::engine::noted_damage;
 
-/// Three journals instead of one, the first two sealed. Each has at least two batches.
+/// Copies the crashed directory, and splits its journal into three with at least two batches each. The first two count
+/// as sealed.
 fn sealed(crash: &Crash) -> TempDir {
     let dir = TempDir::new().unwrap();
     copy_dir(crash.dir.path(), dir.path());
@@ -52,7 +53,7 @@ fn a_damaged_sealed_journal_loses_only_the_batches_from_there_on() {
             let dir = sealed(&crash);
             let path = journal_path(&dir, number);
             let mut bytes = fs::read(&path).unwrap();
-            // The start of its second batch.
+            // The offset of this journal's second batch.
             let at = crash.ends[number * 3 + 1] - crash.ends[number * 3];
             damage(&mut bytes, at);
             fs::write(&path, &bytes).unwrap();
@@ -89,7 +90,7 @@ fn journals_that_are_in_use_are_not_cut() {
     assert!(fs::read(&path).unwrap() == [9; 100] && !dir.path().join("refused").exists());
 }
 
-/// An engine whose items are all in one sorted file that was not read yet, and that file.
+/// Creates an engine with all items in one sorted file, none of them cached. Returns the engine and the file's path.
 fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     for n in 0..200u8 {
@@ -102,7 +103,7 @@ fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
     let [Ok(file)] = &files[..] else { panic!("{files:?}") };
     let path = file.path();
     drop(open);
-    // The marker file of the engine's directory.
+    // Write the marker file, without which `open` refuses a directory that has data.
     fs::write(dir.path().join("engine"), "stator engine 1 fjall\n").unwrap();
     (open_small(dir.path(), EngineKind::Fjall).engine, path)
 }

@@ -46,7 +46,8 @@ fn a_long_read_keeps_only_the_memtables_of_its_snapshot() {
         }
         highest = highest.max(open.keyspace.tree.version_memtable_size_sum());
     }
-    // Two for each view, those for current writes, and those of a compaction that has just ended. 40 MB were written.
+    // Of the 40 MB written, only a few memtables may remain: two per snapshot, the current ones, and those held by a
+    // recent compaction.
     assert!(highest < 16 << 20, "{highest} bytes of memtables");
     assert_eq!(read(&open, &early), [7; 50]);
     assert_eq!(read(&open, &middle.unwrap()), [300; 50]);
@@ -64,7 +65,7 @@ fn a_snapshot_of_the_latest_version_does_not_delete_the_manifest() {
         sleep(Duration::from_millis(1));
     }
     write(&open, 2);
-    // Reads of the latest version, while views are renewed.
+    // Keep snapshots of the latest tree version open while `release` drops old versions.
     let readers = [open.view(), open.view()];
     for _ in 0..3 {
         open.release().unwrap();

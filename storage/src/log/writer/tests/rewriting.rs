@@ -12,7 +12,7 @@ use crate::log::writer::tests::append;
 use crate::log::{Log, LogOptions, LogStats};
 use crate::machine::GroupId;
 
-/// Longer than any test.
+/// A retry pause that is longer than any test runs.
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,12 +77,12 @@ impl DiskFile for CountingFile {
     }
 }
 
-/// Small segments, and enough of them.
+/// Options with small segments, and a budget that the tests do not reach.
 fn roomy() -> LogOptions {
     LogOptions { budget_bytes: 100 * small().segment_bytes, ..small() }
 }
 
-/// Group 2 writes entries and truncates them, until only entries of other groups keep the first segment.
+/// Writes and truncates entries of group 2 until the log reaches its third segment. Returns the last index written.
 fn pass_by(log: &Log, mut last: u64, bytes: usize) -> u64 {
     while log.stats().synced.segment < 3 {
         last += 1;
@@ -91,7 +91,7 @@ fn pass_by(log: &Log, mut last: u64, bytes: usize) -> u64 {
     last
 }
 
-/// Waits until the log reaches this state by itself.
+/// Waits up to about 30 seconds until the log's statistics satisfy `is_so`.
 fn wait_for(log: &Log, is_so: impl Fn(&LogStats) -> bool) {
     for _ in 0..30_000 {
         if is_so(&log.stats()) {
@@ -103,7 +103,7 @@ fn wait_for(log: &Log, is_so: impl Fn(&LogStats) -> bool) {
     panic!("the log is stuck at {:?}", log.stats());
 }
 
-/// A batch waits for at most 256 reads. Without any batches, the thread moves all entries, and then stops.
+/// The writer copies old entries with at most 256 reads between two writes. It finishes even if no new batch arrives.
 #[test]
 fn many_scattered_entries_are_moved_in_pieces() {
     const ENTRIES: u64 = 1800;
@@ -162,7 +162,7 @@ fn a_failing_read_is_not_retried_for_each_write() {
         |index| append(&log, &[entry(2, index, 1, vec![0; 100]), truncate(2, index - 1, 1)]);
     (last + 1..last + 100).for_each(|index| write(index).unwrap());
     assert_eq!((disk.reads().all, log.stats().rewritten), (1, 0));
-    // It also reads again after many writes, even if it never sleeps in between.
+    // The writer also retries the read after many writes, even if the pause has not elapsed.
     disk.0.heal();
     let mut more = last + 100..last + 2000;
     while log.stats().rewritten == 0 {

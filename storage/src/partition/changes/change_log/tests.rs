@@ -259,7 +259,7 @@ fn no_change_since_a_time_is_skipped_when_a_leader_has_a_slower_clock() {
         let expected = all.iter().find(|(_, change)| change.wall_ms >= wall_ms);
         assert_eq!(found, expected.map_or(end, |(position, _)| *position), "{wall_ms}");
     }
-    // The second change is beyond the limit.
+    // With a byte limit of one change, the search stops early at the second change.
     assert_eq!(
         step(engine, GROUP, from, end, 1100, all[0].1.stored_bytes() as usize).unwrap(),
         all[1].0

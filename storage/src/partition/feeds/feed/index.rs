@@ -75,8 +75,8 @@ impl Feed<'_> {
     }
 }
 
-/// The key of an item in an index, if it has one. An item from before the index may have an attribute that cannot be a
-/// key of it.
+/// The item's key in a global index. `None` if a key attribute is missing or invalid, which is possible for items older
+/// than the index.
 fn index_key(index: &TableIndex, key: &Key, item: &EncodedItem) -> Result<Option<Key>> {
     match index.index.key_of(key, item) {
         Err(error) if error.kind() == ErrorKind::Validation => Ok(None),
@@ -84,7 +84,7 @@ fn index_key(index: &TableIndex, key: &Key, item: &EncodedItem) -> Result<Option
     }
 }
 
-/// Only the time matters in an index.
+/// Removes the region from a stamp, because index entries need only the time.
 fn stamp(stamp: Stamp) -> Stamp {
     Stamp { region: Region::default(), ..stamp }
 }

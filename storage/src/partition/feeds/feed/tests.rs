@@ -60,11 +60,11 @@ impl TestRegion {
             others: others.collect(),
         };
         let regions = Some(regions).filter(|regions| !regions.others.is_empty());
-        // One of them reports conflicts, which must not change anything else.
+        // Only region 0 has a stream that reports conflicts. This must not affect its data.
         let view = StreamView::ImagesAndConflicts;
         let conflicts = TableStream { label: 1, view, is_on: true };
         let streams = Some(conflicts).filter(|_| self.region == 0).into_iter().collect();
-        // In one of them, items expire.
+        // Only region 1 has expiry enabled.
         let expires_by = (self.region == 1).then(|| "v".to_owned());
         let settings =
             TableSettings { version, regions, streams, expires_by, ..TableSettings::default() };
@@ -254,7 +254,7 @@ impl World {
             }
             12 => self.trim(from, c % 8 == 0),
             13 => self.remove_tombstones(from),
-            // The clocks may change in any way.
+            // Set the region's clock to a random time, forward or back.
             14 => self.regions[from].leader.draft.wall_ms = 1 + u64::from(b) * 7,
             15 if c % 4 == 0 && count < REGIONS => {
                 (self.version, self.members) = (2, vec![0, 1, 2]);
@@ -264,8 +264,7 @@ impl World {
         }
     }
 
-    /// All regions send each other deliveries until nothing is left. Then nothing is new, and all tombstones can be
-    /// removed.
+    /// Exchanges deliveries until all regions have caught up, then does so again with no region marked as new.
     fn settle(&mut self) {
         for version in [self.version, 3] {
             self.version = version;
@@ -309,7 +308,8 @@ proptest! {
             let engine = world.regions[member].leader.engine.clone();
             prop_assert_eq!(pairs(engine.as_ref(), &spec().ranges().tombstones).len(), 0);
         }
-        // Now only the number of deliveries prevents deleted items from reappearing.
+        // Replay all deliveries. The tombstones are removed, so only the delivery numbers keep deleted items from
+        // reappearing.
         for (to, merge) in std::mem::take(&mut world.sent) {
             world.regions[to].merge(merge);
         }
@@ -333,7 +333,7 @@ fn reported_conflicts(world: &World) -> Vec<ItemChange> {
 fn a_version_that_lost_is_reported_with_the_one_that_won() {
     let mut world = World::new();
     while world.deliver(1, 0) {}
-    // Both regions write before they receive each other's version, and the other one's clock is behind.
+    // Both regions write before they receive each other's version. Region 0 wins, because its clock is ahead.
     world.regions[0].leader.draft.wall_ms = 1000;
     world.write(0, blind(put("a", 1, 1)));
     world.write(1, blind(put("a", 1, 2)));
@@ -344,7 +344,7 @@ fn a_version_that_lost_is_reported_with_the_one_that_won() {
     assert_eq!(conflict.stamp.region, name(1));
     assert!(conflict.existed && conflict.exists);
     assert_eq!([conflict.old, conflict.new], [2, 1].map(|v| Some(item("a", 1, v))));
-    // A deletion can win, too, and only the conflict is new for the others.
+    // A deletion can also win a conflict. The stream reports the losing put, and the item stays deleted.
     world.write(0, blind(delete("a", 1)));
     world.write(1, blind(put("a", 1, 3)));
     while world.deliver(1, 0) {}
@@ -367,7 +367,7 @@ fn a_version_that_loses_in_its_own_region_is_reported_as_well() {
     };
     world.write(0, blind(put("a", 0, 0)));
     settle(&mut world);
-    // The other region writes later, without having received this region's version.
+    // Region 1 writes the item later than region 0, without having received region 0's version.
     world.write(0, blind(put("a", 1, 1)));
     world.regions[1].leader.draft.wall_ms = 1000;
     world.write(1, blind(put("a", 1, 2)));
@@ -378,7 +378,7 @@ fn a_version_that_loses_in_its_own_region_is_reported_as_well() {
     // No conflict is reported twice.
     settle(&mut world);
     assert_eq!([world.regions[0].conflicts, world.regions[1].conflicts], [1, 0]);
-    // After it has received this version, its next write is not a conflict.
+    // A write in region 1 does not conflict with a version from region 0 that it has already received.
     world.write(0, blind(put("a", 1, 3)));
     settle(&mut world);
     world.write(1, blind(put("a", 1, 4)));
@@ -393,7 +393,7 @@ fn the_tombstone_of_an_expired_item_stays_until_all_regions_have_the_deletion() 
     world.write(1, blind(put("a", 1, 5)));
     while world.deliver(1, 0) {}
     assert!(world.regions[0].leader.get("a", 1).is_some());
-    // The item expires much later. Its deletion has a stamp that is only a little later than its own.
+    // The item expires long after it was written, but the deletion's stamp is only just after the item's stamp.
     let there = &mut world.regions[1];
     there.leader.draft.wall_ms = 1_000_000;
     let due = expiry::due(there.leader.engine.as_ref(), spec().group, 0, 1000, 10).unwrap();
@@ -434,8 +434,7 @@ fn a_new_region_receives_a_deletion_whose_tombstone_was_removed() {
     }
     while world.deliver(1, 2) {}
     assert_eq!(world.regions[2].contents().len(), 2);
-    // Both have received the deletion, so the first region removes the tombstone. Only then does it learn of the new
-    // region.
+    // Region 1 receives the deletion, so region 0 removes the tombstone before it learns of the new region.
     while world.deliver(0, 1) {}
     world.members = vec![0, 1];
     world.remove_tombstones(0);

@@ -198,8 +198,8 @@ fn cleared_ranges_are_not_read_again() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// However far an installation has come, and whatever a crash takes of it, the replica has its old data, or reports
-    /// that it waits for a snapshot, or has the data of the snapshot. Repeating the installation succeeds.
+    /// After a crash at any step of an installation, the replica has its old data, has the snapshot's data, or waits
+    /// for a snapshot. Repeating the installation succeeds.
     #[test]
     fn an_interrupted_installation_is_repeated(steps in 0..12usize, draw in any::<u64>()) {
         let leader = leader_with_items(Arc::default());

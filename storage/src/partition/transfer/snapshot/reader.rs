@@ -1,4 +1,4 @@
-//! The receiver's part: decodes frames.
+//! Decodes and checks the frames of a snapshot on the receiver.
 
 use bytes::Bytes;
 
@@ -15,10 +15,10 @@ pub struct SnapshotReader {
 }
 
 impl SnapshotReader {
-    /// Starts with a snapshot's header.
+    /// Creates a reader from a snapshot's header frame.
     ///
     /// # Errors
-    /// Those of [`SnapshotHeader::decode`].
+    /// `Error::Corruption` if the header is invalid; `Error::Version` if it is newer than this code.
     pub fn new(header: &Bytes) -> Result<Self> {
         SnapshotHeader::decode(header).map(Self::with_header)
     }
@@ -39,10 +39,10 @@ impl SnapshotReader {
         &self.position
     }
 
-    /// The pairs of the next chunk.
+    /// Decodes the next chunk, and returns its key-value pairs.
     ///
     /// # Errors
-    /// `Error::Corruption` if the frame is not that chunk; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the frame is invalid or out of order; `Error::Version` if it is newer than this code.
     pub fn chunk(&mut self, frame: &Bytes) -> Result<Vec<StoredPair>> {
         let place = self.place(&format!("chunk {}", self.position.chunks));
         let mut cursor = cursor::open(&self.header.id.to_be_bytes(), frame, FORMAT, &place)?;
@@ -65,7 +65,7 @@ impl SnapshotReader {
         Ok(pairs)
     }
 
-    /// Ends with the snapshot's footer.
+    /// Checks the footer frame against the chunks that were read, and returns the header and the footer.
     ///
     /// # Errors
     /// `Error::Corruption` if the frame is not the footer for the chunks that were read; `Error::Version` if it is
@@ -94,7 +94,8 @@ fn parse_chunk(cursor: &mut Cursor, number: u32) -> Option<Vec<StoredPair>> {
         return None;
     }
     let count = cursor.u32()?.try_into().ok()?;
-    // A pair has at least two lengths, so an invalid count cannot reserve much more memory than the frame has.
+    // Each pair takes at least 8 bytes (two lengths). Reject a count that cannot fit in the remaining bytes before
+    // allocating memory for it.
     if count == 0 || cursor.len() / 8 < count {
         return None;
     }

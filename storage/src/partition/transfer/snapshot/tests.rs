@@ -77,7 +77,8 @@ fn the_end_index_depends_on_the_isolation_of_the_engine() {
     }
 }
 
-/// The engine keeps the files of an open view, and an applier that waits for disk space may be the one to finish.
+/// The engine snapshot must be closed before `finish`. It keeps old files, and the applier may be waiting for their
+/// disk space.
 #[test]
 fn the_view_is_closed_after_the_last_chunk() {
     let leader = leader();
@@ -128,7 +129,7 @@ fn entries_that_the_engine_has_lost_count_for_the_end_index() {
     leader.propose_each([put("a", 1, 1), put("b", 1, 1)]);
     leader.apply_all();
     while writer.next_chunk(300).unwrap().is_some() {}
-    // The chunks contain both entries. The engine loses the second one before the end.
+    // The chunks contain both new items. The engine loses the batch that wrote them before the footer is created.
     leader.engine.crash(1);
     let footer = writer.finish(&leader.applier).unwrap();
     let mut cursor = cursor::open(&1u64.to_be_bytes(), &footer, FORMAT, "").unwrap();
@@ -209,12 +210,12 @@ fn invalid_keys_and_keys_out_of_order_are_refused_in_chunks() {
     assert!(read(&[items[1].clone(), items[1].clone()]).is_err());
     assert!(read(&[EngineKey::Applied { group: GroupId(1) }.encode()]).is_err());
     assert!(read(&[item_key(8, &key("a", 1))]).is_err());
-    // It sorts between the items, but is too short to be one.
+    // This key is within the range of items, but too short to be an item's key.
     let short_key = Bytes::from([&items[0][..5], &[0xff]].concat());
     assert!(header.ranges().iter().any(|range| range.contains(&short_key)));
     assert!(read(&[short_key]).is_err());
     assert!(read(&[]).is_err());
-    // Numbers and keys increase from chunk to chunk.
+    // Chunk numbers must be consecutive, and keys must increase across chunks.
     let mut reader = SnapshotReader::new(&header.encode()).unwrap();
     assert!(reader.chunk(&chunk(1, &items[1..2])).is_err());
     reader.chunk(&chunk(0, &items[1..2])).unwrap();

@@ -1,4 +1,4 @@
-//! The sender's part: creates frames from an engine.
+//! Creates the frames of a snapshot from the sender's engine.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -28,10 +28,10 @@ pub struct SnapshotWriter {
 enum Source {
     /// A snapshot of the engine, and its applied index.
     View(Box<dyn Reader>, u64),
-    /// A view that is closed after its last chunk, and its applied index. The engine keeps the files of an open view,
-    /// and the applier that finishes the snapshot may be waiting for disk space.
+    /// The applied index of an engine snapshot that was closed after the last chunk. Closing it early releases old
+    /// files, whose disk space the applier may be waiting for.
     Closed(u64),
-    /// The engine while it changes, as long as the replica's data is not replaced.
+    /// The live engine, if it has no snapshots. The ticket detects whether the replica's data is replaced meanwhile.
     Live(Arc<DataGeneration>, GenerationTicket),
 }
 
@@ -39,19 +39,18 @@ impl PartitionApplier {
     /// Starts a snapshot of the partition's current data.
     ///
     /// # Errors
-    /// A fault of the engine, or `Error::Corruption` if the replica's data is not as of one index: it waits for a
-    /// snapshot itself, or has not applied enough entries after its last one.
+    /// A fault of the engine, or `Error::Corruption` if the replica's data is incomplete: it is waiting for a snapshot,
+    /// or still catching up after one.
     pub fn begin_snapshot(&self, id: u64) -> Result<SnapshotWriter> {
         let (source, record) = self.source()?;
         let header = SnapshotHeader::new(id, &self.spec, record);
         Ok(self.writer(source, header, SnapshotPosition::default()))
     }
 
-    /// Continues a snapshot whose writer was lost, after the part that was already read. Its S stays the same, so the
-    /// log must still have all entries after S.
+    /// Resumes an interrupted snapshot at `position`. The log must still have all entries after `header.mark`.
     ///
     /// # Errors
-    /// Those of [`PartitionApplier::begin_snapshot`]; also `Error::Corruption` if the snapshot does not match this
+    /// The errors of [`PartitionApplier::begin_snapshot`]; also `Error::Corruption` if the snapshot does not match this
     /// replica's data.
     pub fn resume_snapshot(
         &self,

@@ -68,8 +68,7 @@ fn an_entry_of_another_term_or_generation_is_skipped_and_counted_as_applied() {
     let engine = Arc::<MemoryEngine>::default();
     let mut applier = create_replica(&engine, &spec());
     let before = applier.record().unwrap();
-    // An entry of a deposed leader that has reached the leader of term 5; one from before a split; one that Raft
-    // created itself.
+    // Entries to skip: one evaluated in an older term, two of another generation, and an empty one from Raft itself.
     let skipped = [
         entry_of(11, 5, 4, 3),
         entry_of(12, 5, 5, 2),
@@ -226,7 +225,7 @@ fn reads_resume_only_after_the_lost_entries_are_applied_again() {
     applier.resume_reads().unwrap();
     assert!(data.note().is_some() && !data.holds(ticket));
 
-    // The lost data may have been read, so older data must not be read before it is applied again.
+    // Clients may have read the lost writes, so reads stay blocked until those are applied again.
     applier.suspend_reads();
     assert_eq!(engine.crash(leader.log.len() as u64), leader.log.len());
     applier.resume_reads().unwrap();

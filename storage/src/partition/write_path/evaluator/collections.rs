@@ -22,7 +22,7 @@ pub(super) struct CollectionChange {
     key: Bytes,
     before: u64,
     after: u64,
-    /// The entry in flight with the size before; zero if that size is applied.
+    /// The index of the in-flight entry that set the size `before`; zero if the size was read from the engine.
     index: u64,
 }
 
@@ -70,7 +70,8 @@ impl PartitionEvaluator {
         let key = collection_key(self.spec.table_id, &primary);
         let (before, index) = self.collection(&key)?;
         let [old, new] = images;
-        // The size is an estimate: it lacks items from before it was counted, and this must not block any write.
+        // Saturate instead of failing the write: the stored size may omit items that were written before sizes were
+        // tracked.
         let without = before.saturating_sub(self.bytes_in_collection(engine_key, old)?);
         let after = without.saturating_add(self.bytes_in_collection(engine_key, new)?);
         Ok(Some(CollectionChange { key, before, after, index }))
@@ -83,7 +84,8 @@ impl PartitionEvaluator {
         indexes > 0 && upper_bound > ITEM_COLLECTION_BYTES_MAX - (16 << 20)
     }
 
-    /// Adds the new size of a collection to the draft. Returns the number of writes for this.
+    /// Adds the new size of a collection to the draft. Returns the number of writes added: 1, or 0 if the size is
+    /// unchanged.
     pub(super) fn resize(&mut self, collection_change: CollectionChange, draft: &mut Draft) -> u32 {
         let CollectionChange { key, before, after, .. } = collection_change;
         if before == after {

@@ -45,7 +45,7 @@ pub(super) struct InFlightEntry {
     pub(super) index: u64,
     pub(super) writes: u32,
     pub(super) before: PartitionState,
-    /// The state in its header and in its last writes.
+    /// The partition's state after this entry.
     pub(super) after: PartitionState,
     pub(super) highest_stamp: u64,
 }
@@ -54,13 +54,13 @@ pub(super) struct InFlightEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Request,
-    /// A request has left the item as it is. If other regions write the item, too, it gets a new stamp, so that it is
-    /// later than their earlier versions.
+    /// A request has left the item unchanged. In a table with several regions, the item still gets a new stamp, so that
+    /// this write wins over earlier writes elsewhere.
     Unchanged,
-    /// The item has expired. Another region may have extended its time without having sent this yet. So only this
-    /// version is deleted, and later ones stay.
+    /// The item has expired. The deletion affects only the expired version, so a later version from another region,
+    /// which may extend the expiry time, still wins.
     Expiry {
-        /// When this version was written.
+        /// The stamp of the expired version.
         written: Option<Stamp>,
     },
     /// Another region has written this version.
@@ -70,7 +70,7 @@ pub(super) enum Cause {
         is_silent: bool,
         /// Whether the entry has room for the old item.
         has_room: bool,
-        /// Whether the other region had not received the version that was written here, which has then lost a conflict.
+        /// Whether this version wins a conflict: it replaces a local version that the other region had not received.
         beats: bool,
     },
 }
@@ -117,14 +117,16 @@ impl PartitionEvaluator {
         let mut state = PartitionState { counters, ..self.state.clone() };
         let stamp = match cause {
             Cause::Merge { stamp, .. } => {
-                // Later writes here have seen this version, so they need later stamps, whatever the clocks say.
+                // Advance the hybrid clock to this version's stamp, so that later local writes win even if clocks
+                // differ.
                 if !planted(Mutation::MergedTimeIgnored) {
                     self.highest_stamp = self.highest_stamp.max(stamp.time);
                 }
                 stamp
             }
             Cause::Expiry { written: Some(written) } if state.settings.regions.is_some() => {
-                // The deletion still needs a stamp of its own in the order of this partition.
+                // Stamp the deletion just after the expired version, so that later writes elsewhere win. Still advance
+                // the hybrid clock, which dates the tombstone.
                 self.next_stamp(draft.wall_ms)?;
                 Stamp { time: written.time + 1, region: self.spec.region }
             }
@@ -237,7 +239,8 @@ pub(super) fn size_of(item: &EncodedItem, key: &Bytes) -> Result<u64> {
 }
 
 impl Counters {
-    /// The counters after an item of `old_size` is replaced by one of `new_size`. `None` if they were too small before.
+    /// The counters after an item of `old_size` is replaced by one of `new_size`. `None` if a counter would underflow
+    /// or overflow.
     #[must_use]
     pub fn after(self, old_size: Option<u64>, new_size: Option<u64>) -> Option<Self> {
         let item_count = self.item_count.checked_sub(u64::from(old_size.is_some()))?;

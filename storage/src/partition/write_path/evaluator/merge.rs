@@ -10,9 +10,9 @@
 //! # Invariants
 //! - The deliveries of a source are accepted once and in order (R20): the new state of the source is in the same entry
 //!   as the last part of the delivery.
-//! - The partition's stamps continue after those that it accepts, and after everything that its sources have known,
-//!   including deletions that they have forgotten by now (R21). So if a client could have seen another region's version
-//!   before it writes an item, its write wins, whatever the clocks say.
+//! - The partition's hybrid clock advances past every stamp that it accepts, and past the highest stamp of each source,
+//!   which covers deletions whose tombstones are already removed (R21). So a write wins over any version that its
+//!   client could have seen, even if clocks differ.
 
 use std::sync::Arc;
 
@@ -35,15 +35,16 @@ use crate::partition::source::{self, Source, SourceName, Sources};
 use crate::partition::spec::PartitionSpec;
 use crate::partition::tombstone;
 
-/// Maximum number of sources of a partition. All regions together have fewer partitions.
+/// Maximum number of partitions that may send changes to one partition. It exceeds a table's partitions in all regions
+/// together.
 const SOURCES_MAX: usize = 8 << 10;
 
 /// A delivery from a partition of another region, or of the table of a global index.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Merge {
-    /// The partition that sends it.
+    /// The partition that sends the delivery.
     pub from: SourceName,
-    /// The state of the source to store with this delivery. It already counts the delivery.
+    /// The sender's feed state, to store once the delivery is accepted. Its `deliveries` count includes this delivery.
     pub source: Source,
     /// Versions of items. Each stamp has the name of its region.
     pub versions: Vec<Version>,
@@ -52,9 +53,9 @@ pub struct Merge {
 /// A version of an item.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Version {
-    /// Its primary key.
+    /// The item's primary key.
     pub key: Key,
-    /// When and in which region it was written or deleted.
+    /// When and in which region the item was written or deleted.
     pub stamp: Stamp,
     /// The item; `None` if it was deleted.
     pub item: Option<EncodedItem>,
@@ -63,21 +64,21 @@ pub struct Version {
 /// The result of a delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Merged {
-    /// The stored state of the source. `None` if nothing is accepted from it: the table is not in that region, or not
-    /// yet, or the partition's range is not the one that the source knows.
+    /// The feed state that is stored for the sender. `None` if the sender is rejected, for example because its region
+    /// is unknown or its keys are outside this partition.
     pub source: Option<Source>,
     /// How many of the versions were processed. If some were not, the source has to send them again, as the same
     /// delivery.
     pub taken: usize,
-    /// How many of them were written without knowledge of a version from this region. One of the two versions has then
-    /// lost a conflict.
+    /// How many of the processed versions conflicted with a version written in this region.
     pub conflicts: u32,
 }
 
 impl Merge {
     /// Estimated number of bytes that the delivery adds to an entry.
     pub(super) fn weight(&self, spec: &PartitionSpec) -> usize {
-        // The item, its old and new entries in local indexes, and the size of its collection.
+        // The number of keys written per version: the item, two for each local index (old and new entry), and the
+        // collection size.
         let indexes = match spec.key_schema.local_indexes.len() {
             0 => 1,
             count => 2 + 2 * count,
@@ -113,8 +114,8 @@ impl PartitionEvaluator {
         if source.deliveries != known.deliveries + 1 && !is_repeated {
             return Ok(merged);
         }
-        // This comes first, because the deletion of an expired item has an old stamp, and its tombstone must stay until
-        // all other regions have received everything up to this time.
+        // Advance the hybrid clock before merging, because it dates new tombstones. An expired item's deletion has an
+        // old stamp, but its tombstone must stay until all regions have caught up to `source.latest`.
         if !planted(Mutation::MergedTimeIgnored) {
             self.highest_stamp = self.highest_stamp.max(source.latest);
         }
@@ -123,7 +124,8 @@ impl PartitionEvaluator {
             if !is_first && draft.payload.len() > ITEM_BYTES_MAX {
                 return Ok(self.accept_part(from, &known, merged, draft));
             }
-            // Versions from before the two regions knew each other do not conflict.
+            // Report no conflicts during the source's initial sync, whose versions may predate the connection of the
+            // two regions.
             let knows_ours_until = known.is_whole.then_some(source.knows_yours_until);
             match self.merge_version(regions, version, knows_ours_until, is_first, draft)? {
                 None => return Ok(self.accept_part(from, &known, merged, draft)),
@@ -135,9 +137,9 @@ impl PartitionEvaluator {
         Ok(Merged { source: Some(source), ..merged })
     }
 
-    /// Only a part of a delivery was accepted. An index does not compare stamps, so for an index this part counts as a
-    /// delivery: an older delivery with the same number that is still in flight is then refused. The source continues
-    /// from its old position.
+    /// Returns the result of a partly accepted delivery, leaving the source's position unchanged. For an index, also
+    /// increases the delivery count: an index does not compare stamps, so it must refuse a stale delivery with the same
+    /// number.
     fn accept_part(
         &mut self,
         from: SourceName,
@@ -163,10 +165,8 @@ impl PartitionEvaluator {
         self.count(draft.index, 1, state);
     }
 
-    /// Accepts a version if it is later than the current one. Returns whether the two are in conflict: the current
-    /// version is from this region, and has either won, or lost to a version that was written without knowledge of it.
-    /// Returns `None` and does nothing if the entry has no room for the version. There is always room for the first
-    /// one.
+    /// Stores a version if it is later than the current one, and returns whether it conflicts with a local write.
+    /// Returns `None` and does nothing if the entry is full, which never happens if `is_first` is true.
     fn merge_version(
         &mut self,
         regions: &Regions,
@@ -210,9 +210,9 @@ impl PartitionEvaluator {
         if is_silent && self.spec.is_index() {
             return Ok(Some(false));
         }
-        // The other region had not received the current version, so the two versions conflict. If it has received
-        // nothing at all from here, nobody can tell. During initial sync, it may have received more than it reports, so
-        // some reported conflicts are false.
+        // A local version conflicts if the sender had not received it. No conflict is reported if the sender has
+        // received nothing from this region yet. During initial sync, the sender may have received more than it
+        // reports, so some reported conflicts are false.
         let is_unseen_by_sender = |current: Stamp| {
             let until = knows_ours_until.filter(|until| *until > 0);
             current.region == regions.own && until.is_some_and(|until| current.time > until)
@@ -235,7 +235,7 @@ impl PartitionEvaluator {
         has_room: bool,
         draft: &mut Draft,
     ) {
-        // Two deletions have no differences to report.
+        // Report no conflict if both versions are deletions.
         if current.image.is_none() && lost.item.is_none() {
             return;
         }

@@ -30,23 +30,23 @@ pub enum PartitionRequest {
     Expire(Vec<Due>),
     /// Add existing items to the expiry queue, because expiry was enabled later.
     Queue {
-        /// The version of the settings that enabled it.
+        /// The version of the settings that enabled expiry.
         version: u64,
-        /// Their engine keys.
+        /// The engine keys of the items to queue.
         items: Vec<Bytes>,
-        /// Whether these are the last ones, so that all items are queued afterwards.
+        /// Whether this is the last batch, after which all items are queued.
         are_last: bool,
     },
     /// Merge versions from another region.
     Merge(Merge),
     /// Delete tombstones, because no region can send an older version of these items any more.
     Forget {
-        /// Their items' engine keys.
+        /// The engine keys of the deleted items.
         items: Vec<Bytes>,
-        /// Tombstones that were created later are kept.
+        /// Only tombstones created at or before this hybrid time are deleted.
         until: u64,
     },
-    /// One of the other requests, with the capacity that it consumes.
+    /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
 
@@ -67,7 +67,7 @@ impl PartitionRequest {
         }
     }
 
-    /// Whether it writes items for a client or another region.
+    /// Whether the request writes items for a client or another region.
     #[must_use]
     pub fn writes_items(&self) -> bool {
         match self {
@@ -85,9 +85,9 @@ pub enum PartitionOutcome {
     Write(WriteOutcome),
     /// The outcomes of several writes, in their order.
     Writes(Vec<WriteOutcome>),
-    /// The entry that requests checksums.
+    /// The outcome of a request for checksums.
     Sums {
-        /// Its index.
+        /// The index of the entry at which the replicas compute their checksums.
         index: u64,
     },
     /// The result of merging versions from another region.
@@ -122,13 +122,14 @@ pub enum WriteError {
     /// The key is not in this partition's range. The caller has used an outdated route, and needs one that is newer
     /// than this generation.
     Moved {
-        /// The partition's generation here.
+        /// The version of the partition's hash range on this replica.
         generation: u64,
     },
     /// The entry has no room for the old and the new item, which the change log needs. If this is not the only write of
     /// its request, another entry may have room.
     NoRoom,
-    /// The error for the client, for example a condition that failed, or an expression that does not fit the item.
+    /// An error to return to the client, for example a failed condition, or an expression that cannot be evaluated on
+    /// the item.
     Refused(RequestError),
 }
 

@@ -48,23 +48,23 @@ fn an_outcome_depends_on_the_newest_entry_it_read() {
     let absent = "attribute_not_exists(p)";
     leader.propose_each([put("a", 1, 1), put("b", 1, 1)]);
     leader.apply_all();
-    // Only applied data.
+    // A request that reads only applied data depends on no entry.
     let (failed, rests_on) = leader.evaluate(put_if("a", 1, 9, absent, None));
     let Err(WriteError::Refused(error)) = failed else { panic!("{failed:?}") };
     assert_eq!(error.kind(), ErrorKind::ConditionalCheckFailed);
     assert_eq!(error.item(), Some(&item("a", 1, 1)));
     assert_eq!(rests_on, 0);
-    // An image of an entry in flight, although there is a newer one of another item.
+    // A request depends on the in-flight entry that wrote its item, not on a newer entry for another item.
     leader.propose_each([put("a", 1, 2), put("b", 1, 2)]);
     let (failed, rests_on) = leader.evaluate(put_if("a", 1, 9, "v = :x", Some(1)));
     assert!(failed.is_err());
     assert_eq!(rests_on, FIRST + 4);
-    // The absence of an item is an image, too, and so is everything in the draft.
+    // A request also depends on an in-flight deletion, and on a write in the current draft.
     leader.propose_each([delete("a", 1)]);
     assert_eq!(leader.evaluate(delete("a", 1)).1, FIRST + 6);
     assert_eq!(leader.evaluate(put("c", 1, 1)).1, FIRST + 7);
     assert_eq!(leader.evaluate(put("c", 1, 1)).1, FIRST + 7);
-    // An expression that does not fit the item has still read it.
+    // An update that fails with a type error has still read the item, so it depends on the item's entry.
     leader.propose();
     let text = PreparedWrite { action: Action::Put(item("b", 1, "text")), ..put("b", 1, 1) };
     leader.propose_each([text, put("c", 1, 2)]);
@@ -109,7 +109,7 @@ fn the_writes_of_a_batch_have_their_own_outcomes_but_share_an_entry() {
     let weight = leader.evaluator.weight(&PartitionRequest::Writes(writes.clone()));
     let request = PartitionRequest::Writes(writes);
     let evaluated = leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
-    // The deleted item, and the one for which the condition failed.
+    // The outcome holds the old item twice: for the failed condition and for the delete.
     let old_bytes = 2 * item("b", 1, 1).as_bytes().len();
     assert_eq!(leader.evaluator.outcome_bytes(&evaluated.outcome), old_bytes);
     let PartitionOutcome::Writes(outcomes) = evaluated.outcome else {
@@ -184,7 +184,7 @@ fn a_new_leader_continues_with_the_stamp_and_the_counters() {
     next.evaluate(PartitionRequest::Write(put("c", 1, 1)), &mut draft).unwrap();
     let data = next.seal(draft);
     let entry = Committed { index: 99, term: TERM + 1, data };
-    // The delete has a stamp, too, at 1002 ms.
+    // The new stamp follows that of the old leader's last write, the delete at 1002 ms.
     assert_eq!(stamps(&entry)[0].time, (1002 << 16) + 1);
 }
 
@@ -200,7 +200,7 @@ fn a_refused_entry_has_no_effect_except_for_its_stamps() {
     leader.evaluator.refused(index);
     assert_eq!(leader.evaluator.counters(), before);
     leader.draft = Draft::new(index, TERM, 0);
-    // The image of the entry before counts again.
+    // Requests see the item as it was before the refused entry.
     let (outcome, rests_on) = leader.evaluate(put_if("a", 1, 3, "v = :x", Some(2)));
     assert!(outcome.is_err());
     assert_eq!(rests_on, index - 1);
@@ -220,7 +220,7 @@ fn refusing_an_entry_refuses_those_after_it() {
     leader.evaluator.refused(FIRST + 2);
     assert_eq!(leader.evaluator.counters(), before);
     assert_eq!(leader.evaluator.overlay_len(), 0);
-    // Refusing it again has no effect.
+    // Refusing an entry that is already undone has no effect.
     leader.evaluator.refused(FIRST + 3);
     assert_eq!(leader.evaluator.counters(), before);
 }
@@ -303,7 +303,7 @@ fn a_request_for_checksums_creates_an_entry_without_changes() {
     let after = checksum(leader.engine.as_ref(), &spec()).unwrap().unwrap();
     assert_eq!(after, PartitionChecksum { index: before.index + 1, ..before });
 
-    // Among writes of the same turn, at any position.
+    // A request for checksums can share an entry with writes before and after it.
     leader.evaluate(put("a", 1, 2)).0.unwrap();
     request_checksums(&mut leader);
     leader.evaluate(put("b", 1, 2)).0.unwrap();

@@ -32,7 +32,7 @@ impl PartitionEvaluator {
         if let Some(expiry) = &mut settings.expiry {
             expiry.is_queued |= self.state.counters.item_count == 0;
         }
-        // The cached positions in the expiry queue were for another attribute.
+        // Invalidate the item cache: its expiry queue positions may be based on a different expiry attribute.
         self.era = self.known.begin();
         if planted(Mutation::SettingsWithoutEntry) {
             self.state = self.state.with_settings(settings);
@@ -65,8 +65,8 @@ impl PartitionEvaluator {
         indexes.map(|index| LocalIndexKey::of_item(index, key, image)).collect()
     }
 
-    /// The error of an index that DynamoDB reports before the condition of a write: an update names a part of an attribute
-    /// which is a key of a global index, or a new item does not fit an index.
+    /// Returns the index errors that DynamoDB reports before it checks a write's condition: a put has an invalid index
+    /// key, or an update uses a nested path within a global index's key attribute.
     pub(super) fn early_index_error(
         &self,
         write: &PreparedWrite,
@@ -82,7 +82,7 @@ impl PartitionEvaluator {
         }
     }
 
-    /// Checks that an item that is written fits all indexes.
+    /// Checks that the new item's attributes are valid keys for all local and global indexes.
     ///
     /// # Errors
     /// `ValidationException` if an attribute cannot be the key of its index.
@@ -112,7 +112,7 @@ impl PartitionEvaluator {
         let corrupt = |what: &str| Error::corruption(format!("item {}", hex(engine_key)), 0, what);
         let key = primary_key(schema, engine_key);
         let key = key.ok_or_else(|| corrupt("its key does not match the table's key schema"))?;
-        // The item's attributes were checked before it was written.
+        // An invalid index key means corruption here, because the item was validated before it was written.
         let index_keys = self.index_keys(&key, image).map_err(|error| corrupt(error.message()))?;
         let engine_key = |(number, position): (u8, Option<LocalIndexKey>)| {
             let position = position?;
@@ -160,10 +160,12 @@ impl PartitionEvaluator {
         };
         let new = expires_at.and_then(|at| expiry::queued_at(at, now));
         if new > expires_at {
-            // The item is queued under the current time, and stamps must not be older than that.
+            // The item has already expired, so it is queued under the current time. Advance the hybrid clock to at
+            // least that time.
             self.next_stamp(draft.wall_ms)?;
         }
-        // If its time has come, it may have left the queue.
+        // Keep the old queue entry if it is not later than the new expiry time. It must still be in the future, because
+        // a due entry may already be removed.
         if let Some(position) = old.queued
             && expires.is_queued
             && position.at > now
@@ -207,12 +209,13 @@ impl PartitionEvaluator {
                 } else if !is_first {
                     return Ok(false);
                 }
-                // An item that is too large for any entry stays, so that the items after it can expire.
+                // If the expired item is too large even for an empty entry, it is dequeued but not deleted, so that it
+                // does not block the queue.
             } else if (at.is_some() || old.queued.is_some())
                 && !old.queued.is_some_and(|position| position.is_exact && position.at > now)
                 && let (Some(item), Some(size), Some(stamp)) = (old.image, old.size, written)
             {
-                // The item will be in the overlay, which takes memory.
+                // Charge the item to the request's budget, because the overlay will keep it in memory.
                 let left = self.image_budget.checked_sub(item.as_bytes().len());
                 if left.is_none() && !is_first {
                     return Ok(false);
@@ -239,7 +242,7 @@ impl PartitionEvaluator {
         Ok(true)
     }
 
-    /// Queues an item from before expiry was enabled.
+    /// Adds an item to the expiry queue that was written before expiry was enabled.
     pub(super) fn queue(&mut self, key: &Bytes, draft: &mut Draft) -> Result<()> {
         let Some(expiry) = self.state.settings.expiry.clone() else { return Ok(()) };
         if !self.spec.owns_key(key) {

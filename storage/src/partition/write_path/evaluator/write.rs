@@ -34,31 +34,31 @@ pub(super) const STORED_HEADER_BYTES: usize = 14;
 /// Approximate bytes that a tombstone adds to an entry besides the item's key.
 pub(super) const TOMBSTONE_WEIGHT_BYTES: usize = entry::WRITE_BYTES + ITEM_PREFIX_BYTES + 20;
 
-/// The old version of an item, as far as a write needs it.
+/// The facts that a write needs about the previous version of its item.
 pub(super) struct OldItem {
-    /// Its size in bytes; `None` if it was absent.
+    /// The old item's size in bytes; `None` if it did not exist.
     pub(super) size: Option<u64>,
     /// The item, if it was read.
     pub(super) image: Option<EncodedItem>,
-    /// Its position in the expiry queue, if it has one.
+    /// The old item's position in the expiry queue, if it has one.
     pub(super) queued: Option<QueuePosition>,
 }
 
-/// The newest image of an item, and where it is from.
+/// The newest version of an item, from an in-flight entry or from the engine.
 pub(super) struct NewestImage {
     pub(super) item: Option<EncodedItem>,
-    /// Its size in bytes, if this is known without decoding it.
+    /// The item's size in bytes, if it is known without decoding the item.
     pub(super) size: Option<u64>,
     /// The index of the entry in flight that the image is from; zero if it is applied.
     pub(super) index: u64,
-    /// When it was written. If a deletion is in flight, when it was deleted.
+    /// When the item was written, or deleted by an in-flight entry.
     pub(super) stamp: Option<Stamp>,
-    /// Its position in the expiry queue, if it has one.
+    /// The item's position in the expiry queue, if it has one.
     pub(super) queued: Option<QueuePosition>,
 }
 
 impl NewestImage {
-    /// The part that a write needs.
+    /// Converts this version to the `OldItem` of a write, and computes its size if that is unknown.
     pub(super) fn into_old_item(self, key: &Bytes) -> Result<OldItem> {
         let size = match (&self.item, self.size) {
             (None, _) => None,
@@ -85,10 +85,10 @@ impl PartitionEvaluator {
             }
         };
         let key = ITEM_PREFIX_BYTES + write.key.bytes().len();
-        // In each index, it may remove one entry and add another.
+        // In each local index, the write may remove one entry and add another.
         let index_entry = entry::WRITE_BYTES + 1 + key + 2 * SORT_KEY_BYTES_MAX;
         let indexes = self.spec.key_schema.local_indexes.len();
-        // The size of its collection changes, too.
+        // With local indexes, one more write updates the size of the item collection.
         let index_entries = (2 * indexes + usize::from(indexes > 0)) * index_entry;
         entry::WRITE_BYTES + key + STORED_HEADER_BYTES + value + index_entries
     }
@@ -206,7 +206,7 @@ impl PartitionEvaluator {
                 .sum::<usize>();
         }
         let left = self.image_budget.checked_sub(bytes);
-        // A later write must not overtake this one.
+        // If this write does not fit, use up the budget, so that a smaller, later write cannot overtake it.
         self.image_budget = left.unwrap_or(0);
         Ok(left.is_some())
     }

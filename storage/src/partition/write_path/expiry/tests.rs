@@ -96,7 +96,7 @@ fn an_item_with_a_later_time_is_queued_again_when_the_old_time_comes() {
     sweep(&mut leader, NOW + 10);
     assert!(leader.get("a", 1).is_some());
     assert_eq!(times(&leader), [NOW + 30]);
-    // Its position in the queue is known, so it stays there.
+    // Extending the expiry time again keeps the queue entry, whose position the leader has cached.
     leader.propose_each([put("a", 1, at(NOW + 35))]);
     leader.apply_all();
     assert_eq!(times(&leader), [NOW + 30]);
@@ -104,7 +104,7 @@ fn an_item_with_a_later_time_is_queued_again_when_the_old_time_comes() {
     leader.propose_each([put("a", 1, at(NOW + 15))]);
     leader.apply_all();
     assert_eq!(times(&leader), [NOW + 15]);
-    // Its time has come, so it may have left the queue.
+    // The queue entry is due and may already be removed, so a write queues the item again.
     set_clock(&mut leader, NOW + 15);
     leader.propose_each([put("a", 1, at(NOW + 40))]);
     leader.apply_all();
@@ -130,7 +130,7 @@ fn fractions_of_seconds_are_ignored() {
     leader.propose_each([put_at(format!("{}.5", NOW + 10))]);
     leader.apply_all();
     assert_eq!(queued(&leader, u64::MAX).iter().map(|it| it.at).collect::<Vec<_>>(), [NOW + 10]);
-    // As if an older version had written the item: it is neither queued nor cached.
+    // Simulate an item that Stator 0.1.0 wrote: it is neither queued nor cached.
     let mut batch = Batch::default();
     batch.delete(queued(&leader, u64::MAX)[0].queue_key(GROUP));
     leader.engine.write(&batch).unwrap();
@@ -185,7 +185,7 @@ fn a_cached_item_is_queued_again_without_reading_it() {
     leader.propose_each([blind(put("a", 1, at(NOW + 5)))]);
     leader.apply_all();
     assert_eq!(queued(&leader, u64::MAX).iter().map(|it| it.at).collect::<Vec<_>>(), [NOW + 5]);
-    // The time by another attribute is different, and not cached.
+    // Changing the expiry attribute invalidates the cache, so the write reads the damaged item and fails.
     configure(&mut leader, 2, Some("other"));
     leader.engine.write(&damage).unwrap();
     let request = PartitionRequest::Write(blind(put("a", 1, at(NOW + 7))));
@@ -236,7 +236,7 @@ fn existing_items_are_queued_after_expiry_is_enabled() {
     run_request(&mut leader, queue(1));
     assert!(is_queued(&leader));
     assert_eq!(queued(&leader, u64::MAX).iter().map(|it| it.at).collect::<Vec<_>>(), [NOW + 10]);
-    // After expiry is disabled, only the queue entries are removed.
+    // After expiry is disabled, a sweep removes due queue entries but keeps their items.
     configure(&mut leader, 2, None);
     sweep(&mut leader, NOW + 10);
     assert!(leader.get("a", 1).is_some());

@@ -41,7 +41,7 @@ fn the_position_in_the_expiry_queue_is_cached() {
     let position = QueuePosition { at: 1_800_000_000, is_exact: true };
     assert_eq!((found.size, found.queued), (Some(17), Some(position)));
     assert!(found.is_other_than(Some(&image("two"))) && !found.is_other_than(Some(&image("one"))));
-    // There are not enough bits for such a late time.
+    // An item whose expiry time does not fit in a slot is removed from the cache.
     note(u64::MAX);
     assert_eq!(cache.find(era, b"a"), None);
 }

@@ -85,7 +85,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// The reference stores all writes of each entry in flight.
+    /// Compares the overlay with a simple model that stores all writes of each entry in flight.
     #[test]
     fn the_newest_image_in_flight_is_found(steps in prop::collection::vec(any_step(), 0..60)) {
         let mut overlay = Overlay::new();

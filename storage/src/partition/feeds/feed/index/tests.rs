@@ -159,7 +159,7 @@ impl World {
             .collect()
     }
 
-    /// The expected entries.
+    /// The entries that the index should have, computed from the table's items.
     fn expected(&self) -> BTreeMap<Bytes, EncodedItem> {
         let items = pairs(self.table.engine.as_ref(), &spec().ranges().items);
         let entries = items.into_iter().filter_map(|(key, value)| {
@@ -262,7 +262,7 @@ fn a_new_leader_continues_a_delivery_from_the_same_start() {
         let item = item("a", 0, 1);
         index().index.key_of(&key("a", 0), &item).unwrap().unwrap().hash()
     }));
-    // Nobody has received anything, except for a part of the first delivery.
+    // Send the start position, and then a delivery so large that the index accepts only part of it.
     let (spec, follower) = (world.parts[part].0.clone(), Follower::Index(index()));
     for _ in 0..2 {
         let source_state = world.source_state(part);
@@ -284,7 +284,7 @@ fn a_new_leader_continues_a_delivery_from_the_same_start() {
         assert_eq!(world.merge(part, merge.clone()).taken < count, count > 0);
         assert_eq!(world.merge(part, merge).taken, 0, "a repeated delivery is refused");
     }
-    // An item that was delivered is deleted before another leader continues.
+    // Delete all items, including the delivered ones, before the feed resumes from its stored position.
     for s in 0..4 {
         world.table.evaluate(blind(delete("a", s))).0.unwrap();
         world.table.propose();

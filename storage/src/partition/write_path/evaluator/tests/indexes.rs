@@ -1,4 +1,4 @@
-//! Entries in local indexes, which follow their items.
+//! Tests that writes keep local indexes and collection sizes consistent with the items.
 
 use std::collections::BTreeMap;
 
@@ -60,10 +60,10 @@ fn index_entries_follow_their_items() {
     let steps = [
         (put("a", 1, 5), 2),
         (put("a", 2, 5), 4),
-        // The item moves to a position after the other one, and then to the position that it already has.
+        // The first write changes the item's index key to 6. The second leaves it at 6.
         (add("a", 1, 1), 4),
         (put("a", 1, 6), 4),
-        // An item without the attribute has no entry in the index by it.
+        // An item without `v` has no entry in the index on `v`.
         (without, 3),
         (put("b", 1, 6), 5),
         (delete("a", 1), 3),
@@ -149,7 +149,7 @@ fn the_size_of_a_collection_is_limited_and_reported() {
     let with_metrics = |write| PreparedWrite { return_item_collection_metrics: true, ..write };
     let key = collection_key(spec.table_id, &key("a", 1));
     let full = ITEM_COLLECTION_BYTES_MAX;
-    // In a smaller partition, the limit is not checked.
+    // Inflate the partition's size, because the collection limit is checked only in large partitions.
     leader.evaluator.state.counters.size_bytes += full;
     let mut batch = Batch::default();
     batch.put(key.clone(), collection::seal(&key, full));

@@ -92,7 +92,8 @@ impl Write {
         }
     }
 
-    /// The value after the write and the returned value, or the value that is returned with a failed condition.
+    /// Simulates the write on `old`. Returns the new value and the value for the client, or `Err` with the value that a
+    /// failed condition returns.
     fn run(self, old: Option<i64>) -> Result<(Option<i64>, Option<i64>), Option<i64>> {
         match self {
             Self::Put(_, to) => Ok((Some(to), old)),
@@ -115,8 +116,8 @@ impl Write {
 
 type State = BTreeMap<usize, i64>;
 
-/// The reference: the applied state as far as the host knows it, and the state after every later entry, with the
-/// entry's index and the keys that it has written.
+/// The reference model. `applied` is the state known to be applied. `entries` has the index, resulting state and
+/// written keys of each later entry.
 #[derive(Default)]
 struct Reference {
     applied: State,
@@ -174,7 +175,7 @@ impl Reference {
     }
 }
 
-/// A leader and its reference.
+/// A leader under test, and the reference model to compare it with.
 struct Run {
     leader: Leader,
     reference: Reference,
@@ -216,7 +217,7 @@ impl Run {
         self.reference.entries.retain(|(index, ..)| *index < draft.index);
     }
 
-    /// The log keeps its applied entries, and `committed` more. A new term starts after them.
+    /// Starts a new term. The first `committed` unapplied entries survive, and the rest are dropped.
     fn lead(&mut self, committed: u64) {
         let leader = &mut self.leader;
         leader.evaluator.stop_leading();
