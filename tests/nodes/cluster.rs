@@ -19,6 +19,8 @@ pub(crate) const OTHER_REGION: &str = "us";
 pub(crate) const NODE_OF_OTHER_REGION: u8 = 4;
 /// The minimum and maximum time from a fault to its repair, and from a repair to the next fault.
 const EVENT_EVERY_MS: (u64, u64) = (300, 2_000);
+/// How long a link is cut before its node is killed or cut off.
+const CUT_BEFORE_MS: u64 = 300;
 const HOUR_MS: i64 = 3_600_000;
 
 /// The number of the simulated machine that runs the clients.
@@ -46,6 +48,8 @@ pub(crate) struct Cluster {
     nodes: Vec<SimulatedNode>,
     reports: SharedReports,
     fault: Option<Fault>,
+    /// The link that is cut shortly before `fault` begins. Writes that were forwarded in that time are applied, but their answers do not arrive.
+    cut_before: Option<(u8, u8)>,
     next_ms: u64,
     has_lost_engine: bool,
 }
@@ -104,6 +108,7 @@ impl Cluster {
             nodes: nodes.chain([node(other, OTHER_REGION, other..=other)]).collect(),
             reports: Arc::default(),
             fault: None,
+            cut_before: None,
             next_ms: 0,
             has_lost_engine: false,
         };
@@ -130,6 +135,13 @@ impl Cluster {
         }
         let (least, most) = EVENT_EVERY_MS;
         self.next_ms = ms + least + self.world.below(most - least);
+        if let Some((link, fault)) = self.cut_before.take().zip(self.fault) {
+            self.begin(fault);
+            self.world.network.cut(link, matches!(fault, Fault::CutOff(_)));
+            if !is_over {
+                return;
+            }
+        }
         if let Some(fault) = self.fault.take() {
             self.world.note(&format!("repaired: {fault:?}"));
             self.repair(fault);
@@ -161,6 +173,18 @@ impl Cluster {
                 return self.nodes[at].set_clock(offset_ms);
             }
         };
+        self.fault = Some(fault);
+        if matches!(fault, Fault::Killed(_) | Fault::CutOff(_)) && self.world.below(4) > 0 {
+            let own = self.nodes[at].number;
+            let link = (own, 1 + (own + self.world.below(2) as u8) % NODES);
+            self.world.network.cut(link, true);
+            (self.cut_before, self.next_ms) = (Some(link), ms + CUT_BEFORE_MS);
+        } else {
+            self.begin(fault);
+        }
+    }
+
+    fn begin(&mut self, fault: Fault) {
         self.world.note(&format!("{fault:?}"));
         match fault {
             Fault::Killed(node) => {
@@ -179,7 +203,6 @@ impl Cluster {
                 node.config.rebuild_engine = true;
             }
         }
-        self.fault = Some(fault);
     }
 
     fn repair(&mut self, fault: Fault) {

@@ -62,6 +62,10 @@ impl Network {
         let pipes = lock(&self.0).pipes.clone();
         for pipe in pipes.iter().filter_map(Weak::upgrade) {
             if pipe.link.0 == host {
+                if self.is_cut(pipe.link) {
+                    // A dead process does not retransmit. The empty chunk that marks the end stays.
+                    lock(&pipe.state).chunks.retain(|(_, chunk)| chunk.is_empty());
+                }
                 pipe.end();
             }
             if pipe.link.1 == host {
