@@ -128,7 +128,7 @@ fn check(seed: u64, total: &Mutex<Coverage>) -> bool {
     let (s, took) = (ms / 1000, begun.elapsed().as_secs_f64());
     match &result {
         Ok(calls) => {
-            println!("seed {seed}: {calls} calls in {s} s, hash {hash:016x}, took {took:.1} s")
+            println!("seed {seed}: {calls} calls in {s} s, hash {hash:016x}, took {took:.1} s");
         }
         Err(why) => println!(
             "seed {seed} FAILED after {s} s: {why}\n  cargo test --workspace --profile sim --test nodes -- trace {seed} FILE"

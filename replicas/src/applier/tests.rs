@@ -265,7 +265,7 @@ fn a_replica_whose_removal_has_overtaken_it_is_not_added() {
     let is_there = || {
         let (sender, reported) = std::sync::mpsc::channel();
         let act: Act = Box::new(move |applier| {
-            sender.send(applier.is_some()).expect("the receiver should exist")
+            sender.send(applier.is_some()).expect("the receiver should exist");
         });
         fixture.mailbox.0.push(ApplyEvent::With { group: GROUP, act });
         reported.recv_timeout(PATIENCE).expect("a reply")

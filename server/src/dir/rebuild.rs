@@ -206,7 +206,11 @@ mod tests {
             assert!(!path.join("engine.aside-2").exists(), "{crash}");
             match crash {
                 "begun" => {
-                    assert_eq!(read_data(&dir.engine()), "new", "the partly rebuilt engine is kept")
+                    assert_eq!(
+                        read_data(&dir.engine()),
+                        "new",
+                        "the partly rebuilt engine is kept"
+                    );
                 }
                 _ => assert!(is_empty(&dir.engine()), "{crash}"),
             }

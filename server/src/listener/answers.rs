@@ -264,7 +264,7 @@ impl Reservation {
             WaitsFor::Later => _ = reserved.fetch_add(self.bytes, order),
             WaitsFor::Node => {}
             WaitsFor::Client if unread.fetch_add(self.bytes, order) == 0 => {
-                answers.record_progress()
+                answers.record_progress();
             }
             WaitsFor::Client => {}
         }

@@ -176,7 +176,7 @@ impl StatusReader {
             let statuses = self.replica_statuses(at, groups, ANSWER_TIMEOUT).await;
             match &statuses {
                 Ok(_) => {
-                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns())
+                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns());
                 }
                 Err(_) => self.liveness.record_missed_call(at),
             }

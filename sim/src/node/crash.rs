@@ -90,7 +90,7 @@ impl World {
             match members.len() {
                 1 if members.contains(&node) => self.coverage.increment("crashes of a sole voter"),
                 2 if members.contains(&node) => {
-                    self.coverage.increment("crashes of one of two voters")
+                    self.coverage.increment("crashes of one of two voters");
                 }
                 _ => {}
             }

@@ -44,7 +44,7 @@ impl Endpoint {
                     self.world.with(move |world| world.inject_read_faults(node, attempt)).await;
             }
             match reopened {
-                Some(reopened) => drop(until(self.world.delay(|_| SECOND), reopened).await),
+                Some(reopened) => _ = until(self.world.delay(|_| SECOND), reopened).await,
                 None => self.world.delay(World::strong_read_delay).await,
             }
             let found = self.get(&replica, item);

@@ -70,7 +70,7 @@ pub(crate) enum Action {
 }
 
 /// A step of a process.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
     /// One loop of the process runs one step.
     Run(Loop),

@@ -126,7 +126,7 @@ pub(crate) async fn wait_until_deleted(client: &Client, table: &str) {
         match client.describe_table().table_name(table).send().await {
             Err(error) if error.is_resource_not_found() => return,
             response => {
-                assert!(Instant::now() < deadline, "the table was not deleted: {response:?}")
+                assert!(Instant::now() < deadline, "the table was not deleted: {response:?}");
             }
         }
         tokio::time::sleep(Duration::from_millis(5)).await;

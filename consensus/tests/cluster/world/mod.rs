@@ -252,10 +252,10 @@ impl World {
                 self.send_event(node, Event::Persisted { turn });
             }
             Action::Applier { node, incarnation } if self.is_alive(node, incarnation) => {
-                self.apply(node, incarnation)
+                self.apply(node, incarnation);
             }
             Action::Flush { node, incarnation } if self.is_alive(node, incarnation) => {
-                self.flush(node, incarnation)
+                self.flush(node, incarnation);
             }
             Action::SendEvent { node, incarnation, event } if self.is_alive(node, incarnation) => {
                 self.send_event(node, *event);

@@ -91,7 +91,7 @@ async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
         match node.inner.tables.candidates(&[], &cx).await {
             Ok(_) => {
-                assert!(!cx.left(node.inner.service.clock.monotonic_ns()).is_zero(), "in vain")
+                assert!(!cx.left(node.inner.service.clock.monotonic_ns()).is_zero(), "in vain");
             }
             Err(refused) => break refused,
         }

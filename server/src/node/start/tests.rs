@@ -54,7 +54,7 @@ async fn shutdown_waits_for_the_tasks_that_keep_the_directory_locked() {
             drop(held);
         };
         resources.runtime.executor.run_blocking(Box::new(work)).await;
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }));
     node.shutdown().await;
     assert_eq!(log.strong_count(), 0, "the log should be closed");
