@@ -1,11 +1,14 @@
 #!/usr/bin/env python3
 """Compares the put and get throughput of two builds of `stator`, embedded and on three nodes.
 
-The builds take turns, on new data in each round. Prints the median of the rounds' ratios, NEW to OLD.
+Each round has new data. Within it, the builds take turns of one second, so that a change of the machine's speed affects both.
+Prints the median of the rounds' ratios, NEW to OLD.
 """
 
 import argparse
+import collections
 import contextlib
+import itertools
 import json
 import statistics
 import subprocess
@@ -38,20 +41,30 @@ def cluster(program, data):
             nodes.terminate()
 
 
-def measure(program, deployment, options):
-    """Returns the operations per second of each workload."""
-    rates = {}
-    with tempfile.TemporaryDirectory() as scratch, deployment(program, Path(scratch, "data")) as target:
-        result = Path(scratch, "result.json")
-        for workload in options.workloads:
-            command = [program, "bench", *target, "--workload", workload, "--json", result, "--warmup", "1"]
-            command += ["--seconds", str(options.seconds), "--clients", str(options.clients)]
-            command += ["--no-load"] if rates else []
-            run = subprocess.run(command, capture_output=True, text=True, check=False)
-            if run.returncode != 0:
-                raise SystemExit(f"{program} bench failed:\n{run.stderr}")
-            rates[workload] = json.loads(result.read_text())["ops_per_sec"]
-    return rates
+def bench(command, result):
+    """Runs `stator bench` for one second, and returns its operations per second."""
+    command = [*command, "--json", result, "--warmup", "0", "--seconds", "1"]
+    run = subprocess.run(command, capture_output=True, text=True, check=False)
+    if run.returncode != 0:
+        raise SystemExit(f"{command[0]} bench failed:\n{run.stderr}")
+    return json.loads(result.read_text())["ops_per_sec"]
+
+
+def run_round(deployment, options):
+    """Returns the mean operations per second, by build and workload."""
+    with tempfile.TemporaryDirectory() as scratch, contextlib.ExitStack() as running:
+        result, commands = Path(scratch, "result.json"), {}
+        for build, program in (("old", options.old), ("new", options.new)):
+            target = running.enter_context(deployment(program, Path(scratch, build)))
+            commands[build] = [program, "bench", *target, "--clients", str(options.clients)]
+            # Loads the records, and warms up.
+            bench([*commands[build], "--workload", "get"], result)
+        rates = collections.defaultdict(float)
+        for workload, turn in itertools.product(options.workloads, range(options.turns)):
+            for build in ("new", "old") if turn % 2 else ("old", "new"):
+                rate = bench([*commands[build], "--no-load", "--workload", workload], result)
+                rates[build, workload] += rate / options.turns
+        return rates
 
 
 def main():
@@ -59,17 +72,14 @@ def main():
     parser.add_argument("old", metavar="OLD")
     parser.add_argument("new", metavar="NEW")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=int, default=5)
+    parser.add_argument("--turns", type=int, default=6)
     parser.add_argument("--clients", type=int, default=64)
     parser.add_argument("--workloads", nargs="+", default=["get", "put"])
     options = parser.parse_args()
     for deployment in (embedded, cluster):
-        rounds = []
-        for number in range(options.rounds):
-            order = ("new", "old") if number % 2 else ("old", "new")
-            rounds.append({build: measure(getattr(options, build), deployment, options) for build in order})
+        rounds = [run_round(deployment, options) for _ in range(options.rounds)]
         for workload in options.workloads:
-            old, new = ([rates[build][workload] for rates in rounds] for build in ("old", "new"))
+            old, new = ([rates[build, workload] for rates in rounds] for build in ("old", "new"))
             ratios = [after / before for before, after in zip(old, new)]
             print(
                 f"{deployment.__name__:8} {workload}: {statistics.median(ratios):.2f}x"

@@ -31,7 +31,8 @@ pub trait Records {
     fn tables(&self) -> impl Future<Output = Result<Vec<TableRecord>>> + Send;
     /// The dropped tables: their ids and partitions.
     fn dropped(&self) -> impl Future<Output = Result<Vec<(u32, Vec<PartitionRecord>)>>> + Send;
-    /// Replaces a table's record. Returns false and changes nothing if the record does not match `from` any more.
+    /// Sets a table's status, deletion protection, settings and options to those of `to`. Returns false and changes
+    /// nothing if the stored values or the table id differ from `from`. Options are compared only if they change.
     fn change(
         &self,
         from: &TableRecord,

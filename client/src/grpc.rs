@@ -67,7 +67,7 @@ impl GrpcTransport {
     /// Loads the routes of a table before its first request.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node answers.
+    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node is reachable.
     pub async fn load_routes(&self, table_name: &str) -> Result<()> {
         self.shared.load_routes(table_name).await
     }
@@ -75,7 +75,7 @@ impl GrpcTransport {
     /// Describes the state of the cluster, as one of its nodes knows it.
     ///
     /// # Errors
-    /// `UnavailableException` if no node answers.
+    /// `UnavailableException` if no node is reachable, `DeadlineExceededException` if the nodes do not answer in time.
     pub async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse> {
         let call = |node: Arc<Node>| async move {
             let mut client = node.client().await?;
@@ -87,7 +87,7 @@ impl GrpcTransport {
     /// The Raft group ids of a table's partitions, in the order of their ranges.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node answers.
+    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node is reachable.
     pub async fn partitions(&self, table_name: &str) -> Result<Vec<u64>> {
         let routes = self.shared.request_routes(table_name, Duration::from_secs(3)).await?;
         Ok(routes.partitions.iter().map(|partition| partition.group).collect())
@@ -97,7 +97,7 @@ impl GrpcTransport {
     /// `timeout`, ten minutes at most.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the partition does not exist, `UnavailableException` if no node answers or the partition has no
+    /// `ResourceNotFoundException` if the partition does not exist, `UnavailableException` if no node is reachable or the partition has no
     /// leader.
     pub async fn verify_partition(
         &self,

@@ -15,8 +15,8 @@ pub struct Config {
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Maximum number of groups per tick that notify their followers of a commit at once. Followers of the remaining
-    /// groups learn of it from the next entry or heartbeat.
+    /// Maximum number of groups per tick that notify their followers of a commit immediately. Followers of the
+    /// remaining groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
     /// Ticks without a message from the leader after which the first-ranked replica campaigns. Each further rank waits
     /// two ticks more.

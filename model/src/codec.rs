@@ -19,11 +19,12 @@
 //! nothing else. [`EncodedItem::encode`] writes this form, and nodes store it.
 //!
 //! # Accepted input
-//! Fields can be in any order, numbers can have any notation, and varints any length. Two things are refused that
-//! protobuf accepts:
+//! Fields can be in any order, numbers can have any notation, and varints can be padded to ten bytes. The decoder
+//! refuses these inputs, which protobuf accepts:
 //! - Unknown fields. Protobuf skips them, so a node that is older than the client would silently lose data.
 //! - Duplicate names, and duplicate fields in a map entry. Protobuf keeps the last one, so the sender would silently
 //!   lose data.
+//! - Items that DynamoDB refuses, such as one with an empty name, an empty set, or a value with several types.
 //!
 //! # Invariants
 //! - `encode(decode(x)) == x` if and only if x is canonical. [`EncodedItem::canonicalize`] converts every valid item

@@ -11,6 +11,7 @@ pub enum PlantedBug {
     WriteOfReplacedLeaderSentAgain,
 }
 
+#[cfg(feature = "faults")]
 impl PlantedBug {
     /// All bugs that can be planted.
     pub const ALL: [Self; 2] = [Self::LostWriteSentAgain, Self::WriteOfReplacedLeaderSentAgain];

@@ -192,7 +192,8 @@ fn regions(partitions: &[PartitionDescription]) -> Vec<[String; 3]> {
     rows.map(|((table, region), ms)| [table.clone(), region.clone(), lag(ms)]).collect()
 }
 
-/// Describes a partition that has no leader, or replicas that lag. Replicas on nodes that do not answer are in [`silent`].
+/// Returns a status row for a partition that has no leader or has lagging replicas. Ignores replicas whose nodes do not
+/// answer, because [`silent`] counts them.
 fn problem_of(partition: &PartitionDescription) -> Option<[String; 4]> {
     let behind = partition.replicas.iter().filter_map(|replica| match replica.behind {
         Some(_) if replica.lacking => Some(format!("node {} has no data yet", replica.node_id)),

@@ -61,8 +61,9 @@ pub(crate) fn recognize(sample: &Sample) -> Result<&'static Kind, String> {
 }
 
 impl Input<'_> {
-    /// Reads a JSON file, and calls `each` for each change. `check` can refuse a change by the name of its enclosing
-    /// member. Returns warnings for the user, and whether the last value has a non-null marker ([`Layout::Mark`]).
+    /// Reads a JSON file, and passes each change to `self.each`. First, `check` gets the name of the JSON member that
+    /// contains the change, such as a table name, and can fail the read. Returns warnings for the user, and whether the
+    /// last top-level value has a non-null pagination marker ([`Layout::Mark`]), such as `LastEvaluatedKey`.
     fn read_json(
         self,
         layout: &'static Layout,

@@ -38,7 +38,8 @@ pub enum SortCondition {
     Greater(AttributeValue),
     /// The sort key is greater than or equal to the value.
     GreaterOrEqual(AttributeValue),
-    /// The sort key is between the lower and the upper bound, inclusive. The lower bound never exceeds the upper one.
+    /// The sort key is between the lower and the upper bound, inclusive. `KeyCondition::parse` refuses a lower bound
+    /// that exceeds the upper one.
     Between(AttributeValue, AttributeValue),
     /// The sort key is a string or binary that begins with the value.
     BeginsWith(AttributeValue),

@@ -468,7 +468,8 @@ proptest! {
         let bound = if second.as_s().is_some_and(|text| text.len() % 2 == 0) { near } else { bound };
         let (low, high) = if order(&bound, &sort).is_le() { (&bound, &sort) } else { (&sort, &bound) };
         let condition = match which {
-            // Test BETWEEN with two equal bounds, which usually exclude the sort key, and with the sort key as one bound.
+            // Case 5 is BETWEEN. The first arm uses equal bounds, so the range usually excludes the sort key. The
+            // second arm uses the sort key as one of the bounds.
             5 if prefix_len == 1 => condition(5, &bound, &bound),
             5 => condition(5, low, high),
             6 if bound.as_n().is_some() => None,

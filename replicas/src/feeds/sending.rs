@@ -52,8 +52,8 @@ const GATHER_INDEX: Duration = Duration::from_millis(50);
 const FAILED_MIN: Duration = Duration::from_millis(100);
 /// The maximum backoff after a feed fails.
 const FAILED_MAX: Duration = Duration::from_secs(5);
-/// How long to delay a delivery to a region that has no items and only reports progress, which allows tombstones to be
-/// removed.
+/// How long a feed to a region delays a delivery without items. Such a delivery only reports progress, which allows
+/// tombstones to be removed.
 const CLEANUP_DELAY_REGION: Duration = Duration::from_secs(3);
 /// How long to delay a delivery to an index that has no items and only reports progress, which allows the change log to
 /// be trimmed.

@@ -154,8 +154,8 @@ impl Reclaim {
             }
             open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
             let dead_bytes = self.dead_bytes.swap(0, Ordering::Relaxed);
-            // Limit the steps by the number of files, including the small ones that merges may create. Each step merges
-            // or moves at least one file.
+            // Limit the steps by the number of files, including the small ones that merges may create. A merge attempt
+            // counts as a step even if it changes no file.
             let files = 2 * tree.table_count() as u64 + tree.disk_space() / MERGED_FILE_BYTES_MIN;
             let steps_left = usize::try_from(files).unwrap_or(usize::MAX).max(STEPS_MIN);
             *current = Some(Run { dead_bytes, steps_left, idle_steps: 0 });

@@ -192,7 +192,7 @@ impl SegmentFiller {
         Self { shared }
     }
 
-    /// Fills the next piece. Returns false if there is none at the moment.
+    /// Writes zeros to the next part of a spare segment, and syncs it. Returns false if no segment is due for zeroing.
     pub fn step(&mut self) -> bool {
         let Some(fill) = self.shared.state().core.fill() else { return false };
         let filled = fill.ops().iter().try_for_each(|op| self.shared.files.perform(op));
