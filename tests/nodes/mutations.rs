@@ -13,7 +13,7 @@ const TRIES: u64 = 100;
 const fn first_seed(bug: PlantedBug) -> u64 {
     match bug {
         PlantedBug::LostWriteSentAgain => 0,
-        PlantedBug::WriteOfReplacedLeaderSentAgain => 0,
+        PlantedBug::WriteOfReplacedLeaderSentAgain => 19,
     }
 }
 
