@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::cluster::{connect, create, stator};
-use stator_test_support::keys::key_per_partition;
 use crate::load::write_every_partition;
 use crate::report::{Outcome, seconds};
 use crate::{Scale, root};
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::{PATIENCE, directory, eventually, lines};
 
 pub(crate) const CLAIM: &str = "A fresh clone: the README's first command, as it stands there, builds with nothing but Rust and a C compiler, and starts \

@@ -6,9 +6,9 @@ use stator_proto::v1::{DescribeClusterResponse, Liveness};
 
 use crate::Scale;
 use crate::cluster::{Cluster, create, kill, wait_for};
-use stator_test_support::keys::key_per_partition;
 use crate::load::write_every_partition;
 use crate::report::{Outcome, median, seconds};
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::{PATIENCE, directory};
 
 pub(crate) const CLAIM: &str = "After kill -9 of the node with the most leaders a write to one key of every partition has succeeded within 2 s: \

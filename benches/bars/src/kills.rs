@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::Scale;
 use crate::cluster::{Cluster, create, kill};
-use stator_test_support::keys::key_per_partition;
 use crate::load::{Callers, write_every_partition};
 use crate::report::{Outcome, median, seconds};
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::{directory, eventually};
 
 pub(crate) const CLAIM: &str = "20 rounds of kill -9 of one node, every third of them of all nodes at once, under load: no acknowledged write is \

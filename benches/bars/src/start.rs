@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use crate::Scale;
 use crate::cluster::{Cluster, create};
-use stator_test_support::keys::key_per_partition;
 use crate::load::{load, write_every_partition};
 use crate::report::{Outcome, seconds};
+use stator_test_support::keys::key_per_partition;
 use stator_test_support::process::directory;
 
 pub(crate) const CLAIM: &str = "A three-node cluster answers within 5 s of its program's start, and within 3 s of a restart with a million \

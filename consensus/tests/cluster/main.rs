@@ -9,6 +9,7 @@
 
 mod disk;
 mod failures;
+mod full_log;
 mod golden;
 mod helpers;
 mod history;

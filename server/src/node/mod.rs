@@ -10,7 +10,7 @@
 //! listeners. [`Node::shutdown`] stops it in the reverse order.
 //!
 //! The data directory must stay locked while the log or the engine is open. Fields are dropped in order, so a struct
-//! that holds either must end with a field that keeps the lock: the [`DataDir`], the [`Resources`] or the [`Service`].
+//! that holds either must end with a field that keeps the lock: the [`DataDir`], the [`Resources`] or the `Service`.
 //! Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
 //!
 //! A node has no global state, so that several can run in one process.
