@@ -42,6 +42,14 @@ pub struct Resources {
 }
 
 impl Resources {
+    /// Whether a replica is a complete copy: its data can be read, and its log has all entries that follow this data.
+    /// A replica that has lost a snapshot still has its older data, but cannot catch up or lead without another one.
+    #[must_use]
+    pub fn is_complete(&self, replica: &Replica) -> bool {
+        let log_start = self.log.mark(replica.spec.group).map_or(0, |mark| mark.index);
+        replica.data.note().is_some() && replica.view.applied() >= log_start
+    }
+
     /// Whether a replica on this node leads its partition, as far as it knows.
     pub(crate) fn leads(&self, replica: &Replica) -> bool {
         replica.is_led_by(self.own)

@@ -6,7 +6,7 @@ use stator_consensus::{Event, GroupId};
 use stator_storage::engine::Engine;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::spec::list_specs;
-use stator_storage::partition::{Deletion, PartitionSpec, discard};
+use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, discard};
 use tokio::sync::oneshot;
 
 use super::{Lifecycle, report_engine_failure};
@@ -90,7 +90,8 @@ impl Lifecycle {
 
     /// Deletes the data of a removed replica in small steps. One replica at a time, because deletions and the applied entries of all
     /// replicas use the same lock of the engine.
-    pub(super) fn delete_in_background(&self, mut deletion: Deletion) {
+    pub(super) fn delete_in_background(&self, deletion: Deletion) {
+        let (group, mut left) = (deletion.group(), vec![deletion]);
         let (node, applier) = (self.node.clone(), self.applier.clone());
         let lock = self.deletion_lock.clone();
         let deleting = async move {
@@ -99,16 +100,16 @@ impl Lifecycle {
             loop {
                 let (engine, keys) = (node.engine.clone(), node.batches.deleted_keys);
                 let step = node.runtime.run_blocking(move || {
-                    let is_done = deletion.step(engine.as_ref(), keys);
-                    (deletion, is_done)
+                    let result = advance(engine.as_ref(), &mut left, keys);
+                    (left, result)
                 });
-                let Ok((next, is_done)) = step.await else { return };
-                deletion = next;
-                match is_done {
-                    Ok(false) => node.runtime.sleep(STEP_PAUSE).await,
-                    Ok(true) => return,
+                let Ok((next, result)) = step.await else { return };
+                left = next;
+                match result {
+                    Ok(()) if left.is_empty() => return,
+                    Ok(()) => node.runtime.sleep(STEP_PAUSE).await,
                     Err(error) => {
-                        tracing::error!(group = deletion.group().0, %error, "cannot delete the data of a removed replica");
+                        tracing::error!(group = group.0, %error, "cannot delete the data of a removed replica");
                         report_engine_failure(&applier, &error);
                         // Release the lock during the pause, so that other deletions can continue.
                         drop(guard);
@@ -145,11 +146,28 @@ fn begin_deletions(
     left.iter().try_for_each(|deletion| deletion.mark(engine))?;
     engine.flush()?;
     free_at_once(engine, &mut left);
-    let mut deleted = Vec::new();
-    for deletion in &mut left {
-        deleted.push(deletion.step(engine, keys_per_step)?);
-    }
-    let mut deleted = deleted.into_iter();
-    left.retain(|_| deleted.next() == Some(false));
+    advance(engine, &mut left, keys_per_step)?;
     Ok(left)
+}
+
+/// Runs one step of each deletion, and drops the finished ones from the list. A deletion is finished only after a
+/// flush, because an engine that is reopened after a failure loses its unflushed writes.
+///
+/// # Errors
+/// The engine failed. The call can be repeated.
+fn advance(
+    engine: &dyn Engine,
+    deletions: &mut Vec<Deletion>,
+    keys_per_step: usize,
+) -> stator_storage::Result<()> {
+    let mut is_any_done = false;
+    for deletion in deletions.iter_mut() {
+        is_any_done |= deletion.step(engine, keys_per_step)?;
+    }
+    if is_any_done {
+        engine.flush()?;
+        // Ask the engine, because it may have been reopened between the last step and the flush.
+        deletions.retain(|it| !matches!(AppliedRecord::read(engine, it.group()), Ok(None)));
+    }
+    Ok(())
 }

@@ -44,6 +44,10 @@ pub(super) struct TestNode(Lifecycle);
 
 impl TestNode {
     pub(super) fn start() -> Self {
+        Self::start_on(Arc::new(MemoryEngine::volatile()))
+    }
+
+    fn start_on(engine: Arc<MemoryEngine>) -> Self {
         let clock = Arc::new(RealClock);
         let log_options = LogOptions {
             segment_bytes: 1 << 20,
@@ -57,7 +61,7 @@ impl TestNode {
         let node = Arc::new(Resources {
             own: NodeId(1),
             runtime: Runtime { executor: Arc::new(Tokio), clock: clock.clone() },
-            engine: Arc::new(MemoryEngine::volatile()),
+            engine,
             log: Arc::new(log),
             replicas: Arc::default(),
             disk_space: Arc::new(DiskSpace::new(None, 0, clock.clone())),
@@ -270,4 +274,33 @@ async fn a_removal_that_waits_for_the_applier_blocks_no_other_replica() {
     drop(go_on);
     lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
     assert!(!is_held(&lifecycle));
+}
+
+#[tokio::test]
+async fn a_finished_deletion_survives_the_loss_of_unflushed_writes() {
+    let engine = Arc::new(MemoryEngine::new());
+    let lifecycle = TestNode::start_on(engine.clone());
+    ensure(&lifecycle).await.expect("made");
+    settled(&lifecycle).await;
+    lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
+    engine.crash(engine.unflushed() as u64);
+    assert!(!is_held(&lifecycle));
+}
+
+#[tokio::test]
+async fn a_replica_whose_data_is_older_than_its_log_is_not_a_complete_copy() {
+    let lifecycle = TestNode::start();
+    ensure(&lifecycle).await.expect("made");
+    settled(&lifecycle).await;
+    let running = lifecycle.node.replicas.get(GROUP).expect("it runs");
+    assert!(lifecycle.node.is_complete(&running));
+    // The same readable data, with an applied index before the start of the log, as after a lost snapshot.
+    let behind = crate::Replica {
+        spec: running.spec.clone(),
+        view: Arc::default(),
+        data: running.data.clone(),
+        host: running.host.clone(),
+        compared: crate::comparison::Compared::default(),
+    };
+    assert!(!lifecycle.node.is_complete(&behind));
 }

@@ -102,10 +102,10 @@ impl StatusReader {
             spec.members.iter().find(|member| member.node == node.0).map(|member| member.replica)
         };
         let state = self.resources.replicas.state(spec.group);
-        let role = match replica.data.note() {
+        let role = match self.resources.is_complete(replica) {
             _ if leads => wire::ReplicaRole::Leader,
-            Some(_) => wire::ReplicaRole::Follower,
-            None => wire::ReplicaRole::Lacking,
+            true => wire::ReplicaRole::Follower,
+            false => wire::ReplicaRole::Lacking,
         };
         let compared = replica.compared.last();
         wire::GroupStatus {

@@ -7,7 +7,7 @@ use stator_catalog::records::TableRecord;
 use stator_consensus::GroupId;
 use stator_model::schema::TableStatus;
 use stator_storage::partition::spec::list_specs;
-use stator_storage::partition::{self, AppliedRecord, PartitionSpec, ReplicaState};
+use stator_storage::partition::{self, PartitionSpec};
 
 use super::CheckResult;
 use crate::world::World;
@@ -64,13 +64,7 @@ impl World {
     pub(crate) fn check_tables(&self) -> CheckResult {
         for node in 0..self.nodes.len() {
             let engine = self.nodes[node].engine.as_ref();
-            let mut stored = list_specs(engine).map_err(|error| error.to_string())?;
-            // Ignore replicas in the state `Deleting`. An engine failure can lose the last writes of a deletion, which
-            // then completes only at the next start.
-            stored.retain(|spec| {
-                let record = AppliedRecord::read(engine, spec.group);
-                !record.is_ok_and(|it| it.is_some_and(|it| it.state == ReplicaState::Deleting))
-            });
+            let stored = list_specs(engine).map_err(|error| error.to_string())?;
             let tables = self.read_final_tables(node);
             let tables = tables.map_err(|message| format!("on node {node}: {message}"))?;
             check_settled(node, self.plan.layout, &stored, &tables)?;

@@ -168,11 +168,17 @@ impl World {
     }
 
     /// Deletes some received snapshots that were not installed before the crash. Their replicas have to request new ones.
+    /// Only one copy of a partition is lost at a time, because three replicas do not survive two losses.
     fn lose_snapshots(&mut self, node: usize, inventory: &Inventory, snapshots: &SnapshotFiles) {
         for replica in
             inventory.start.iter().filter(|it| it.recovered.applied.0 < it.recovered.mark.0)
         {
-            if replica.spec.members.len() > 1 && self.rng.chance(200) {
+            let complete_copies = self.nodes.iter().filter_map(|other| {
+                let resources = &other.process.as_ref()?.resources;
+                resources.replicas.get(replica.spec.group).filter(|it| resources.is_complete(it))
+            });
+            let is_survivable = complete_copies.count() > replica.spec.members.len() / 2;
+            if self.rng.chance(200) && is_survivable {
                 snapshots.forget(replica.spec.group);
                 self.nodes[node].injected_losses.insert(replica.spec.group);
                 self.coverage.increment("received snapshots lost");

@@ -16,7 +16,8 @@ impl World {
             let state = &self.nodes[other];
             let process = state.process.as_ref().filter(|_| !state.paused && !state.is_rebuilding);
             process.is_some_and(|process| {
-                process.resources.replicas.all().iter().all(|it| it.data.note().is_some())
+                let resources = &process.resources;
+                resources.replicas.all().iter().all(|it| resources.is_complete(it))
             })
         };
         let may_lack_copies = self.plan.layout.small || self.plan.layout.late;
