@@ -56,7 +56,7 @@ pub(crate) fn begin(
     spec: &PartitionSpec,
     (index, term): (u64, u64),
 ) -> PartitionApplier {
-    let first = AppliedMark { index, term, voters: spec.replicas() };
+    let first = AppliedMark::new(index, term, spec.replicas());
     initialise(engine.as_ref(), spec, Some(&first)).expect("initialised");
     PartitionApplier::open(engine.clone(), Arc::new(spec.clone())).expect("an applier")
 }

@@ -3,12 +3,15 @@
 //! Each write names the expected state of the record, so that two writers never undo each other's changes.
 
 use futures::future::BoxFuture;
+use stator_consensus::NodeId;
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, UpdateItem};
 use stator_model::{EncodedItem, Error, Item, Result};
 
+use crate::nodes::{self, NodeState};
 use crate::reconcile::Records;
 use crate::records::{
-    NodeRecord, PartitionRecord, TableRecord, dropped_from_item, dropped_to_item, record_key,
+    Fields, NodeRecord, PartitionRecord, TableRecord, dropped_from_item, dropped_to_item,
+    record_key,
 };
 use crate::requests::{self, held};
 
@@ -59,6 +62,12 @@ impl<T: CatalogTransport> CatalogClient<T> {
         requests::given(self.0.update(requests::next_id(kind)).await?)
     }
 
+    /// The last assigned id of a kind; 0 before the first one.
+    pub async fn last_id(&self, kind: &str) -> Result<u64> {
+        let counter = self.get(record_key("counter", kind)).await?;
+        counter.map_or(Ok(0), |counter| Fields(&counter).number("given"))
+    }
+
     /// Returns the id for a new table.
     pub async fn next_table_id(&self) -> Result<u32> {
         let id = self.next_id("table").await?;
@@ -98,9 +107,38 @@ impl<T: CatalogTransport> CatalogClient<T> {
         items.iter().map(TableRecord::from_item).collect()
     }
 
-    /// Lists the records of all nodes.
+    /// Lists the records of all nodes, including removed ones.
+    pub async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
+        let nodes = self.list("node", None, None).await?;
+        nodes::from_items(&nodes, &self.list("node_state", None, None).await?)
+    }
+
+    /// Lists the records of the nodes that have not been removed.
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>> {
-        self.list("node", None, None).await?.iter().map(NodeRecord::from_item).collect()
+        let mut nodes = self.all_nodes().await?;
+        nodes.retain(|node| node.state != NodeState::Removed);
+        Ok(nodes)
+    }
+
+    /// Sets the state of a node. Returns false if the node has been removed, which is final.
+    pub async fn set_node_state(&self, node: NodeId, state: NodeState) -> Result<bool> {
+        held(self.0.put(requests::set_node_state(node, state)).await)
+    }
+
+    /// The cluster's setting for the number of copies. `None` if it has not been stored.
+    pub async fn copies(&self) -> Result<Option<u8>> {
+        let item = self.get(record_key("setting", "copies")).await?;
+        item.map(|item| Fields(&item).copies("copies")).transpose()
+    }
+
+    /// Sets the cluster's number of copies.
+    pub async fn set_copies(&self, copies: u8) -> Result<()> {
+        self.put(&requests::copies_item(copies)).await
+    }
+
+    /// Sets a table's number of copies, or makes it follow the cluster's. Returns false if the table does not exist any more.
+    pub async fn set_table_copies(&self, table: &TableRecord, copies: Option<u8>) -> Result<bool> {
+        held(self.0.update(requests::set_table_copies(table, copies)).await)
     }
 }
 

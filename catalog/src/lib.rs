@@ -2,7 +2,7 @@
 //!
 //! Nothing here does IO. A node and the simulator each provide a transport, and both run this code.
 //!
-//! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`], [`regions`]: parts of a table's record.
+//! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`], [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
@@ -11,6 +11,7 @@
 
 pub mod client;
 pub mod indexes;
+pub mod nodes;
 pub mod placement;
 pub mod reconcile;
 pub mod records;

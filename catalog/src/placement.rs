@@ -47,13 +47,10 @@ pub fn place(
     let mut placed = Vec::new();
     for index in 0..count {
         let members = choose(factor, &mut candidates);
-        placed.push(PartitionRecord {
-            group: GroupId(u64::from(table_id) << 32 | u64::try_from(index).unwrap_or(u64::MAX)),
-            generation: 1,
-            first_hash: u64::try_from(first_of(index)).unwrap_or(u64::MAX),
-            last_hash: u64::try_from(first_of(index + 1) - 1).unwrap_or(u64::MAX),
-            members,
-        });
+        let group = GroupId(u64::from(table_id) << 32 | u64::try_from(index).unwrap_or(u64::MAX));
+        let hashes = [first_of(index), first_of(index + 1) - 1]
+            .map(|it| u64::try_from(it).unwrap_or(u64::MAX));
+        placed.push(PartitionRecord::founded(group, hashes.into(), members));
     }
     placed
 }

@@ -235,7 +235,7 @@ async fn remove_replicas(
 fn by_node(partitions: &[PartitionRecord]) -> BTreeMap<NodeId, Vec<&PartitionRecord>> {
     let mut nodes: BTreeMap<NodeId, Vec<&PartitionRecord>> = BTreeMap::new();
     for partition in partitions {
-        for member in &partition.members {
+        for member in partition.replicas() {
             nodes.entry(member.node).or_default().push(partition);
         }
     }

@@ -11,11 +11,13 @@
 //! | `dropped` | the table's id | the replicas of a deleted table that still have to be removed | the controller |
 //! | `joined` | a data directory's incarnation | the id of the node that joined with it | the node that accepted it |
 //! | `node` | the node's id | [`NodeRecord`] | the node itself, when it starts |
+//! | `node_state` | the node's id | its [`NodeState`](crate::nodes::NodeState), once it has been drained or removed | the operator's commands, a node that takes over its address |
+//! | `setting` | `copies` | the cluster's number of copies | the operator's commands |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |
 
 use std::collections::BTreeMap;
 
-use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
+use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::schema::{
     IndexProjection, IndexStatus, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
     ReplicaStatus, TableDescription, TableStatus,
@@ -25,6 +27,7 @@ use stator_storage::item::Region;
 use stator_storage::partition::{self, PartitionSpec};
 
 use crate::indexes::{IndexRecord, kind_of};
+pub use crate::nodes::NodeRecord;
 use crate::settings::SettingsRecord;
 
 /// The id of the catalog's own table.
@@ -54,8 +57,13 @@ pub struct PartitionRecord {
     pub first_hash: u64,
     /// The end of the partition's hash range, inclusive.
     pub last_hash: u64,
-    /// The partition's replicas, ordered by election priority (rank).
+    /// The replicas that vote, ordered by election priority (rank).
     pub members: Vec<Member>,
+    /// The replicas without a vote: new ones that catch up, and old ones that are about to be removed.
+    pub learners: Vec<Member>,
+    /// The index of the configuration entry that `members` and `learners` are a copy of; 0 for the founding members. The group's log
+    /// may be further (R26).
+    pub version: u64,
 }
 
 /// The catalog's record of a table.
@@ -71,28 +79,64 @@ pub struct TableRecord {
     /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Program versions that do not support
     /// these settings preserve them.
     pub options: Option<String>,
+    /// The number of copies that the table should have. `None` if it follows the cluster's setting.
+    pub copies: Option<u8>,
     /// The table's partitions, ordered by hash range. The ranges have no gaps.
     pub partitions: Vec<PartitionRecord>,
 }
 
-/// The catalog's record of a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeRecord {
-    pub id: NodeId,
-    pub address: String,
-    pub zone: String,
-    pub version: String,
-    /// A random number that identifies the data directory: a node with another incarnation has another directory (R8).
-    pub incarnation: u64,
+impl PartitionRecord {
+    /// The record of a new partition.
+    pub const fn founded(
+        group: GroupId,
+        (first_hash, last_hash): (u64, u64),
+        members: Vec<Member>,
+    ) -> Self {
+        Self {
+            group,
+            generation: 1,
+            first_hash,
+            last_hash,
+            members,
+            learners: Vec::new(),
+            version: 0,
+        }
+    }
+
+    /// The voters and the learners.
+    pub fn replicas(&self) -> impl Iterator<Item = &Member> + Clone {
+        self.members.iter().chain(&self.learners)
+    }
+
+    /// The replica on a node.
+    pub fn on(&self, node: NodeId) -> Option<Member> {
+        self.replicas().find(|member| member.node == node).copied()
+    }
+
+    /// Copies a committed configuration into this record, if it is newer. Returns whether it was.
+    pub fn update(&mut self, configuration: &Configuration) -> bool {
+        let is_newer = configuration.index > self.version;
+        if is_newer {
+            self.members = configuration.voters().collect();
+            self.learners = configuration.non_voters().collect();
+            self.version = configuration.index;
+        }
+        is_newer
+    }
+
+    /// Whether the replica that entry `added_at` added on `node` has left the group. An outdated record never gives a false yes.
+    pub fn has_removed(&self, node: NodeId, added_at: u64) -> bool {
+        self.version > added_at
+            && self.on(node).is_none_or(|member| member.replica.added_at() != added_at)
+    }
 }
 
 impl TableRecord {
     /// Describes a node's replica of a partition. `None` if the node has none.
     pub fn replica_on(&self, partition: &PartitionRecord, node: NodeId) -> Option<PartitionSpec> {
-        let own = partition.members.iter().find(|member| member.node == node)?;
+        let own = partition.on(node)?;
         let members = partition
-            .members
-            .iter()
+            .replicas()
             .map(|member| partition::Member { replica: member.replica.0, node: member.node.0 });
         Some(PartitionSpec {
             group: partition.group,
@@ -117,6 +161,7 @@ impl TableRecord {
         item.insert("deletion_protection".into(), protection);
         item.insert("settings".into(), settings);
         item.extend(self.options.as_deref().map(|options| ("options".to_owned(), options.into())));
+        item.extend(self.copies.map(|copies| ("copies".to_owned(), number(copies.into()))));
         item.insert("key_schema".into(), schema_to_value(&self.key_schema));
         // Another hash function would place the items elsewhere, so the record names the one that was used.
         item.insert("hash".into(), stator_model::key::HASH_NAME.into());
@@ -147,6 +192,7 @@ impl TableRecord {
                 None => SettingsRecord::default(),
             },
             options: fields.optional("options", Fields::text)?.map(ToOwned::to_owned),
+            copies: fields.optional("copies", Fields::copies)?,
             partitions: partitions_from(&fields)?,
         })
     }
@@ -215,42 +261,29 @@ pub fn dropped_from_item(item: &Item) -> Result<(u32, Vec<PartitionRecord>)> {
     Ok((id, partitions_from(&fields)?))
 }
 
-impl NodeRecord {
-    pub fn to_item(&self) -> Item {
-        let mut item = record_key("node", &self.id.to_string());
-        item.insert("address".into(), self.address.as_str().into());
-        item.insert("zone".into(), self.zone.as_str().into());
-        item.insert("version".into(), self.version.as_str().into());
-        item.insert("incarnation".into(), number(self.incarnation));
-        item
+pub(crate) fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
+    let mut fields = BTreeMap::from([
+        ("group".to_owned(), number(partition.group.0)),
+        ("generation".to_owned(), number(partition.generation)),
+        ("first_hash".to_owned(), number(partition.first_hash)),
+        ("last_hash".to_owned(), number(partition.last_hash)),
+        ("members".to_owned(), members_to_value(&partition.members)),
+    ]);
+    if partition.version > 0 {
+        fields.insert("learners".to_owned(), members_to_value(&partition.learners));
+        fields.insert("version".to_owned(), number(partition.version));
     }
-
-    pub fn from_item(item: &Item) -> Result<Self> {
-        let fields = Fields(item);
-        Ok(Self {
-            id: NodeId(fields.text("id")?.parse().map_err(|_| malformed("id"))?),
-            address: fields.text("address")?.to_owned(),
-            zone: fields.text("zone")?.to_owned(),
-            version: fields.text("version")?.to_owned(),
-            incarnation: fields.number("incarnation")?,
-        })
-    }
+    AttributeValue::M(fields)
 }
 
-fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
-    let members = partition.members.iter().map(|member| {
+fn members_to_value(members: &[Member]) -> AttributeValue {
+    let members = members.iter().map(|member| {
         AttributeValue::M(BTreeMap::from([
             ("replica".to_owned(), number(member.replica.0)),
             ("node".to_owned(), number(member.node.0)),
         ]))
     });
-    AttributeValue::M(BTreeMap::from([
-        ("group".to_owned(), number(partition.group.0)),
-        ("generation".to_owned(), number(partition.generation)),
-        ("first_hash".to_owned(), number(partition.first_hash)),
-        ("last_hash".to_owned(), number(partition.last_hash)),
-        ("members".to_owned(), AttributeValue::L(members.collect())),
-    ]))
+    AttributeValue::L(members.collect())
 }
 
 fn partitions_from(fields: &Fields<'_>) -> Result<Vec<PartitionRecord>> {
@@ -264,19 +297,14 @@ fn partitions_from(fields: &Fields<'_>) -> Result<Vec<PartitionRecord>> {
 
 fn partition_from_value(value: &AttributeValue) -> Result<PartitionRecord> {
     let fields = Fields(value.as_m().ok_or_else(|| malformed("partitions"))?);
-    let members = fields.list("members")?.iter().map(|member| {
-        let member = Fields(member.as_m().ok_or_else(|| malformed("members"))?);
-        Ok(Member {
-            replica: ReplicaId(member.number("replica")?),
-            node: NodeId(member.number("node")?),
-        })
-    });
     Ok(PartitionRecord {
         group: GroupId(fields.number("group")?),
         generation: fields.number("generation")?,
         first_hash: fields.number("first_hash")?,
         last_hash: fields.number("last_hash")?,
-        members: members.collect::<Result<_>>()?,
+        members: fields.members("members")?,
+        learners: fields.optional("learners", Fields::members)?.unwrap_or_default(),
+        version: fields.optional("version", Fields::number)?.unwrap_or(0),
     })
 }
 
@@ -426,6 +454,25 @@ impl<'a> Fields<'a> {
 
     pub fn number(&self, name: &str) -> Result<u64> {
         self.get(name)?.as_n().and_then(Number::to_u64).ok_or_else(|| malformed(name))
+    }
+
+    /// Reads a setting for the number of copies.
+    pub fn copies(&self, name: &str) -> Result<u8> {
+        u8::try_from(self.number(name)?)
+            .ok()
+            .filter(|copies| *copies > 0)
+            .ok_or_else(|| malformed(name))
+    }
+
+    fn members(&self, name: &str) -> Result<Vec<Member>> {
+        let members = self.list(name)?.iter().map(|member| {
+            let member = Fields(member.as_m().ok_or_else(|| malformed(name))?);
+            Ok(Member {
+                replica: ReplicaId(member.number("replica")?),
+                node: NodeId(member.number("node")?),
+            })
+        });
+        members.collect()
     }
 
     pub fn list(&self, name: &str) -> Result<&'a [AttributeValue]> {

@@ -1,10 +1,12 @@
 //! The requests that read and write the catalog's records. Conditions prevent that two writers overwrite each other's changes.
 
+use stator_consensus::NodeId;
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, ReturnValues, UpdateItem, Values};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, Result};
 
 use crate::indexes::kind_of;
-use crate::records::{CATALOG_NAME, TableRecord, record_key};
+use crate::nodes::NodeState;
+use crate::records::{CATALOG_NAME, TableRecord, number, record_key};
 
 fn name() -> String {
     CATALOG_NAME.to_owned()
@@ -66,6 +68,42 @@ pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
             .map(|(name, value)| (name.to_owned(), value))
             .collect(),
         ..UpdateItem::default()
+    }
+}
+
+/// Sets or removes a table's own number of copies. The condition fails if the name belongs to another table.
+pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
+    let value = copies.map(|copies| (":copies".to_owned(), number(copies.into())));
+    let update = if copies.is_some() { "SET copies = :copies" } else { "REMOVE copies" };
+    UpdateItem {
+        table_name: name(),
+        key: record_key(kind_of(&table.name), &table.name),
+        update_expression: Some(update.into()),
+        condition_expression: Some("table_id = :id".into()),
+        expression_attribute_values: value
+            .into_iter()
+            .chain([(":id".to_owned(), table.id_value())])
+            .collect(),
+        ..UpdateItem::default()
+    }
+}
+
+/// The record of the cluster's number of copies.
+pub fn copies_item(copies: u8) -> Item {
+    let mut item = record_key("setting", "copies");
+    item.insert("copies".into(), number(copies.into()));
+    item
+}
+
+/// Sets the state of a node. The condition fails if the node has been removed.
+pub fn set_node_state(node: NodeId, state: NodeState) -> PutItem {
+    PutItem {
+        condition_expression: Some(
+            "attribute_not_exists(node_state) OR node_state <> :removed".into(),
+        ),
+        expression_attribute_values: [(":removed".to_owned(), NodeState::Removed.name().into())]
+            .into(),
+        ..put(&state.to_item(node))
     }
 }
 

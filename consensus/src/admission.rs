@@ -12,8 +12,9 @@ use raft::eraftpb::{EntryType, Message, MessageType};
 use raft::{Raft, StateRole};
 use stator_storage::mutation::{Mutation, planted};
 
+use crate::members;
 use crate::store::Store;
-use crate::types::{Class, GroupSpec, PeerMessage, ReplicaId};
+use crate::types::{Class, Configuration, GroupSpec, PeerMessage, ReplicaId};
 
 /// No correct replica reaches this index or term. Larger values would overflow arithmetic inside raft-rs.
 const NUMBER_MAX: u64 = 1 << 62;
@@ -89,6 +90,11 @@ fn check_append(message: &Message, raft: &Raft<Store>) -> CheckResult {
         if entry.get_entry_type() != EntryType::EntryNormal {
             return Err("it contains an entry of an unknown type");
         }
+        let is_configuration =
+            || Configuration::decode(&entry.data).is_some_and(|it| it.index == entry.index);
+        if Configuration::is_entry(&entry.data) && !is_configuration() {
+            return Err("it contains an invalid configuration");
+        }
         term = entry.term;
         check_committed(message, raft, (entry.index, entry.term))?;
     }
@@ -152,16 +158,16 @@ fn check_vote_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
 
 fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> CheckResult {
     let metadata = message.get_snapshot().get_metadata();
-    let conf_state = metadata.get_conf_state();
-    let mut voters = conf_state.get_voters().to_vec();
-    let mut members: Vec<u64> = spec.members.iter().map(|member| member.replica.0).collect();
-    voters.sort_unstable();
-    members.sort_unstable();
-    let has_only_voters = conf_state.get_learners().is_empty()
-        && conf_state.get_voters_outgoing().is_empty()
-        && conf_state.get_learners_next().is_empty()
-        && !conf_state.auto_leave;
-    if voters != members || !has_only_voters {
+    // The context is empty while the group has its founding members.
+    let configuration = match message.context.is_empty() {
+        true => Some(spec.first_configuration()).filter(|_| spec.replica.added_at() == 0),
+        false => Configuration::decode(&message.context).filter(|it| it.index <= metadata.index),
+    };
+    let is_ours = |configuration: Configuration| {
+        configuration.role_of(spec.replica).is_some()
+            && members::is_same(metadata.get_conf_state(), &configuration)
+    };
+    if !configuration.is_some_and(is_ours) {
         return Err("its snapshot has other members than the group");
     }
     if metadata.index == 0 || metadata.term == 0 {

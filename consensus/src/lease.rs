@@ -16,12 +16,12 @@
 //! - A lease is valid only after the replica has applied the read index that granted it.
 //! - Once a leadership transfer may have started, the leader has no lease for the rest of its term.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use stator_storage::mutation::{Mutation, planted};
 
-use crate::types::NodeId;
+use crate::types::{Configuration, NodeId};
 
 /// The state of a replica that readers check.
 #[derive(Debug, Default)]
@@ -43,6 +43,8 @@ pub struct ReplicaView {
     leader: AtomicU64,
     /// Whether this replica leads and evaluates requests.
     serves: AtomicBool,
+    /// The configuration in effect. `None` until the replica has started.
+    configuration: RwLock<Option<Arc<Configuration>>>,
 }
 
 /// The lease term and data generation at the start of a read.
@@ -111,6 +113,17 @@ impl ReplicaView {
     #[must_use]
     pub fn serves(&self) -> bool {
         self.serves.load(SeqCst)
+    }
+
+    /// The last configuration that this replica knows to be committed. `None` until the replica has started.
+    #[must_use]
+    pub fn configuration(&self) -> Option<Arc<Configuration>> {
+        self.configuration.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Sets the configuration in effect.
+    pub fn set_configuration(&self, configuration: Arc<Configuration>) {
+        *self.configuration.write().unwrap_or_else(PoisonError::into_inner) = Some(configuration);
     }
 
     pub(crate) fn set_serves(&self, serves: bool) {
@@ -183,7 +196,8 @@ impl Lease {
         }
     }
 
-    /// Grants a lease that never expires. This is safe for a group's only voter, because no other replica can lead.
+    /// Grants a lease that never expires. This is safe for a group's only voter, because no other replica can lead. End
+    /// it before a second voter is proposed (R29).
     pub(crate) fn grant_forever(&mut self, term: u64) {
         if !self.is_forbidden && term == self.term {
             self.extend(u64::MAX);

@@ -20,9 +20,10 @@
 //!   `read_index`: asks a quorum whether this replica still leads (R5).
 //! - `request_queue` and `pending`: requests before and after their evaluation (R4, R7). `outbox`: output that waits
 //!   until the log has synced (R6). `apply_queue`: committed entries that are not in the engine yet (R11, R12).
+//! - `members`: the configuration in effect, and later ones in the log (R25, R26).
 //! - `sleep`: makes idle groups cheap (R9).
 //!
-//! R1 to R23 are the rules that make the design safe with the crates it uses. They are listed in `docs/rules.md`, and
+//! R1, R2 and so on are the rules that make the design safe with the crates it uses. They are listed in `docs/rules.md`, and
 //! the code names a rule where it follows it.
 //!
 //! # Invariants
@@ -38,6 +39,7 @@ pub mod group;
 pub mod host;
 pub mod lease;
 mod logger;
+mod members;
 mod outbox;
 mod pending;
 mod promise;
@@ -55,4 +57,7 @@ pub use host::{
 };
 pub use lease::{ReadTicket, ReplicaView};
 pub use read_back::LogReader;
-pub use types::{Class, GroupId, GroupSpec, Member, NodeId, PeerMessage, Refusal, ReplicaId};
+pub use types::{
+    Change, Class, Configuration, GroupId, GroupSpec, Member, NodeId, PeerMessage, Refusal,
+    ReplicaId, Role,
+};

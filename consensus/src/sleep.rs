@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::types::NodeId;
+use crate::types::{GroupId, NodeId};
 
 /// Whether a replica sleeps, and for how long it has been idle.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,20 +76,29 @@ struct Peer {
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     peers: BTreeMap<NodeId, Peer>,
+    /// The other nodes of each group.
+    groups: BTreeMap<GroupId, Vec<NodeId>>,
 }
 
 impl Peers {
-    /// Adds a group that has a replica on `node`.
-    pub(crate) fn add_group(&mut self, node: NodeId, tick: u64) {
-        self.peers.entry(node).or_insert(Peer { groups: 0, last_contact: Some(tick) }).groups += 1;
-    }
-
-    /// Removes a group that had a replica on `node`.
-    pub(crate) fn remove_group(&mut self, node: NodeId) {
-        if let Some(peer) = self.peers.get_mut(&node) {
-            peer.groups -= 1;
-            if peer.groups == 0 {
-                self.peers.remove(&node);
+    /// Sets the other nodes that have a replica of a group. A group that has stopped has none.
+    pub(crate) fn set_group(&mut self, group: GroupId, nodes: Vec<NodeId>, tick: u64) {
+        for node in &nodes {
+            self.peers
+                .entry(*node)
+                .or_insert(Peer { groups: 0, last_contact: Some(tick) })
+                .groups += 1;
+        }
+        let former = match nodes.is_empty() {
+            true => self.groups.remove(&group),
+            false => self.groups.insert(group, nodes),
+        };
+        for node in former.into_iter().flatten() {
+            if let Some(peer) = self.peers.get_mut(&node) {
+                peer.groups -= 1;
+                if peer.groups == 0 {
+                    self.peers.remove(&node);
+                }
             }
         }
     }

@@ -11,12 +11,14 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
+use bytes::Bytes;
+use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use stator_storage::log::LogEntry;
 use stator_storage::machine::{Committed, GroupId};
 
 use crate::read_back::LimitedLogReader;
+use crate::types::Configuration;
 
 /// Maximum number of placeholder entries (index and term, no data) returned to raft-rs for one `Ready`.
 const LISTED_MAX: usize = 4096;
@@ -27,6 +29,7 @@ pub(crate) struct Store {
     /// The last turn in which entries were read back for a follower.
     last_read_turn: Cell<u64>,
     hard_state: HardState,
+    /// The configuration with which raft-rs starts.
     conf_state: ConfState,
     /// Index and term of the last truncated entry, or of the artificial first snapshot (R14).
     mark: (u64, u64),
@@ -40,6 +43,8 @@ pub(crate) struct Store {
     listing: bool,
     /// A snapshot that is ready to be sent, and its receiver.
     offer: Option<(u64, Snapshot)>,
+    /// The encoded configuration of the last offered snapshot. Empty if it has the founding members.
+    offered_configuration: Bytes,
     /// The follower for which raft-rs requested a snapshot when none was prepared.
     snapshot_needed_by: Cell<Option<u64>>,
 }
@@ -50,10 +55,8 @@ impl Store {
         reader: Arc<LimitedLogReader>,
         mark: (u64, u64),
         terms: &[u64],
-        voters: Vec<u64>,
+        conf_state: ConfState,
     ) -> Self {
-        let mut conf_state = ConfState::default();
-        conf_state.set_voters(voters);
         Self {
             group,
             reader,
@@ -66,6 +69,7 @@ impl Store {
             cache_bytes: 0,
             listing: false,
             offer: None,
+            offered_configuration: Bytes::new(),
             snapshot_needed_by: Cell::new(None),
         }
     }
@@ -160,6 +164,15 @@ impl Store {
         self.offer = offer;
     }
 
+    /// Sets the configuration as of the offered snapshot. raft-rs's own form lacks the ranks and the index.
+    pub(crate) fn offer_configuration(&mut self, configuration: Option<&Configuration>) {
+        self.offered_configuration = configuration.map(Configuration::encode).unwrap_or_default();
+    }
+
+    pub(crate) fn offered_configuration(&self) -> Bytes {
+        self.offered_configuration.clone()
+    }
+
     /// Returns and clears the id of the follower for which raft-rs requested a snapshot when none was prepared.
     pub(crate) fn take_snapshot_needed_by(&self) -> Option<u64> {
         self.snapshot_needed_by.take()
@@ -179,7 +192,7 @@ impl Store {
     ) -> raft::Result<(Vec<Committed>, usize)> {
         let mut taken = Vec::new();
         let mut bytes = 0usize;
-        let mut take = |index: u64, term: u64, data: &bytes::Bytes| {
+        let mut take = |index: u64, term: u64, data: &Bytes| {
             if !taken.is_empty() && (bytes + data.len()) as u64 > bytes_max {
                 return false;
             }
@@ -196,6 +209,13 @@ impl Store {
             let _ = read.iter().all(|entry| take(entry.index, entry.term, &entry.data));
         }
         Ok((taken, bytes))
+    }
+
+    /// Reads a configuration entry from the disk. Returns its term, too.
+    pub(crate) fn configuration(&self, index: u64) -> Result<(u64, Configuration), String> {
+        let read = self.read_back(index, index + 1, u64::MAX).map_err(|error| error.to_string())?;
+        let decoded = read.first().and_then(|it| Some((it.term, Configuration::decode(&it.data)?)));
+        decoded.ok_or_else(|| format!("entry {index} has an invalid configuration"))
     }
 
     fn cached_from(&self) -> u64 {
@@ -301,25 +321,12 @@ impl EntryBatch {
 
 /// Converts an entry to the format of the log.
 pub(crate) fn to_log(entry: &Entry) -> LogEntry {
-    let kind = match entry.get_entry_type() {
-        EntryType::EntryNormal => 0,
-        EntryType::EntryConfChange => 1,
-        EntryType::EntryConfChangeV2 => 2,
-    };
+    let kind = if Configuration::is_entry(&entry.data) { LogEntry::CONFIGURATION } else { 0 };
     LogEntry { index: entry.index, term: entry.term, kind, data: entry.data.clone() }
 }
 
 fn to_raft(entry: LogEntry) -> Entry {
-    let mut raft_entry = Entry::default();
-    raft_entry.set_entry_type(match entry.kind {
-        1 => EntryType::EntryConfChange,
-        2 => EntryType::EntryConfChangeV2,
-        _ => EntryType::EntryNormal,
-    });
-    raft_entry.index = entry.index;
-    raft_entry.term = entry.term;
-    raft_entry.data = entry.data;
-    raft_entry
+    Entry { index: entry.index, term: entry.term, data: entry.data, ..Entry::default() }
 }
 
 impl Storage for Store {

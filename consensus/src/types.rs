@@ -1,33 +1,9 @@
 //! Ids, group descriptions, and the reasons why a group refuses a request.
 
-use std::fmt;
-
 use bytes::Bytes;
 
+pub use stator_storage::configuration::{Change, Configuration, Member, NodeId, ReplicaId, Role};
 pub use stator_storage::machine::GroupId;
-
-/// A node of the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeId(pub u64);
-
-/// A replica: a Raft id, assigned by the catalog and never reused within its group (R8).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ReplicaId(pub u64);
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
-}
-
-/// A replica and the node it is on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Member {
-    /// The replica's id within its group.
-    pub replica: ReplicaId,
-    /// The node that stores the replica.
-    pub node: NodeId,
-}
 
 /// A replica group, as one of its nodes sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,22 +12,23 @@ pub struct GroupSpec {
     pub group: GroupId,
     /// The group's replica on this node.
     pub replica: ReplicaId,
-    /// All replicas, including this one, ordered by rank. The first one campaigns at once when the group is new, and
-    /// later ones wait longer before they campaign.
+    /// All replicas when this one was created, including it, ordered by rank. The first one campaigns at once when the
+    /// group is new, and later ones wait longer before they campaign.
     pub members: Vec<Member>,
 }
 
 impl GroupSpec {
-    /// The node that a replica of this group is on.
+    /// The node that a replica of this group is on. `members` has all founding replicas that this one can meet.
     #[must_use]
     pub fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
-        self.members.iter().find(|member| member.replica == replica).map(|member| member.node)
+        let founder = || self.members.iter().find(|member| member.replica == replica);
+        replica.node().or_else(|| founder().map(|member| member.node))
     }
 
-    /// This replica's position in `members`, from 0. A lower rank campaigns sooner.
+    /// The configuration that the replica assumes until it has a configuration entry or a snapshot.
     #[must_use]
-    pub fn rank(&self) -> usize {
-        self.members.iter().position(|member| member.replica == self.replica).unwrap_or(0)
+    pub fn first_configuration(&self) -> Configuration {
+        Configuration::founding(self.members.iter().copied())
     }
 }
 

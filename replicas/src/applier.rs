@@ -26,7 +26,7 @@ use std::thread::JoinHandle;
 use stator_consensus::{ApplyJob, Event, InstallJob, ReplicaView};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
-use stator_storage::machine::{Applier, GroupId};
+use stator_storage::machine::{AppliedMark, Applier, GroupId};
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::PartitionApplier;
 use stator_storage::partition::entry::{asks_for_sums, up_to_sums};
@@ -48,8 +48,8 @@ use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 use crate::views::Views;
 
-/// Called when a replica is restored, with the index and term of its snapshot, or with `None` if the snapshot is lost.
-pub type Restored = Box<dyn FnOnce(Option<(u64, u64)>) + Send>;
+/// Called when a replica is restored, with the position of its snapshot, or with `None` if the snapshot is lost.
+pub type Restored = Box<dyn FnOnce(Option<AppliedMark>) + Send>;
 
 /// Called with a replica's applier, or with `None` if the replica is not on this node.
 pub type Act = Box<dyn FnOnce(Option<&PartitionApplier>) + Send>;

@@ -80,7 +80,7 @@ impl Inspector {
 
     /// Whether other nodes have replicas of partitions on this node.
     fn have_others_data(&self) -> bool {
-        self.replicas.all().iter().any(|replica| replica.spec.members.len() > 1)
+        self.replicas.all().iter().any(|replica| replica.has_other_voters())
     }
 
     /// Reads the engine's files until it finds a damaged one.

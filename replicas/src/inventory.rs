@@ -10,6 +10,8 @@ use stator_storage::partition::spec::list_each_spec;
 use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, ReplicaState};
 use stator_storage::{Error, Result};
 
+use crate::lifecycle::lost_quorum::restored_start;
+
 /// A replica to start.
 pub struct FoundReplica {
     pub spec: PartitionSpec,
@@ -24,8 +26,10 @@ pub struct Inventory {
     pub start: Vec<FoundReplica>,
     /// Replicas whose deletion was interrupted.
     pub delete: Vec<Deletion>,
-    /// Groups that must never be created here again.
+    /// Groups whose last replica was removed, and must never be created here again.
     pub removed: BTreeSet<GroupId>,
+    /// For each group, the index of the entry that added its last replica on this node.
+    pub added_at: BTreeMap<GroupId, u64>,
     /// Groups that are in the log, but not in the engine.
     pub lost: BTreeMap<GroupId, GroupRecovery>,
     /// Replicas with damaged records, each with the error. They do not start.
@@ -38,6 +42,7 @@ impl Inventory {
     pub fn take(engine: &dyn Engine, recovery: &Recovery) -> Result<Self> {
         let mut inventory = Self::default();
         for (group, state) in &recovery.groups {
+            inventory.added_at.insert(*group, state.added_at);
             if state.tombstone {
                 inventory.removed.insert(*group);
             } else {
@@ -57,13 +62,19 @@ impl Inventory {
                 }
                 Err(error) => return Err(error),
             };
+            let mut known = recovery.groups.get(&group);
+            // The log may still end with the tombstone of the group's previous replica (R30).
+            if known.is_none_or(|known| known.added_at < spec.added_at()) {
+                known = None;
+                inventory.removed.remove(&group);
+                inventory.added_at.insert(group, spec.added_at());
+            }
             if inventory.removed.contains(&group) || record.state == ReplicaState::Deleting {
                 if let Ok(held) = &held {
                     inventory.delete.push(Deletion::new(held, spec));
                 }
                 continue;
             }
-            let known = recovery.groups.get(&group);
             let (recovered, fresh) = recovered(known, &record);
             inventory.start.push(FoundReplica { spec, recovered, fresh });
         }
@@ -79,18 +90,25 @@ impl Inventory {
     }
 }
 
-/// Returns the start state of a replica whose engine is being rebuilt, keeping its vote and log (R8). Unless the log is
-/// complete from `FIRST_MARK` (R14), the replica needs a snapshot.
+/// Returns the start state of a replica whose engine is being rebuilt, keeping its vote and log (R8). The replica needs a snapshot, unless its log is
+/// complete from `FIRST_MARK` (R14) and it knows the founding members, with which that log starts.
 #[must_use]
-pub fn recovered_without_data(known: &GroupRecovery) -> Recovered {
-    let mark = (known.mark.index, known.mark.term);
+pub fn recovered_without_data(known: &GroupRecovery, knows_founders: bool) -> Recovered {
+    let recovered = from_log(known);
+    let applied = if recovered.mark == FIRST_MARK && knows_founders { FIRST_MARK } else { (0, 0) };
+    Recovered { applied, ..recovered }
+}
+
+/// The part of a replica's start state that the log contains.
+fn from_log(known: &GroupRecovery) -> Recovered {
     Recovered {
         term: known.hard_state.term,
         vote: known.hard_state.vote,
         commit: known.hard_state.commit,
-        mark,
+        mark: (known.mark.index, known.mark.term),
         terms: known.terms.clone(),
-        applied: if mark == FIRST_MARK { FIRST_MARK } else { (0, 0) },
+        configuration_entries: known.configurations.clone(),
+        ..Recovered::default()
     }
 }
 
@@ -103,19 +121,16 @@ fn with_record(engine: &dyn Engine, spec: PartitionSpec) -> Result<(PartitionSpe
 }
 
 fn recovered(known: Option<&GroupRecovery>, record: &AppliedRecord) -> (Recovered, bool) {
+    if let Some(restored) = restored_start(&record.mark, known.map_or(0, GroupRecovery::last_index))
+    {
+        return (restored, true);
+    }
     let applied = (record.mark.index, record.mark.term);
     match known {
-        Some(known) => (
-            Recovered {
-                term: known.hard_state.term,
-                vote: known.hard_state.vote,
-                commit: known.hard_state.commit,
-                mark: (known.mark.index, known.mark.term),
-                terms: known.terms.clone(),
-                applied,
-            },
-            false,
-        ),
+        Some(known) => {
+            let configuration = record.mark.configuration.clone();
+            (Recovered { applied, configuration, ..from_log(known) }, false)
+        }
         // The node crashed before this replica's first log record. Start the replica empty: it is joining an existing
         // group, so it must not vote like a founding replica.
         None if record.state == ReplicaState::AwaitingSnapshot => (Recovered::default(), false),

@@ -1,10 +1,10 @@
 //! The registry of a node's replicas. Requests and background tasks use it to find replicas and their hosts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
-use stator_consensus::{GroupId, GroupStatus, ReplicaView};
+use stator_consensus::{Configuration, GroupId, GroupStatus, ReplicaView};
 use stator_storage::partition::{DataGeneration, PartitionSpec};
 use tokio::sync::oneshot;
 
@@ -32,6 +32,38 @@ pub struct Replica {
 }
 
 impl Replica {
+    /// The members of the group: the last configuration that this replica knows to be committed.
+    #[must_use]
+    pub fn configuration(&self) -> Arc<Configuration> {
+        self.view.configuration().unwrap_or_else(|| self.spec.first_configuration().into())
+    }
+
+    /// Whether this replica votes, as far as it knows.
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
+        let configuration = self.configuration();
+        self.spec.added_at() <= configuration.index
+            && configuration.voters().any(|voter| voter.replica.0 == self.spec.replica)
+    }
+
+    /// Whether a replica on another node votes in this group, and so has its data.
+    #[must_use]
+    pub fn has_other_voters(&self) -> bool {
+        self.configuration().voters().any(|voter| voter.replica.0 != self.spec.replica)
+    }
+
+    /// Whether `replica` of this group belongs to `node`. It need not be a member that this replica knows (R26).
+    #[must_use]
+    pub fn is_on(
+        &self,
+        replica: stator_consensus::ReplicaId,
+        node: stator_consensus::NodeId,
+    ) -> bool {
+        let is_founder =
+            || self.spec.members.iter().any(|it| (it.replica, it.node) == (replica.0, node.0));
+        replica.node().map_or_else(is_founder, |own| own == node)
+    }
+
     /// Whether `node` leads the partition, as far as this replica knows.
     #[inline]
     #[must_use]
@@ -46,9 +78,11 @@ pub struct Replicas {
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,
-    /// Groups that were removed from this node and must never be created here again (R8). The value is true once the
+    /// Groups whose last replica was removed from this node, and must never be created here again (R8). The value is true once the
     /// removal is durable.
     removed: RwLock<BTreeMap<GroupId, bool>>,
+    /// The index of the entry that added the last replica of each group on this node, unless it is a founding one (R30).
+    added_at: RwLock<BTreeMap<GroupId, u64>>,
     /// Tasks that wait until the log has synced a group's tombstone.
     tombstones: Mutex<BTreeMap<GroupId, Vec<oneshot::Sender<()>>>>,
     hosts: RwLock<Vec<HostMailbox>>,
@@ -100,6 +134,35 @@ impl Replicas {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(group, true);
         self.failed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
         self.states.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+    }
+
+    /// Records that the group's last replica on this node was added by entry `added_at`. The removal of an earlier one does not apply to it.
+    pub fn note_added(&self, group: GroupId, added_at: u64) {
+        if added_at > self.added_at(group) {
+            self.added_at.write().unwrap_or_else(PoisonError::into_inner).insert(group, added_at);
+            self.removed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        }
+    }
+
+    /// The index of the entry that added the group's last replica on this node. 0 for a founding replica, or if there was none.
+    pub fn added_at(&self, group: GroupId) -> u64 {
+        self.added_at
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&group)
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// The groups whose replica runs, has failed, or is being created or removed.
+    pub(crate) fn groups(&self) -> BTreeSet<GroupId> {
+        let mut groups = BTreeSet::new();
+        groups.extend(self.running.read().unwrap_or_else(PoisonError::into_inner).keys());
+        groups.extend(self.failed.read().unwrap_or_else(PoisonError::into_inner).keys());
+        groups.extend(self.removed.read().unwrap_or_else(PoisonError::into_inner).keys());
+        groups.extend(self.added_at.read().unwrap_or_else(PoisonError::into_inner).keys());
+        groups.retain(|group| !self.is_gone(*group));
+        groups
     }
 
     pub fn was_removed(&self, group: GroupId) -> bool {
@@ -205,11 +268,10 @@ impl Replicas {
         self.states.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
-    /// Counts the local replicas whose leader is on `node`, except for partitions with a single replica.
+    /// Counts the local replicas whose leader is on `node`, except for partitions without other voters.
     pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
-        let leads =
-            |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.spec.members.len() > 1;
+        let leads = |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.has_other_voters();
         running.values().filter(leads).count()
     }
 }

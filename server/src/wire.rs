@@ -1,16 +1,19 @@
 //! Converts between the catalog's records and the messages of nodes and clusters.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
+use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::limits::KEY_ATTRIBUTE_NAME_BYTES_MAX;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
 use stator_proto::convert::{replica_status, stream_view};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_proto::v1::StreamView;
+use stator_replicas::lifecycle::MemberChange;
 use stator_storage::item::Region;
 use stator_storage::partition::regions::OTHERS_MAX;
+use stator_storage::partition::spec::MEMBERS_MAX;
 use stator_storage::partition::{OtherRegion, Regions, TableIndex, TableSettings, TableStream};
 
 use crate::catalog::records::{PartitionRecord, TableRecord};
@@ -23,7 +26,15 @@ pub(crate) fn to_replica_spec(
     partition: &PartitionRecord,
     node: NodeId,
 ) -> wire::ReplicaSpec {
-    let own = partition.members.iter().find(|member| member.node == node);
+    let own = partition.on(node);
+    let ranked = |members: &[Member]| {
+        let member = |(rank, it): (u32, &Member)| wire::Member {
+            replica_id: it.replica.0,
+            node_id: it.node.0,
+            rank,
+        };
+        (0..).zip(members).map(member).collect()
+    };
     wire::ReplicaSpec {
         group: partition.group.0,
         replica_id: own.map_or(0, |member| member.replica.0),
@@ -33,14 +44,9 @@ pub(crate) fn to_replica_spec(
         first_hash: partition.first_hash,
         last_hash: partition.last_hash,
         generation: partition.generation,
-        members: (0..)
-            .zip(&partition.members)
-            .map(|(rank, member)| wire::Member {
-                replica_id: member.replica.0,
-                node_id: member.node.0,
-                rank,
-            })
-            .collect(),
+        members: ranked(&partition.members),
+        learners: ranked(&partition.learners),
+        version: partition.version,
     }
 }
 
@@ -50,9 +56,16 @@ pub(crate) fn from_replica_spec(
 ) -> Result<(TableRecord, PartitionRecord), String> {
     let schema = spec.key_schema.ok_or("the replica has no key schema")?;
     let key_schema = KeySchema::try_from(schema).map_err(|error| error.to_string())?;
-    let mut members = spec.members;
-    members.sort_by_key(|member| member.rank);
-    if members.is_empty() || members.len() > 64 || spec.first_hash > spec.last_hash {
+    let [members, learners] = [spec.members, spec.learners].map(|mut members| {
+        members.sort_by_key(|member| member.rank);
+        let member = |it: &wire::Member| Member {
+            replica: ReplicaId(it.replica_id),
+            node: NodeId(it.node_id),
+        };
+        members.iter().map(member).collect::<Vec<_>>()
+    });
+    if members.is_empty() || members.len() + learners.len() > 64 || spec.first_hash > spec.last_hash
+    {
         return Err("the replica's members or range are out of bounds".to_owned());
     }
     let partition = PartitionRecord {
@@ -60,13 +73,9 @@ pub(crate) fn from_replica_spec(
         generation: spec.generation,
         first_hash: spec.first_hash,
         last_hash: spec.last_hash,
-        members: members
-            .iter()
-            .map(|member| Member {
-                replica: ReplicaId(member.replica_id),
-                node: NodeId(member.node_id),
-            })
-            .collect(),
+        members,
+        learners,
+        version: spec.version,
     };
     let table = TableRecord {
         name: spec.table_name,
@@ -77,9 +86,56 @@ pub(crate) fn from_replica_spec(
         deletion_protection: false,
         settings: SettingsRecord::default(),
         options: None,
+        copies: None,
         partitions: Vec::new(),
     };
     Ok((table, partition))
+}
+
+/// Encodes a change of members for the node of its leader.
+pub(crate) fn to_member_change(change: &MemberChange) -> wire::MemberChange {
+    let (Change::SetLearners(nodes) | Change::SetVoters(nodes)) = &change.change;
+    wire::MemberChange {
+        group: change.group.0,
+        expected: change.expected,
+        node_ids: nodes.iter().map(|node| node.0).collect(),
+        sets_voters: matches!(change.change, Change::SetVoters(_)),
+    }
+}
+
+/// Decodes a change of members. `None` if it names too many nodes.
+pub(crate) fn from_member_change(change: &wire::MemberChange) -> Option<MemberChange> {
+    let nodes = (change.node_ids.len() <= MEMBERS_MAX)
+        .then(|| change.node_ids.iter().copied().map(NodeId).collect())?;
+    Some(MemberChange {
+        group: GroupId(change.group),
+        expected: change.expected,
+        change: if change.sets_voters {
+            Change::SetVoters(nodes)
+        } else {
+            Change::SetLearners(nodes)
+        },
+    })
+}
+
+/// Encodes the configurations of groups.
+pub(crate) fn to_configurations(
+    groups: &[(GroupId, Arc<Configuration>)],
+) -> wire::ChangeMembersResponse {
+    wire::ChangeMembersResponse {
+        configurations: groups.iter().map(|(group, it)| (group.0, it.encode())).collect(),
+    }
+}
+
+/// Decodes the configurations of groups, without invalid ones.
+pub(crate) fn from_configurations(
+    response: &wire::ChangeMembersResponse,
+) -> Vec<(GroupId, Arc<Configuration>)> {
+    let decoded = response
+        .configurations
+        .iter()
+        .map(|(group, it)| Some((GroupId(*group), Configuration::decode(it)?.into())));
+    decoded.flatten().collect()
 }
 
 /// Encodes the settings that a table's partitions must apply.

@@ -14,6 +14,7 @@
 //! gets the *outcome*.
 
 mod clock;
+pub mod configuration;
 pub mod disk;
 pub mod engine;
 pub mod error;

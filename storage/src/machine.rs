@@ -20,9 +20,13 @@
 //! - A replica skips an entry if its Raft term differs from the term in which it was evaluated, or if its range
 //!   generation is not the replica's (R1).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
+use crate::configuration::Configuration;
 use crate::error::Result;
+use crate::log::LogEntry;
 
 /// A replica group. There is one per partition, and its id is never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -123,8 +127,14 @@ pub struct Committed {
     pub index: u64,
     /// The term it was proposed in, according to Raft's log.
     pub term: u64,
-    /// The result of [`Evaluator::seal`]; empty for an entry that Raft created itself.
+    /// The result of [`Evaluator::seal`], or a [`Configuration`]; empty for an entry that Raft created itself.
     pub data: Bytes,
+}
+
+impl From<LogEntry> for Committed {
+    fn from(LogEntry { index, term, data, .. }: LogEntry) -> Self {
+        Self { index, term, data }
+    }
 }
 
 /// The position of the last applied entry. The engine stores it in the same batches as the replica's data.
@@ -134,8 +144,18 @@ pub struct AppliedMark {
     pub index: u64,
     /// The Raft term of the last applied entry (R12).
     pub term: u64,
-    /// The voters of the group, by replica id.
+    /// The founding voters of the group, by replica id. The first format of records and snapshots contains them.
     pub voters: Vec<u64>,
+    /// The last configuration entry up to `index` (R26). `None` while the group has its founding members.
+    pub configuration: Option<Arc<Configuration>>,
+}
+
+impl AppliedMark {
+    /// A position in a group that has its founding members.
+    #[must_use]
+    pub const fn new(index: u64, term: u64, voters: Vec<u64>) -> Self {
+        Self { index, term, voters, configuration: None }
+    }
 }
 
 /// Applies entries on every replica.

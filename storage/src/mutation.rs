@@ -56,6 +56,20 @@ pub enum Mutation {
     HardStateFreed,
     /// R13: a failed sync is repeated, and then trusted.
     SyncTriedAgain,
+    /// R24: a replica that is added to a group starts like a founding one, with a log and a vote.
+    JoinerAsFounder,
+    /// R25: a restarted replica uses a configuration that its log proves outdated.
+    OutdatedConfiguration,
+    /// R26: a replica keeps its old configuration when it installs a snapshot and restarts.
+    SnapshotWithoutMembers,
+    /// R27: a leader makes a change that was meant for another configuration.
+    ChangeUncompared,
+    /// R28: a leader keeps leading after it has lost its vote.
+    RetiredLeaderStays,
+    /// R29: the unlimited lease of an only voter stays when the group grows.
+    LeaseOfOnlyVoterStays,
+    /// R30: a late removal also removes the next replica of the group on that node.
+    RemovalByGroup,
     /// R12: the applied index is written in its own batch, before the data.
     AppliedApart,
     /// R18: a replica serves reads as soon as its snapshot is loaded, although its items are as of different entries.

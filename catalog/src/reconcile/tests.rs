@@ -115,6 +115,8 @@ fn partition(group: u64) -> PartitionRecord {
         first_hash: 0,
         last_hash: u64::MAX,
         members: members.to_vec(),
+        learners: Vec::new(),
+        version: 0,
     }
 }
 
@@ -130,6 +132,7 @@ fn table(id: u32, status: TableStatus) -> TableRecord {
         partitions: vec![partition(u64::from(id) << 32)],
         settings: SettingsRecord::default(),
         options: None,
+        copies: None,
     }
 }
 

@@ -18,9 +18,12 @@ fn table() -> TableRecord {
             first_hash: 0,
             last_hash: u64::MAX,
             members: vec![Member { replica: ReplicaId(1), node: NodeId(3) }],
+            learners: Vec::new(),
+            version: 0,
         }],
         settings: SettingsRecord::default(),
         options: None,
+        copies: None,
     }
 }
 
@@ -44,6 +47,8 @@ fn the_largest_table_fits_into_its_record() {
         first_hash: u64::MAX,
         last_hash: u64::MAX,
         members: vec![member; 3],
+        learners: Vec::new(),
+        version: 0,
     };
     let partitions = vec![partition; TABLE_PARTITIONS_MAX as usize];
     // Tags of the maximum length, with three bytes per character, and the capacities of 20 indexes.
@@ -61,6 +66,7 @@ fn a_node_record_round_trips() {
         zone: String::new(),
         version: "0.1.0".into(),
         incarnation: u64::MAX,
+        state: Default::default(),
     };
     assert_eq!(NodeRecord::from_item(&node.to_item()), Ok(node));
 }

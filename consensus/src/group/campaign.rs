@@ -1,24 +1,58 @@
 //! When a replica may campaign.
 
+use raft::StateRole;
 use raft::eraftpb::Message;
 use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
 use super::{Context, Fault, Group};
 use crate::config::Config;
+use crate::types::Role;
+
+/// The multiplier of Fibonacci hashing.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl<E: Evaluator, T> Group<E, T> {
+    /// Campaigns if the election timeout has passed. Returns whether it has.
+    pub(super) fn campaign_if_due(&mut self, cx: &mut Context<'_, E, T>) -> bool {
+        let raft = &self.node.raft;
+        if raft.state == StateRole::Leader || raft.election_elapsed < self.election_ticks(cx.config)
+        {
+            return false;
+        }
+        if self.may_campaign(cx) {
+            self.node.raft.election_elapsed = 0;
+            // This only fails for messages of other types.
+            let _ = self.node.campaign();
+        } else {
+            self.wake_leader(cx);
+        }
+        true
+    }
+
+    /// The election timeout of this replica. It depends on the rank, so that no two replicas campaign at once and the simulator can replay a run.
+    fn election_ticks(&self, config: &Config) -> usize {
+        let (raft, configuration) = (&self.node.raft, self.configuration());
+        let rank = configuration.all().position(|member| member.replica == self.spec.replica);
+        // Replicas with different configurations can have the same rank, and would split the vote for ever (R26).
+        let jitter = match raft.state {
+            StateRole::Candidate => (raft.id ^ raft.term << 8).wrapping_mul(GOLDEN_RATIO) >> 63,
+            _ => 0,
+        };
+        config.election_ticks + 2 * rank.unwrap_or(0) + jitter as usize
+    }
+
     /// Whether this replica may campaign now: it must have its data (R12, R18), and its promise not to vote must have
     /// expired (R2). A sole voter wins at once, so it must have synced its log first (R6).
     pub(super) fn may_campaign(&self, cx: &Context<'_, E, T>) -> bool {
         let log = &self.node.raft.raft_log;
-        let may_vote = if self.is_alone() {
-            self.outbox.is_empty() && log.persisted == log.last_index()
-        } else {
-            let is_promised = self.promise.is_valid(cx.now_ns) && !planted(Mutation::NoPromise);
-            !is_promised && !cx.retiring
-        };
-        may_vote && self.has_caught_up(cx.config)
+        let wins_at_once = self.configuration().is_only_voter(self.spec.replica);
+        let is_synced = self.outbox.is_empty() && log.persisted == log.last_index();
+        let is_promised = self.promise.is_valid(cx.now_ns) && !planted(Mutation::NoPromise);
+        self.role().is_some_and(Role::votes)
+            && (is_synced || !wins_at_once)
+            && (self.is_alone() || !is_promised && !cx.retiring)
+            && self.has_caught_up(cx.config)
     }
 
     /// Whether to accept a leadership transfer (`MsgTimeoutNow`). The current leader must have sent it (R3), and this
@@ -27,6 +61,7 @@ impl<E: Evaluator, T> Group<E, T> {
         let raft = &self.node.raft;
         (order.term, order.from) == (raft.term, raft.leader_id)
             && !cx.retiring
+            && !self.configuration().is_only_voter(self.spec.replica)
             && self.has_caught_up(cx.config)
     }
 

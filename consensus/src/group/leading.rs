@@ -158,7 +158,7 @@ impl<E: Evaluator, T> Group<E, T> {
             return Ok(());
         };
         if let Some(transfer) = &self.transfer {
-            let target = self.spec.node_of(transfer.to);
+            let target = self.node_of(transfer.to);
             self.refuse_waiting(cx.effects, &Refusal::NotLeader(target));
             return Ok(());
         }

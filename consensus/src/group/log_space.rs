@@ -20,7 +20,8 @@ use stator_storage::mutation::{Mutation, planted};
 
 use super::status::MANY_ENTRIES;
 use super::{Context, Group};
-use crate::types::ReplicaId;
+use crate::members::conf_state;
+use crate::types::{Configuration, ReplicaId};
 
 /// Ticks after which a follower repeats its request for a snapshot, which may have been lost.
 const REQUEST_TICKS: u64 = 40;
@@ -160,7 +161,7 @@ impl<E: Evaluator, T> Group<E, T> {
         request.set_msg_type(MessageType::MsgRequestPreVote);
         request.index = raft.raft_log.last_index();
         request.log_term = raft.raft_log.last_term();
-        let others = self.spec.members.iter().filter(|member| member.replica != self.spec.replica);
+        let others = self.other_members().into_iter();
         let requests = others.map(|other| Message { to: other.replica.0, ..request.clone() });
         self.send(cx, requests.collect());
     }
@@ -170,11 +171,15 @@ impl<E: Evaluator, T> Group<E, T> {
         &mut self,
         cx: &mut Context<'_, E, T>,
         (index, term): (u64, u64),
+        configuration: Option<&Configuration>,
         header: bytes::Bytes,
     ) {
         let is_ours =
             self.apply_queue.applied() >= index && self.node.store().term_of(index) == Some(term);
-        let Some(outgoing) = self.outgoing.as_mut().filter(|_| is_ours) else {
+        // A replica cannot use a snapshot from before the entry that added it (R26).
+        let is_usable =
+            |outgoing: &&mut OutgoingSnapshot| is_ours && outgoing.to.added_at() <= index;
+        let Some(outgoing) = self.outgoing.as_mut().filter(is_usable) else {
             self.outgoing = None;
             cx.effects.snapshots_over.push(self.spec.group);
             return;
@@ -183,11 +188,12 @@ impl<E: Evaluator, T> Group<E, T> {
         outgoing.until_tick = cx.tick + cx.config.snapshot_ticks;
         let to = outgoing.to.0;
         let mut snapshot = Snapshot { data: header, ..Snapshot::default() };
-        let voters = self.spec.members.iter().map(|member| member.replica.0).collect::<Vec<_>>();
         let metadata = snapshot.mut_metadata();
         metadata.index = index;
         metadata.term = term;
-        metadata.mut_conf_state().set_voters(voters);
+        metadata
+            .set_conf_state(conf_state(configuration.unwrap_or(&self.spec.first_configuration())));
+        self.node.mut_store().offer_configuration(configuration);
         self.node.mut_store().offer(Some((to, snapshot)));
     }
 
@@ -231,7 +237,7 @@ impl<E: Evaluator, T> Group<E, T> {
                 && progress.matched >= self.node.store().mark().0
                 && progress.matched >= outgoing.pinned
         });
-        if cx.tick >= outgoing.until_tick || has_caught_up {
+        if cx.tick >= outgoing.until_tick || has_caught_up || progress.is_none() {
             self.cancel_snapshot(cx);
         }
     }
@@ -241,7 +247,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.apply_queue.flush(index);
     }
 
-    /// On the leader: the number of followers that lag. These are being sent a snapshot, cannot be reached, or lack
+    /// On the leader: the number of other voters that lag. These are being sent a snapshot, cannot be reached, or lack
     /// many entries.
     pub(super) fn lagging_followers(&self) -> usize {
         let raft = &self.node.raft;
@@ -252,9 +258,9 @@ impl<E: Evaluator, T> Group<E, T> {
                 if progress.state == raft::ProgressState::Replicate { MANY_ENTRIES } else { 0 };
             progress.matched + slack < raft.raft_log.committed
         };
-        let others = raft.prs().iter().filter(|(id, _)| **id != raft.id);
+        let others = self.configuration().voters().filter(|voter| voter.replica.0 != raft.id);
         let led = others.filter(|_| self.leading.is_some());
-        led.filter(|(_, progress)| is_behind(progress)).count()
+        led.filter(|voter| raft.prs().get(voter.replica.0).is_some_and(is_behind)).count()
     }
 
     /// Returns the last index that this replica can truncate, normally the last one that the engine has flushed. If the

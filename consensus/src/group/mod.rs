@@ -9,7 +9,7 @@
 //!   requests and reads.
 //! - `ready`: Raft's readies, the log, the applier. `log_space`: truncation, and snapshots for followers.
 //! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep of idle groups.
-//! - `status`: the reported state of a replica.
+//! - `membership`: changes of the group's members. `status`: the reported state of a replica.
 //!
 //! # Invariants
 //! - Every token is answered exactly once, even if the replica stops on a fault. So tokens are always in a field of the
@@ -20,6 +20,7 @@ mod answers;
 mod campaign;
 mod leading;
 mod log_space;
+mod membership;
 mod ready;
 mod sleeping;
 mod start;
@@ -29,7 +30,7 @@ mod transfer;
 use std::sync::Arc;
 
 use raft::eraftpb::{Message, MessageType};
-use raft::{INVALID_INDEX, RawNode, StateRole};
+use raft::{INVALID_INDEX, RawNode};
 use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
@@ -45,6 +46,7 @@ use crate::apply_queue::ApplyQueue;
 use crate::config::Config;
 use crate::host::Effects;
 use crate::lease::{Lease, ReplicaView};
+use crate::members::Members;
 use crate::outbox::{Outbox, PendingReady};
 use crate::pending::Pending;
 use crate::promise::Promise;
@@ -53,7 +55,7 @@ use crate::read_index::ReadIndexQueue;
 use crate::request_queue::RequestQueue;
 use crate::sleep::Sleep;
 use crate::store::Store;
-use crate::types::{GroupSpec, Member, NodeId, PeerMessage, ReplicaId};
+use crate::types::{GroupSpec, NodeId, PeerMessage, ReplicaId};
 
 /// The host state that a group uses during one turn: settings, time, limits and output.
 pub(crate) struct Context<'a, E: Evaluator, T> {
@@ -90,6 +92,7 @@ pub(crate) struct Footprint {
 pub(crate) struct Group<E: Evaluator, T> {
     spec: GroupSpec,
     node: RawNode<Store>,
+    members: Members,
     evaluator: E,
     leading: Option<Leading>,
     /// The last commit index that this leader has broadcast, or that all followers already knew.
@@ -131,21 +134,17 @@ impl<E: Evaluator, T> Group<E, T> {
     /// # Errors
     /// The recovered state is inconsistent, so the replica must not start.
     pub(crate) fn new(
-        cx: &Context<'_, E, T>,
+        cx: &mut Context<'_, E, T>,
         spec: GroupSpec,
         recovered: &Recovered,
         fresh: bool,
         evaluator: E,
         (reader, view): (Arc<LimitedLogReader>, Arc<ReplicaView>),
     ) -> Result<Self, Fault> {
-        let (node, committed) = start::raft_node(cx.config, &spec, recovered, reader)?;
-        let is_alone = spec.members.len() == 1;
+        let (node, members) = start::raft_node(cx.config, &spec, recovered, reader)?;
+        let committed = node.raft.raft_log.committed;
         let timeout_ns = nanos(cx.config.election_timeout());
-        let promise = if fresh || is_alone || planted(Mutation::PromiseLostByRestart) {
-            Promise::none(timeout_ns)
-        } else {
-            Promise::new(cx.now_ns, timeout_ns)
-        };
+        view.set_configuration(members.current().clone());
         view.set_applied(recovered.applied.0);
         view.set_leader(None);
         let mut outbox = Outbox::new();
@@ -160,15 +159,16 @@ impl<E: Evaluator, T> Group<E, T> {
                 output: ReadyOutput::default(),
             });
         }
-        Ok(Self {
-            eager: is_alone || (fresh && spec.rank() == 0),
+        let mut group = Self {
+            eager: fresh && spec.members.first().is_some_and(|it| it.replica == spec.replica),
             reported_leader: (node.raft.term, None),
             node,
+            members,
             evaluator,
             leading: None,
             last_broadcast_commit: 0,
             lease: Lease::new(view, nanos(cx.config.usable_lease()), cx.config.leases),
-            promise,
+            promise: Promise::none(timeout_ns),
             reads: ReadIndexQueue::new(cx.config.read_retry_ticks, Waiter::bytes),
             renewals: 0,
             pending: Pending::new(),
@@ -188,21 +188,19 @@ impl<E: Evaluator, T> Group<E, T> {
             wake_leader_tick: 0,
             sleep: Sleep::default(),
             spec,
-        })
-    }
-
-    pub(crate) const fn spec(&self) -> &GroupSpec {
-        &self.spec
+        };
+        group.switch_to_committed(cx)?;
+        if group.is_alone() {
+            group.eager = true;
+        } else if !fresh && !planted(Mutation::PromiseLostByRestart) {
+            group.promise = Promise::new(cx.now_ns, timeout_ns);
+        }
+        Ok(group)
     }
 
     /// The leader's node, if known.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        self.spec.node_of(ReplicaId(self.node.raft.leader_id))
-    }
-
-    /// Whether the group has no other replica.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.spec.members.len() == 1
+        self.node_of(ReplicaId(self.node.raft.leader_id))
     }
 
     pub(crate) const fn is_leading(&self) -> bool {
@@ -225,6 +223,10 @@ impl<E: Evaluator, T> Group<E, T> {
         peer: &PeerMessage,
         takes_entries: bool,
     ) -> Result<(), Fault> {
+        // Messages for the previous replica of the group on this node are normal for a while (R30).
+        if peer.to.added_at() < self.spec.replica.added_at() {
+            return Ok(());
+        }
         let mut message = match admission::admit(peer, &self.spec, &self.node.raft) {
             Ok(message) => message,
             Err(reason) => {
@@ -269,10 +271,13 @@ impl<E: Evaluator, T> Group<E, T> {
         }
         let message =
             if planted(Mutation::MatchesAnything) { self.force_match(message) } else { message };
+        let offered = self.offered_in(&message);
         match self.node.step(message) {
-            Ok(()) | Err(raft::Error::StepPeerNotFound | raft::Error::ProposalDropped) => Ok(()),
-            Err(error) => Err(format!("Raft refused a message: {error}")),
+            Ok(()) | Err(raft::Error::StepPeerNotFound | raft::Error::ProposalDropped) => {}
+            Err(error) => return Err(format!("Raft refused a message: {error}")),
         }
+        self.accept_offered(cx, offered);
+        self.switch_to_committed(cx)
     }
 
     /// Whether too many entries are left to apply, in this group or in all groups of the host.
@@ -305,15 +310,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.expire(cx);
         self.tick_transfer(cx);
         self.tick_snapshot(cx);
-        let raft = &self.node.raft;
-        let would_campaign = raft.state != StateRole::Leader
-            && raft.election_elapsed + 1 >= raft.randomized_election_timeout();
-        let is_ready = if !would_campaign || self.may_campaign(cx) {
-            self.node.tick()
-        } else {
-            self.wake_leader(cx);
-            true
-        };
+        let is_ready = self.node.tick() | self.campaign_if_due(cx);
         is_ready || self.has_unfinished(cx)
     }
 
@@ -325,6 +322,7 @@ impl<E: Evaluator, T> Group<E, T> {
             || !self.is_idle()
             || self.eager
             || self.transfer.is_some()
+            || self.configuration().is_joint()
             || self.is_cache_over_limit(cx)
     }
 
@@ -338,11 +336,8 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Reports this group's replica on `node` as unreachable.
     pub(crate) fn node_unreachable(&mut self, node: NodeId) {
-        for at in 0..self.spec.members.len() {
-            let Member { replica, node: its_node } = self.spec.members[at];
-            if its_node == node {
-                self.unreachable(replica);
-            }
+        if let Some((member, _)) = self.configuration().on(node) {
+            self.unreachable(member.replica);
         }
     }
 
@@ -376,9 +371,11 @@ impl<E: Evaluator, T> Group<E, T> {
     /// # Errors
     /// A fault that stops this replica.
     pub(crate) fn finish(&mut self, cx: &mut Context<'_, E, T>) -> Result<(), Fault> {
+        self.switch_to_committed(cx)?;
         if !planted(Mutation::NoAuthority) {
             self.update_leadership(cx)?;
         }
+        self.leave_joint(cx);
         self.begin_transfer(cx);
         self.evaluate_waiting(cx)?;
         self.broadcast_commit(cx);
@@ -399,8 +396,11 @@ impl<E: Evaluator, T> Group<E, T> {
     }
 
     fn send(&self, cx: &mut Context<'_, E, T>, messages: Vec<Message>) {
-        for message in messages {
-            let to = self.spec.node_of(ReplicaId(message.to));
+        for mut message in messages {
+            if message.get_msg_type() == MessageType::MsgSnapshot {
+                message.context = self.node.store().offered_configuration();
+            }
+            let to = self.node_of(ReplicaId(message.to));
             if let (Some(node), Some(message)) = (to, admission::encode(&self.spec, &message)) {
                 cx.effects.send.push((node, message));
             }

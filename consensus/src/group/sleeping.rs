@@ -30,6 +30,7 @@ impl<E: Evaluator, T> Group<E, T> {
         self.leading.is_some_and(|leading| leading.ready)
             && self.transfer.is_none()
             && self.outgoing.is_none()
+            && !self.configuration().is_joint()
             && self.is_idle()
             && self.apply_queue.applied() == last
             && raft.prs().iter().all(|(_, progress)| progress.matched == last)
@@ -37,14 +38,14 @@ impl<E: Evaluator, T> Group<E, T> {
 
     /// Puts the followers to sleep, and then this leader.
     pub(crate) fn put_to_sleep(&mut self, cx: &mut Context<'_, E, T>) {
-        for at in 0..self.spec.members.len() {
-            self.send_sleep(cx, self.spec.members[at].replica);
+        for member in self.other_members() {
+            self.send_sleep(cx, member.replica);
         }
         self.go_to_sleep();
     }
 
     fn send_sleep(&self, cx: &mut Context<'_, E, T>, to: ReplicaId) {
-        let Some(node) = self.spec.node_of(to).filter(|_| to != self.spec.replica) else { return };
+        let Some(node) = self.node_of(to) else { return };
         let sleep =
             SleepMessage { term: self.node.raft.term, index: self.node.raft.raft_log.last_index() };
         let message = PeerMessage {

@@ -9,13 +9,17 @@ use stator_storage::mutation::{Mutation, planted};
 
 use super::Fault;
 use crate::config::Config;
+use crate::members::{Members, conf_state};
 use crate::read_back::LimitedLogReader;
 use crate::store::Store;
-use crate::types::GroupSpec;
+use crate::types::{Configuration, GroupSpec};
 
 /// Index and term of the artificial snapshot that every log starts from. Because of it, an empty replica can start only
 /// from a real snapshot (R14).
 pub const FIRST_MARK: (u64, u64) = (10, 5);
+
+/// An election timeout that never passes.
+const NEVER_TICKS: usize = usize::MAX / 2;
 
 /// The state of a replica that recovery found. The default is an empty replica, which neither campaigns nor leads until
 /// it has received a snapshot.
@@ -36,6 +40,10 @@ pub struct Recovered {
     /// log was reset to is lost. Such a replica keeps its log and its vote, but it neither applies entries nor leads,
     /// and asks its leader for another snapshot.
     pub applied: (u64, u64),
+    /// The last configuration entry that the engine has applied, if any (R26).
+    pub configuration: Option<Arc<Configuration>>,
+    /// The indexes of the configuration entries in the log.
+    pub configuration_entries: Vec<u64>,
 }
 
 impl Recovered {
@@ -75,7 +83,12 @@ impl Recovered {
             state.commit = self.commit;
             return state;
         }
-        state.commit = self.commit.max(self.applied.0).max(self.mark.0).min(self.last());
+        // A leader proposes a configuration only after the previous one is committed (R25).
+        let proven = self.configuration_entries.iter().rev().nth(1);
+        let proven =
+            proven.filter(|_| !planted(Mutation::OutdatedConfiguration)).map_or(0, |index| *index);
+        state.commit =
+            self.commit.max(self.applied.0).max(self.mark.0).max(proven).min(self.last());
         state
     }
 
@@ -104,32 +117,36 @@ fn check_spec(spec: &GroupSpec) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Creates Raft's node for a replica. Also returns its initial commit index.
+/// Creates Raft's node for a replica. Also returns its configurations, which have not taken effect in raft-rs if they are only in the log.
 pub(super) fn raft_node(
     config: &Config,
     spec: &GroupSpec,
     recovered: &Recovered,
     reader: Arc<LimitedLogReader>,
-) -> Result<(RawNode<Store>, u64), Fault> {
+) -> Result<(RawNode<Store>, Members), Fault> {
     check_spec(spec)?;
     let first = Recovered::fresh();
     let starts_as_fresh = planted(Mutation::EmptyTakesEntries) && recovered.mark.0 == 0;
     let recovered = if starts_as_fresh { &first } else { recovered };
-    let voters = spec.members.iter().map(|member| member.replica.0).collect();
-    let mut store = Store::new(spec.group, reader, recovered.mark, &recovered.terms, voters);
+    let applied = recovered.configuration.clone();
+    let mut members = Members::new(applied.unwrap_or_else(|| spec.first_configuration().into()));
+    let first_state = conf_state(members.current());
+    let mut store = Store::new(spec.group, reader, recovered.mark, &recovered.terms, first_state);
     recovered.check(&store)?;
-    let hard_state = recovered.hard_state();
-    let committed = hard_state.commit;
-    store.set_hard_state(hard_state);
-    let election = config.election_ticks + 2 * spec.rank();
+    for index in recovered.configuration_entries.iter().copied() {
+        if index > members.current().index {
+            let (term, configuration) = store.configuration(index)?;
+            members.add(term, configuration);
+        }
+    }
+    store.set_hard_state(recovered.hard_state());
     let raft_config = raft::Config {
         id: spec.replica.0,
         election_tick: config.election_ticks,
         heartbeat_tick: config.heartbeat_ticks,
-        // A range of one value makes the election timeout constant, so that ranks decide and the simulator can replay a
-        // run.
-        min_election_tick: election,
-        max_election_tick: election + 1,
+        // raft-rs never campaigns by itself: `Group::campaign_if_due` decides, by the replica's current rank.
+        min_election_tick: NEVER_TICKS,
+        max_election_tick: NEVER_TICKS + 1,
         // Start at the truncation point even if the engine is behind it (a lost snapshot): raft-rs can only apply
         // entries that are in the log.
         applied: recovered.applied.0.max(recovered.mark.0),
@@ -146,7 +163,7 @@ pub(super) fn raft_node(
     };
     let logger = crate::logger::logger(spec.group, spec.replica);
     let node = RawNode::new(&raft_config, store, &logger).map_err(|error| error.to_string())?;
-    Ok((node, committed))
+    Ok((node, members))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
 use super::{Context, Group};
-use crate::types::ReplicaId;
+use crate::types::{ReplicaId, Role};
 
 /// A pending leadership transfer.
 #[derive(Clone, Copy, Debug)]
@@ -39,14 +39,17 @@ impl<E: Evaluator, T> Group<E, T> {
             return;
         }
         self.sleep.wake();
-        let candidates = self.spec.members.iter().filter(|member| {
+        let configuration = self.configuration();
+        let candidates = configuration.with_role(Role::is_new_voter).filter(|member| {
             member.replica != self.spec.replica && to.is_none_or(|to| to == member.replica)
         });
         let eligible = candidates.filter_map(|member| {
             let progress = self.node.raft.prs().get(member.replica.0)?;
             let has_data = progress.state != ProgressState::Snapshot
                 && progress.pending_request_snapshot == INVALID_INDEX;
-            let is_eligible = progress.recent_active && has_data;
+            // A former learner campaigns only once it knows that it votes.
+            let knows_role = progress.committed_index >= configuration.index;
+            let is_eligible = progress.recent_active && has_data && knows_role;
             let is_untried = self.failed_target != Some(member.replica);
             is_eligible.then_some((is_untried, progress.matched, member.replica))
         });

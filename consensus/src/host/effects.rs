@@ -1,10 +1,12 @@
 //! The output of a host's turn: log records, messages, apply jobs, answers and counters.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use stator_storage::log::Record;
 use stator_storage::machine::{Committed, Evaluator};
 
-use crate::types::{GroupId, NodeId, PeerMessage, Refusal, ReplicaId};
+use crate::types::{Configuration, GroupId, NodeId, PeerMessage, Refusal, ReplicaId};
 
 /// The answer to a client.
 #[derive(Debug)]
@@ -83,6 +85,8 @@ pub struct Effects<E: Evaluator, T> {
     pub removed: Vec<GroupId>,
     /// Changes of leaders.
     pub leader_changes: Vec<LeaderChange>,
+    /// Configurations that have taken effect.
+    pub configurations: Vec<(GroupId, Arc<Configuration>)>,
     /// Elections won in this turn.
     pub elections: u64,
     /// Leases granted or renewed.
@@ -136,6 +140,7 @@ impl<E: Evaluator, T> Effects<E, T> {
             faults: Vec::new(),
             removed: Vec::new(),
             leader_changes: Vec::new(),
+            configurations: Vec::new(),
             elections: 0,
             leases: 0,
             proposed: 0,

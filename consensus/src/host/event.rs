@@ -7,7 +7,7 @@ use stator_storage::machine::Evaluator;
 
 use crate::group::Recovered;
 use crate::lease::ReplicaView;
-use crate::types::{GroupId, GroupSpec, NodeId, PeerMessage, ReplicaId};
+use crate::types::{Change, Configuration, GroupId, GroupSpec, NodeId, PeerMessage, ReplicaId};
 
 /// A replica to start.
 pub struct StartGroup<E: Evaluator> {
@@ -15,7 +15,7 @@ pub struct StartGroup<E: Evaluator> {
     pub spec: GroupSpec,
     /// What recovery found, or [`Recovered::fresh`].
     pub recovered: Recovered,
-    /// Whether the group was just created. If so, no lease can exist yet, and the first-ranked replica campaigns at
+    /// Whether the group was just created, or restored after the loss of its quorum. If so, no lease can exist yet, and the first-ranked replica campaigns at
     /// once.
     pub fresh: bool,
     /// Evaluates requests while this replica leads.
@@ -100,6 +100,8 @@ pub enum Event<E: Evaluator, T> {
         index: u64,
         /// The term of the snapshot's last entry.
         term: u64,
+        /// The last configuration entry in the snapshot, if any.
+        configuration: Option<Arc<Configuration>>,
         /// A description of the snapshot for the receiving node. This crate does not interpret it.
         header: Bytes,
     },
@@ -132,6 +134,15 @@ pub enum Event<E: Evaluator, T> {
         /// The new leader; `None` selects the replica with the longest log.
         to: Option<ReplicaId>,
     },
+    /// Change the members of a group, if its leader is here and can do so safely now. The replica's view shows the result.
+    ChangeMembers {
+        /// The group to change.
+        group: GroupId,
+        /// The index of the configuration that the change is meant for (R27).
+        expected: u64,
+        /// The step to take.
+        change: Change,
+    },
     /// The node is about to stop: transfer all leaderships, and let no replica here campaign. This is done when
     /// [`Host::leads`](super::Host::leads) is zero. Groups with a single replica keep their leader.
     Retire,
@@ -149,5 +160,7 @@ pub enum Event<E: Evaluator, T> {
     Remove {
         /// The group whose replica to remove.
         group: GroupId,
+        /// The index of the entry that added the replica. Only replicas that are added later can start here again (R30).
+        added_at: u64,
     },
 }

@@ -12,18 +12,20 @@
 
 mod effects;
 mod event;
+mod lifecycle;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use stator_storage::log::{HardState, Mark, Record};
+use stator_storage::log::Record;
 use stator_storage::machine::Evaluator;
 
 pub use self::effects::{Answer, ApplyJob, Effects, InstallJob, LeaderChange};
 pub use self::event::{Event, StartGroup};
+use self::lifecycle::Removed;
 use crate::config::Config;
-use crate::group::{Context, FIRST_MARK, Fault, Footprint, Group, GroupStatus};
+use crate::group::{Context, Fault, Footprint, Group, GroupStatus};
 use crate::read_back::{LimitedLogReader, LogReader};
 use crate::sleep::Peers;
 use crate::types::{Class, GroupId, NodeId, PeerMessage, Refusal};
@@ -59,8 +61,8 @@ pub struct Host<E: Evaluator, T> {
     /// Boxed, so that a lookup among a thousand groups does not load the others into the CPU cache.
     groups: BTreeMap<GroupId, Box<Group<E, T>>>,
     awake: BTreeSet<GroupId>,
-    /// Permanently removed groups. The value is the turn that logged the removal, or `None` once that turn is synced.
-    removed: BTreeMap<GroupId, Option<u64>>,
+    /// The last removed replica of each group that has none here.
+    removed: BTreeMap<GroupId, Removed>,
     peers: Peers,
     /// Turns that the log has not synced yet, with the groups that have records in them.
     unsynced: VecDeque<(u64, Vec<GroupId>)>,
@@ -222,6 +224,9 @@ impl<E: Evaluator, T> Host<E, T> {
         for id in std::mem::take(&mut turn.dirty) {
             self.with_group(&turn, &mut effects, id, |group, cx| group.finish(cx));
         }
+        for (id, _) in &effects.configurations {
+            self.update_peers(*id);
+        }
         self.commit_broadcasts += effects.commit_broadcasts;
         if !effects.log.is_empty() {
             let mut written: Vec<GroupId> = effects.log.iter().map(Record::group).collect();
@@ -272,7 +277,12 @@ impl<E: Evaluator, T> Host<E, T> {
                 });
                 self.stop(effects, group, &reason);
             }
-            Event::Remove { group } => self.remove(effects, group),
+            Event::Remove { group, added_at } => self.remove(effects, group, added_at),
+            Event::ChangeMembers { group, expected, change } => {
+                self.update_group(turn, effects, group, |group, cx| {
+                    group.change_members(cx, expected, &change);
+                });
+            }
             Event::Retire => {
                 self.retiring = true;
                 turn.retiring = true;
@@ -296,9 +306,9 @@ impl<E: Evaluator, T> Host<E, T> {
                     group.truncate(cx, Some(index));
                 });
             }
-            Event::SnapshotPrepared { group, index, term, header } => {
+            Event::SnapshotPrepared { group, index, term, configuration, header } => {
                 self.update_group(turn, effects, group, |group, cx| {
-                    group.offer_snapshot(cx, (index, term), header);
+                    group.offer_snapshot(cx, (index, term), configuration.as_deref(), header);
                 });
             }
             Event::SnapshotGoesOn { group, to } => {
@@ -322,66 +332,6 @@ impl<E: Evaluator, T> Host<E, T> {
         }
     }
 
-    fn start(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>, start: StartGroup<E>) {
-        let id = start.spec.group;
-        if self.groups.contains_key(&id) {
-            return;
-        }
-        if self.removed.contains_key(&id) {
-            effects.faults.push((id, "the replica was removed from this node for good".to_owned()));
-            return;
-        }
-        let reader = self.reader.clone();
-        let cx = turn.context(&self.config, self.claim, self.footprint, effects);
-        // The log must record the starting point of every new replica, including one that joins an existing group late.
-        let is_new = start.fresh || start.recovered.is_new();
-        let group = catch_unwind(AssertUnwindSafe(|| {
-            let StartGroup { spec, recovered, fresh, evaluator, view } = start;
-            Group::new(&cx, spec, &recovered, fresh, evaluator, (reader, view))
-        }));
-        match group.unwrap_or_else(|panic| Err(panic_text(&*panic))) {
-            Ok(group) => {
-                for node in peers_of(&group) {
-                    self.peers.add_group(node, self.tick);
-                }
-                if is_new {
-                    let (index, term) = FIRST_MARK;
-                    effects.log.push(Record::Reset { group: id, mark: Mark { index, term } });
-                    let state = HardState { term, vote: 0, commit: index };
-                    effects.log.push(Record::HardState { group: id, state });
-                }
-                self.groups.insert(id, Box::new(group));
-                self.awake.insert(id);
-                turn.dirty.insert(id);
-            }
-            Err(reason) => effects.faults.push((id, reason)),
-        }
-    }
-
-    fn stop(&mut self, effects: &mut Effects<E, T>, id: GroupId, reason: &str) {
-        self.awake.remove(&id);
-        if let Some(mut group) = self.groups.remove(&id) {
-            for node in peers_of(&group) {
-                self.peers.remove_group(node);
-            }
-            self.footprint = self.footprint.without(group.footprint());
-            group.stop(effects, reason);
-        }
-    }
-
-    fn remove(&mut self, effects: &mut Effects<E, T>, id: GroupId) {
-        self.stop(effects, id, "the replica was removed from this node");
-        match self.removed.get(&id) {
-            None => {
-                self.removed.insert(id, Some(self.turn));
-                effects.log.push(Record::Tombstone { group: id });
-            }
-            // The removal is already synced. Report it again, because the caller may have missed the first report.
-            Some(None) => effects.removed.push(id),
-            Some(Some(_)) => {}
-        }
-    }
-
     fn persisted(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>, synced: u64) {
         while self.unsynced.front().is_some_and(|(written, _)| *written <= synced) {
             let Some((written, groups)) = self.unsynced.pop_front() else { break };
@@ -389,14 +339,6 @@ impl<E: Evaluator, T> Host<E, T> {
                 self.update_group(turn, effects, id, |group, cx| group.persisted(cx, synced));
                 self.confirm_removal(effects, id, written);
             }
-        }
-    }
-
-    /// Reports the group as removed if the synced turn `written` contains its tombstone.
-    fn confirm_removal(&mut self, effects: &mut Effects<E, T>, id: GroupId, written: u64) {
-        if let Some(turn) = self.removed.get_mut(&id).filter(|turn| **turn == Some(written)) {
-            *turn = None;
-            effects.removed.push(id);
         }
     }
 
@@ -441,7 +383,7 @@ impl<E: Evaluator, T> Host<E, T> {
     fn message(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>, message: &PeerMessage) {
         let id = message.group;
         let Some(group) = self.groups.get(&id) else { return };
-        if let Some(node) = group.spec().node_of(message.from) {
+        if let Some(node) = group.node_of(message.from) {
             self.peers.record_contact(node, self.tick);
         }
         turn.dirty.insert(id);
@@ -514,12 +456,6 @@ impl Footprint {
             backlog: self.backlog - other.backlog,
         }
     }
-}
-
-fn peers_of<E: Evaluator, T>(group: &Group<E, T>) -> Vec<NodeId> {
-    let spec = group.spec();
-    let others = spec.members.iter().filter(|member| member.replica != spec.replica);
-    others.map(|member| member.node).collect()
 }
 
 fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {

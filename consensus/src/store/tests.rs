@@ -34,7 +34,16 @@ fn entry(index: u64, term: u64, len: usize) -> Entry {
 
 fn store() -> (Store, Arc<Disk>) {
     let disk = Arc::new(Disk::default());
-    (Store::new(GroupId(1), LimitedLogReader::new(disk.clone()), (10, 5), &[], vec![1]), disk)
+    (
+        Store::new(
+            GroupId(1),
+            LimitedLogReader::new(disk.clone()),
+            (10, 5),
+            &[],
+            ConfState::default(),
+        ),
+        disk,
+    )
 }
 
 fn sync(disk: &Disk, entries: &[Entry]) {
@@ -104,7 +113,7 @@ fn lagging<const N: usize>(reader: &Arc<LimitedLogReader>, disk: &Disk) -> [Stor
     let entries: Vec<Entry> = (11..=16).map(|index| entry(index, 6, 100)).collect();
     sync(disk, &entries[..4]);
     [(); N].map(|()| {
-        let mut store = Store::new(GroupId(1), reader.clone(), (10, 5), &[], vec![1]);
+        let mut store = Store::new(GroupId(1), reader.clone(), (10, 5), &[], ConfState::default());
         store.append(entries.clone());
         store.shrink_cache(0, 14);
         store
@@ -147,8 +156,13 @@ fn a_failed_read_is_retried_and_damage_is_not() {
 #[test]
 fn a_ready_reads_nothing_back() {
     let disk = Arc::new(Disk::default());
-    let mut store =
-        Store::new(GroupId(1), LimitedLogReader::new(disk.clone()), (10, 5), &[5, 5, 6], vec![1]);
+    let mut store = Store::new(
+        GroupId(1),
+        LimitedLogReader::new(disk.clone()),
+        (10, 5),
+        &[5, 5, 6],
+        ConfState::default(),
+    );
     store.set_listing(true);
     assert_eq!(all(&store, 11, 14, 100), [11, 12, 13]);
     assert!(disk.reads.lock().expect("lock").is_empty());

@@ -47,6 +47,7 @@ impl GroupLog {
                 self.entries.clear();
                 self.mark = *mark;
             }
+            Record::Added { .. } => {}
             Record::Tombstone { .. } => *self = Self { tombstone: true, ..Self::default() },
         }
     }
@@ -124,6 +125,8 @@ impl Disk {
                 mark: (log.mark.index, log.mark.term),
                 terms: log.entries.values().map(|entry| entry.term).collect(),
                 applied: (0, 0),
+                configuration: None,
+                configuration_entries: Vec::new(),
             })
         })
     }

@@ -156,6 +156,7 @@ impl ScriptedHost {
                 }
                 Record::Truncate { mark, .. } => format!("log truncate to {}", mark.index),
                 Record::Reset { mark, .. } => format!("log reset to {}/{}", mark.index, mark.term),
+                Record::Added { added_at, .. } => format!("log added at {added_at}"),
                 Record::Tombstone { .. } => "log tombstone".to_owned(),
             });
         }

@@ -55,11 +55,11 @@ fn a_temporary_read_error_stops_no_replica() {
 fn a_removed_replica_does_not_come_back() {
     let mut world = World::with_group(3, 20, Config::default());
     put_and_wait(&mut world, 1);
-    world.send_event(3, Event::Remove { group: GROUP });
-    world.send_event(3, Event::Remove { group: GROUP });
+    world.send_event(3, Event::Remove { group: GROUP, added_at: 0 });
+    world.send_event(3, Event::Remove { group: GROUP, added_at: 0 });
     world.run(SECOND);
     assert_eq!(world.removed, [(3, GROUP, true)], "reported only after the log has synced it");
-    world.send_event(3, Event::Remove { group: GROUP });
+    world.send_event(3, Event::Remove { group: GROUP, added_at: 0 });
     world.run(SECOND);
     assert_eq!(world.removed, [(3, GROUP, true); 2], "a repeated request is answered again");
     assert!(world.status(3, GROUP).is_none());

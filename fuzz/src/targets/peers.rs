@@ -267,5 +267,7 @@ fn spec() -> wire::ReplicaSpec {
             wire::Member { replica_id: 2, node_id: 2, rank: 0 },
             wire::Member { replica_id: 1, node_id: 1, rank: 1 },
         ],
+        learners: Vec::new(),
+        version: 0,
     }
 }

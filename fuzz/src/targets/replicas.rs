@@ -110,7 +110,7 @@ impl Replica {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
         let spec = Arc::new(spec());
         let (index, term) = Recovered::fresh().applied;
-        let first = AppliedMark { index, term, voters: vec![1, 2, 3] };
+        let first = AppliedMark::new(index, term, vec![1, 2, 3]);
         initialise(engine.as_ref(), &spec, Some(&first)).expect("initialised");
         let (config, log) = (Config::default(), Disk::default());
         let mut replica = Self {

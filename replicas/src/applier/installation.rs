@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use stator_consensus::{ApplyJob, Event};
-use stator_storage::machine::GroupId;
+use stator_storage::machine::{AppliedMark, GroupId};
 
 use super::{ApplyEvent, ApplyLinks, ApplyLoop, Applying, Phase, Restored, is_engine_failure};
 use crate::recorder::SnapshotStep;
@@ -22,7 +22,7 @@ pub(super) struct Installation {
 /// The state needed to report a finished snapshot installation and to requeue the jobs that waited for it.
 pub struct InstallationEnd {
     group: GroupId,
-    mark: (u64, u64),
+    mark: AppliedMark,
     /// The last applied entry.
     applied: u64,
     restored: Option<Restored>,
@@ -106,7 +106,7 @@ impl ApplyLoop {
                 let reached = installation.run.reached();
                 replica.failing.take_if(|failing| failing.is_past(reached));
             }
-            Ok(Progress::Installed(mark)) => self.installed(group, (mark.index, mark.term)),
+            Ok(Progress::Installed(mark)) => self.installed(group, mark),
             Ok(Progress::Lost(why)) => {
                 let restored = installation.restored.take();
                 self.links.lose_snapshot(group, replica, restored, &why);
@@ -116,15 +116,15 @@ impl ApplyLoop {
     }
 
     /// Finishes an installation. If the engine had lost a snapshot that was installed before, the entries applied since then are replayed from the log.
-    fn installed(&mut self, group: GroupId, mark: (u64, u64)) {
+    fn installed(&mut self, group: GroupId, mark: AppliedMark) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let Phase::Installing(installation) = std::mem::replace(&mut replica.phase, Phase::Serving)
         else {
             return;
         };
-        tracing::info!(group = group.0, index = mark.0, "installed a snapshot");
+        tracing::info!(group = group.0, index = mark.index, "installed a snapshot");
         self.links.recorder.snapshot(SnapshotStep::Installed);
-        replica.applied = replica.applied.max(mark.0);
+        replica.applied = replica.applied.max(mark.index);
         let Installation { restored, waiting, .. } = *installation;
         let end = InstallationEnd { group, mark, applied: replica.applied, restored, waiting };
         match replica.replay(group, &self.links.log) {

@@ -301,10 +301,7 @@ impl Applying {
         while next <= self.applied {
             let read =
                 log.entries(group, next..self.applied + 1, REPLAY_BYTES).map_err(as_log_failure)?;
-            let entries: Vec<Committed> = read
-                .into_iter()
-                .map(|entry| Committed { index: entry.index, term: entry.term, data: entry.data })
-                .collect();
+            let entries: Vec<Committed> = read.into_iter().map(Committed::from).collect();
             let Some(last) = entries.last().map(|entry| entry.index) else {
                 let what = format!("entry {next} of group {} is missing", group.0);
                 return Err(Error::corruption("the log", 0, what));

@@ -149,7 +149,7 @@ impl Fixture {
     ) -> Self {
         let script = Fickle { comes_back, ..Fickle::default() };
         let engine = Arc::new(Scripted { memory: MemoryEngine::new(), script });
-        let mark = AppliedMark { index: 10, term: TERM, voters: vec![1, 2, 3] };
+        let mark = AppliedMark::new(10, TERM, vec![1, 2, 3]);
         initialise(engine.as_ref(), &spec(2), Some(&mark)).expect("begun");
         let applier = PartitionApplier::open(engine.clone(), spec(2)).expect("opens");
         let options = LogOptions {
@@ -304,7 +304,7 @@ fn jobs_share_a_batch_and_survive_its_failure() {
     let other = GroupId(GROUP.0 + 1);
     let fixture = Fixture::start(true);
     let spec = Arc::new(PartitionSpec { group: other, table_id: 4, ..(*spec(2)).clone() });
-    let mark = AppliedMark { index: 10, term: TERM, voters: vec![1, 2, 3] };
+    let mark = AppliedMark::new(10, TERM, vec![1, 2, 3]);
     initialise(fixture.engine.as_ref(), &spec, Some(&mark)).expect("begun");
     let applier = PartitionApplier::open(fixture.engine.clone(), spec).expect("opens");
     let view = Arc::new(ReplicaView::default());

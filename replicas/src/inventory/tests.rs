@@ -26,7 +26,7 @@ fn spec(number: u64) -> PartitionSpec {
 fn a_damaged_record_stops_its_replica_and_no_other() {
     let engine = MemoryEngine::new();
     let (index, term) = FIRST_MARK;
-    let first = AppliedMark { index, term, voters: vec![1] };
+    let first = AppliedMark::new(index, term, vec![1]);
     let specs: Vec<_> = (1..=4).map(|number| (spec(number), Some(first.clone()))).collect();
     initialise_all(&engine, &specs).expect("written");
     let mut damage = Batch::default();
@@ -58,7 +58,7 @@ fn a_damaged_record_stops_its_replica_and_no_other() {
 fn a_replica_without_data_does_not_start_as_a_founder() {
     let engine = MemoryEngine::new();
     let (index, term) = FIRST_MARK;
-    let first = AppliedMark { index, term, voters: vec![1] };
+    let first = AppliedMark::new(index, term, vec![1]);
     initialise_all(&engine, &[(spec(1), Some(first)), (spec(2), None)]).expect("written");
     let found = Inventory::take(&engine, &Recovery::default()).expect("the node starts");
     let starts = found.start.iter().map(|found| (found.fresh, found.recovered.applied));

@@ -1,8 +1,8 @@
 //! Creates replicas on a running node.
 
 use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_consensus::Recovered;
 use stator_consensus::group::FIRST_MARK;
-use stator_consensus::{GroupId, Recovered};
 use stator_model::schema::TableStatus;
 use stator_storage::engine::Engine;
 use stator_storage::machine::AppliedMark;
@@ -11,18 +11,28 @@ use stator_storage::partition::{PartitionSpec, initialise_all};
 
 use super::{Lifecycle, report_engine_failure};
 
+/// A replica to create.
+#[derive(Clone, Debug)]
+pub struct NewReplica {
+    pub spec: PartitionSpec,
+    /// Whether the members in `spec` are the founding ones. Otherwise the replica starts without a log, and waits for a snapshot (R24).
+    pub has_founders: bool,
+}
+
 impl Lifecycle {
-    /// Builds the `PartitionSpec` for this node's replica of a partition.
+    /// Describes this node's replica of a partition.
     ///
     /// # Errors
     /// The partition has no replica on this node.
-    pub fn spec(
+    pub fn new_replica(
         &self,
         table: &TableRecord,
         partition: &PartitionRecord,
-    ) -> Result<PartitionSpec, String> {
+    ) -> Result<NewReplica, String> {
         let spec = table.replica_on(partition, self.node.own);
-        spec.ok_or_else(|| "this node is not a member of the partition".to_owned())
+        let spec = spec.ok_or("this node is not a member of the partition")?;
+        let has_founders = partition.version == 0 && spec.added_at() == 0;
+        Ok(NewReplica { spec, has_founders: has_founders || planted(Mutation::JoinerAsFounder) })
     }
 
     /// Creates the replica of a partition on this node, unless it exists.
@@ -32,7 +42,7 @@ impl Lifecycle {
         partition: &PartitionRecord,
         is_new_group: bool,
     ) -> Result<(), String> {
-        self.create_replicas(vec![self.spec(table, partition)?], is_new_group).await
+        self.create_replicas(vec![self.new_replica(table, partition)?], is_new_group).await
     }
 
     /// Creates and starts the replicas that do not exist, with one flush for all of them.
@@ -42,20 +52,22 @@ impl Lifecycle {
     /// others.
     pub async fn create_replicas(
         &self,
-        specs: Vec<PartitionSpec>,
+        wanted: Vec<NewReplica>,
         is_new_group: bool,
     ) -> Result<(), String> {
         let lock = self.change_lock.clone().lock_owned().await;
         let mut refusal = None;
         let (mut new, mut starts) = (Vec::new(), Vec::new());
-        for spec in specs {
-            let known = self.rebuild.recovered(spec.group);
-            match self.is_missing(spec.group, known.is_some()) {
+        for NewReplica { spec, has_founders } in wanted {
+            let known = self.rebuild.recovered(spec.group, has_founders);
+            match self.is_missing(&spec, known.is_some()) {
                 Ok(true) => {
+                    self.node.replicas.note_added(spec.group, spec.added_at());
                     // A replica that is already in the log keeps its vote and entries (R8), so it must not start as
                     // part of a new group.
-                    let is_new_group = is_new_group && known.is_none();
-                    let recovered = known.unwrap_or_else(Recovered::fresh);
+                    let is_new_group = is_new_group && has_founders && known.is_none();
+                    let recovered =
+                        known.or_else(|| has_founders.then(Recovered::fresh)).unwrap_or_default();
                     let has_whole_log = recovered.applied == FIRST_MARK;
                     new.push((spec.clone(), has_whole_log.then(|| first_mark(&spec))));
                     starts.push((spec, recovered, is_new_group));
@@ -93,11 +105,11 @@ impl Lifecycle {
                 if replicas.get(group).is_some() || replicas.has_failed(group) {
                     continue;
                 }
-                let Some(spec) = table.replica_on(partition, self.node.own) else { continue };
+                let Ok(replica) = self.new_replica(table, partition) else { continue };
                 // Only the groups of a `CREATING` table count as new, which lets their first-ranked replica campaign at
                 // once.
                 let is_new_group = table.status == TableStatus::Creating;
-                if let Err(why) = self.create_replicas(vec![spec], is_new_group).await {
+                if let Err(why) = self.create_replicas(vec![replica], is_new_group).await {
                     let group = group.0;
                     tracing::warn!(
                         group,
@@ -113,20 +125,40 @@ impl Lifecycle {
     /// allowed, because the engine is being rebuilt.
     ///
     /// # Errors
-    /// The replica was removed from this node, or it existed here and its data is damaged or lost.
-    fn is_missing(&self, group: GroupId, is_rebuilt: bool) -> Result<bool, String> {
-        if self.node.replicas.get(group).is_some() {
+    /// The replica was removed from this node, it existed here and its data is damaged or lost, or the group's previous replica is still here.
+    pub(super) fn is_missing(
+        &self,
+        spec: &PartitionSpec,
+        is_rebuilt: bool,
+    ) -> Result<bool, String> {
+        let (group, replicas) = (spec.group, &self.node.replicas);
+        let is_running = replicas.get(group).is_some();
+        let last = replicas.added_at(group);
+        if spec.added_at() > last {
+            let has_previous = is_running
+                || replicas.has_failed(group)
+                || self.node.log.mark(group).is_some()
+                || replicas.was_removed(group) && !replicas.is_gone(group)
+                || self.is_deleting(group);
+            return match has_previous {
+                true => {
+                    Err(format!("the previous replica of group {} is not deleted yet", group.0))
+                }
+                false => Ok(true),
+            };
+        }
+        if is_running && spec.added_at() == last {
             return Ok(false);
         }
         if planted(Mutation::RemovedMadeAgain) {
             return Ok(true);
         }
-        if self.node.replicas.was_removed(group) {
+        if replicas.was_removed(group) || spec.added_at() < last {
             return Err(format!("the replica of group {} was removed from this node", group.0));
         }
         // A replica that has voted or acknowledged anything must not begin again under its id (R8).
         let is_known = self.node.log.mark(group).is_some() && !is_rebuilt;
-        if self.node.replicas.has_failed(group) || is_known {
+        if replicas.has_failed(group) || is_known {
             return Err(format!(
                 "the replica of group {} existed here before, and its data is damaged or lost",
                 group.0
@@ -152,5 +184,5 @@ pub fn create(
 #[must_use]
 pub fn first_mark(spec: &PartitionSpec) -> AppliedMark {
     let (index, term) = FIRST_MARK;
-    AppliedMark { index, term, voters: spec.replicas() }
+    AppliedMark::new(index, term, spec.replicas())
 }

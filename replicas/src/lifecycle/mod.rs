@@ -3,26 +3,34 @@
 //! The node that leads the catalog orders replicas to be created and removed. A node that was down creates the replicas that it has missed by itself.
 //!
 //! - `create`: new replicas. `start`: starts them, and the stored ones when the node starts.
-//! - `removal`: removes replicas, and deletes their data.
+//! - `removal`: removes replicas, and deletes their data. `outdated`: finds those whose removal this node has missed.
+//! - `members`: changes the members of the groups that this node leads. [`lost_quorum`]: restores a group that cannot change any more.
 //! - [`rebuild`]: restores all replicas from other nodes after the engine was damaged.
 //!
 //! # Invariants
-//! - A removed replica is never created again, not even by an order that arrives late.
+//! - A removed replica is never created again, not even by an order that arrives late. Its group can return with a later replica, once the old data is deleted (R30).
+//! - Only founding replicas start with a log (R24).
 //! - A replica that has voted or acknowledged an entry never starts without its log, because it could break its promises (R8).
 
 mod create;
+pub mod lost_quorum;
+mod members;
+mod outdated;
 pub mod rebuild;
 mod removal;
 mod start;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use stator_consensus::{Event, GroupId};
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Mutex;
 
-pub use self::create::{create, first_mark};
+pub use self::create::{NewReplica, create, first_mark};
+pub use self::members::MemberChange;
 use self::rebuild::Rebuild;
+pub use self::removal::ReplicaName;
 pub use self::start::group_spec;
 use crate::applier::is_engine_failure;
 use crate::wiring::LoopHandles;
@@ -40,6 +48,8 @@ pub struct Lifecycle {
     change_lock: Arc<Mutex<()>>,
     /// Held while the data of a removed replica is deleted.
     deletion_lock: Arc<Mutex<()>>,
+    /// The groups whose removed replica still has data.
+    deleting: Arc<std::sync::Mutex<BTreeSet<GroupId>>>,
 }
 
 impl Lifecycle {
@@ -59,6 +69,7 @@ impl Lifecycle {
             rebuild: Rebuild::default(),
             change_lock: Arc::default(),
             deletion_lock: Arc::default(),
+            deleting: Arc::default(),
         }
     }
 

@@ -51,11 +51,11 @@ impl Rebuild {
     }
 
     /// The state from which a lost replica starts. `None` if the replica is not lost.
-    pub(super) fn recovered(&self, group: GroupId) -> Option<Recovered> {
-        self.lost().get(&group).map(recovered_without_data)
+    pub(super) fn recovered(&self, group: GroupId, knows_founders: bool) -> Option<Recovered> {
+        self.lost().get(&group).map(|known| recovered_without_data(known, knows_founders))
     }
 
-    /// Records that a lost replica was recreated in the engine. It may still be waiting for its data.
+    /// Records that a lost replica was removed, or recreated in the engine. It may still be waiting for its data.
     pub(super) fn remove_lost(&self, group: GroupId) {
         self.lost().remove(&group);
     }

@@ -1,5 +1,6 @@
 //! Removes replicas, and deletes their data in the background.
 
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use stator_consensus::{Event, GroupId};
@@ -21,6 +22,14 @@ const STEP_PAUSE: Duration = Duration::from_millis(10);
 /// The pause before a failed deletion batch is retried.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
+/// Identifies a replica among those that its group has had on this node (R30).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaName {
+    pub group: GroupId,
+    /// The index of the entry that added the replica; 0 for a founding replica.
+    pub added_at: u64,
+}
+
 /// A removal in progress.
 struct Removal {
     /// Resolves when the applier has stopped working on the replica.
@@ -31,15 +40,21 @@ struct Removal {
 }
 
 impl Lifecycle {
-    /// Permanently removes replicas, whether they run, have failed or never existed. On success, the removal survives a
-    /// crash. After an error, call this again to continue.
-    pub async fn remove_replicas(&self, mut groups: Vec<GroupId>) -> Result<(), String> {
+    /// Permanently removes replicas, whether they run, have failed or never existed. This includes earlier replicas of their groups, but not later
+    /// ones. On success, the removal survives a crash. After an error, call this again to continue.
+    pub async fn remove_replicas(&self, mut names: Vec<ReplicaName>) -> Result<(), String> {
         let lock = self.change_lock.clone().lock_owned().await;
-        groups.retain(|group| !self.node.replicas.is_gone(*group));
-        if groups.is_empty() {
+        let replicas = &self.node.replicas;
+        names.retain(|name| {
+            let is_late =
+                name.added_at < replicas.added_at(name.group) && !planted(Mutation::RemovalByGroup);
+            !is_late && !replicas.is_gone(name.group)
+        });
+        if names.is_empty() {
             return Ok(());
         }
-        let removals: Vec<_> = groups.iter().map(|group| self.begin_removal(*group)).collect();
+        let groups: Vec<_> = names.iter().map(|name| name.group).collect();
+        let removals: Vec<_> = names.iter().map(|name| self.begin_removal(*name)).collect();
         for Removal { stopped, logged } in removals {
             let stopped = self.node.runtime.timeout(APPLY_TIMEOUT, stopped).await;
             stopped
@@ -63,14 +78,23 @@ impl Lifecycle {
         for deletion in deletions.map_err(|error| error.to_string())? {
             self.delete_in_background(deletion);
         }
-        groups.iter().for_each(|group| self.node.replicas.note_gone(*group));
+        for group in groups {
+            self.rebuild.remove_lost(group);
+            replicas.note_gone(group);
+        }
         Ok(())
     }
 
-    fn begin_removal(&self, group: GroupId) -> Removal {
+    /// Whether the data of the group's removed replica is still being deleted.
+    pub(super) fn is_deleting(&self, group: GroupId) -> bool {
+        self.deleting.lock().unwrap_or_else(PoisonError::into_inner).contains(&group)
+    }
+
+    fn begin_removal(&self, ReplicaName { group, added_at }: ReplicaName) -> Removal {
         if let Some(replica) = self.node.replicas.get(group) {
             (self.on_removal)(&replica.spec);
         }
+        self.node.replicas.note_added(group, added_at);
         self.node.replicas.note_removed(group);
         self.node.replicas.remove(group);
         let mut logged = self.node.replicas.tombstone(group);
@@ -79,7 +103,7 @@ impl Lifecycle {
             let _ = send.send(());
             logged = early;
         }
-        self.host.push(Event::Remove { group });
+        self.host.push(Event::Remove { group, added_at: self.node.replicas.added_at(group) });
         let (done, stopped) = oneshot::channel();
         let done = Box::new(move || {
             let _ = done.send(());
@@ -93,7 +117,8 @@ impl Lifecycle {
     pub(super) fn delete_in_background(&self, deletion: Deletion) {
         let (group, mut left) = (deletion.group(), vec![deletion]);
         let (node, applier) = (self.node.clone(), self.applier.clone());
-        let lock = self.deletion_lock.clone();
+        let (lock, groups) = (self.deletion_lock.clone(), self.deleting.clone());
+        groups.lock().unwrap_or_else(PoisonError::into_inner).insert(group);
         let deleting = async move {
             let _guard = FatalOnPanic(node.fatal.clone());
             let mut guard = lock.lock().await;
@@ -106,7 +131,7 @@ impl Lifecycle {
                 let Ok((next, result)) = step.await else { return };
                 left = next;
                 match result {
-                    Ok(()) if left.is_empty() => return,
+                    Ok(()) if left.is_empty() => break,
                     Ok(()) => node.runtime.sleep(STEP_PAUSE).await,
                     Err(error) => {
                         tracing::error!(group = group.0, %error, "cannot delete the data of a removed replica");
@@ -118,6 +143,7 @@ impl Lifecycle {
                     }
                 }
             }
+            groups.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
         };
         // If the node stops, the next start continues the deletion.
         self.node.runtime.executor.spawn(Box::pin(deleting));

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use stator_consensus::{
-    Event, GroupSpec, Member, NodeId, Recovered, ReplicaId, ReplicaView, StartGroup,
-};
+use stator_consensus::{Event, GroupSpec, Recovered, ReplicaId, ReplicaView, StartGroup};
+use stator_storage::machine::AppliedMark;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::{PartitionApplier, PartitionEvaluator, PartitionSpec};
 
@@ -21,6 +20,9 @@ impl Lifecycle {
             snapshots.retain(|group| inventory.knows(group));
         }
         self.rebuild.set(is_rebuilding, inventory.lost);
+        for (group, added_at) in inventory.added_at {
+            self.node.replicas.note_added(group, added_at);
+        }
         for group in inventory.removed {
             self.node.replicas.note_gone(group);
         }
@@ -75,6 +77,9 @@ impl Lifecycle {
             held.map_err(|error| error.to_string())?;
         }
         let view = Arc::new(ReplicaView::default());
+        if let Some(configuration) = &recovered.configuration {
+            view.set_configuration(configuration.clone());
+        }
         self.node.replicas.insert(Arc::new(Replica {
             spec: spec.clone(),
             view: view.clone(),
@@ -103,8 +108,10 @@ impl Lifecycle {
             return;
         }
         let replicas = self.node.replicas.clone();
-        let done = move |restored: Option<(u64, u64)>| {
-            if restored.is_none() && start.spec.members.len() == 1 {
+        let done = move |restored: Option<AppliedMark>| {
+            let has_never_grown =
+                start.spec.members.len() == 1 && start.recovered.configuration.is_none();
+            if restored.is_none() && has_never_grown {
                 let (held, needed) = (start.recovered.applied.0, mark.0);
                 let why = format!(
                     "the engine lost data to a damaged file, and no other node has this partition: the engine contains \
@@ -113,7 +120,10 @@ impl Lifecycle {
                 tracing::error!(group = group.0, why, "cannot start a replica");
                 return replicas.failed(group, why);
             }
-            start.recovered.applied = restored.unwrap_or(start.recovered.applied);
+            if let Some(restored) = restored {
+                start.recovered.applied = (restored.index, restored.term);
+                start.recovered.configuration = restored.configuration;
+            }
             host.push(Event::Start(Box::new(start)));
         };
         self.applier.0.push(ApplyEvent::Restore { group, mark, done: Box::new(done) });
@@ -123,9 +133,6 @@ impl Lifecycle {
 /// Converts the description of a replica to the one that consensus uses.
 #[must_use]
 pub fn group_spec(spec: &PartitionSpec) -> GroupSpec {
-    let members = spec
-        .members
-        .iter()
-        .map(|member| Member { replica: ReplicaId(member.replica), node: NodeId(member.node) });
-    GroupSpec { group: spec.group, replica: ReplicaId(spec.replica), members: members.collect() }
+    let members = spec.first_configuration().all().collect();
+    GroupSpec { group: spec.group, replica: ReplicaId(spec.replica), members }
 }

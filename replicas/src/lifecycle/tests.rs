@@ -113,6 +113,7 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
         partitions: Vec::new(),
         settings: SettingsRecord::default(),
         options: None,
+        copies: None,
     };
     let partition = PartitionRecord {
         group: GROUP,
@@ -120,6 +121,8 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
         first_hash: 0,
         last_hash: u64::MAX,
         members: vec![Member { replica: ReplicaId(1), node: NodeId(1) }],
+        learners: Vec::new(),
+        version: 0,
     };
     lifecycle.create_replica(&table, &partition, true).await
 }
@@ -149,17 +152,25 @@ pub(super) fn spec(number: u64) -> PartitionSpec {
 #[tokio::test]
 async fn a_refused_replica_does_not_block_the_creation_of_others() {
     let lifecycle = TestNode::start();
-    lifecycle.remove_replicas(vec![group(1)]).await.expect("nothing to remove");
-    let specs = || (0..4).map(spec).collect::<Vec<_>>();
+    lifecycle.remove_replicas(vec![founder(group(1))]).await.expect("nothing to remove");
+    let specs = || (0..4).map(spec).map(founding).collect::<Vec<_>>();
     let why = lifecycle.create_replicas(specs(), true).await.expect_err("one was removed");
     assert!(why.contains("removed"), "{why}");
     let runs = |number: u64| lifecycle.node.replicas.get(group(number)).is_some();
     assert_eq!([runs(0), runs(1), runs(2), runs(3)], [true, false, true, true]);
-    let groups = (0..5).map(group).collect();
+    let groups = (0..5).map(group).map(founder).collect();
     lifecycle.remove_replicas(groups).await.expect("removed, those that were there");
     let specs_left = list_specs(lifecycle.node.engine.as_ref()).expect("specs");
     assert!(specs_left.iter().all(|spec| spec.table_id != 9), "{specs_left:?}");
     lifecycle.create_replicas(specs(), true).await.expect_err("no replica should be recreated");
+}
+
+pub(super) const fn founding(spec: PartitionSpec) -> NewReplica {
+    NewReplica { spec, has_founders: true }
+}
+
+const fn founder(group: GroupId) -> ReplicaName {
+    ReplicaName { group, added_at: 0 }
 }
 
 fn is_held(lifecycle: &Lifecycle) -> bool {
@@ -226,8 +237,8 @@ async fn a_removed_replica_leaves_no_data_and_is_never_recreated() {
             lifecycle.stop_replica(GROUP, "a test");
         }
         assert!(is_held(&lifecycle));
-        lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
-        lifecycle.remove_replicas(vec![GROUP]).await.expect("removed before");
+        lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("removed");
+        lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("removed before");
         assert!(!is_held(&lifecycle), "failed: {is_failed}");
         assert!(lifecycle.node.replicas.failures().is_empty());
         ensure(&lifecycle).await.expect_err("it was removed");
@@ -237,7 +248,7 @@ async fn a_removed_replica_leaves_no_data_and_is_never_recreated() {
 #[tokio::test]
 async fn a_replica_removed_before_its_creation_is_never_created() {
     let lifecycle = TestNode::start();
-    lifecycle.remove_replicas(vec![GROUP]).await.expect("nothing to remove");
+    lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("nothing to remove");
     ensure(&lifecycle).await.expect_err("an order that came late");
 }
 
@@ -248,8 +259,10 @@ async fn data_is_kept_until_the_tombstone_is_synced() {
     settled(&lifecycle).await;
     // Close the host's mailbox, so that the tombstone never reaches the log.
     lifecycle.host.close();
-    let why =
-        lifecycle.remove_replicas(vec![GROUP]).await.expect_err("the tombstone is not synced");
+    let why = lifecycle
+        .remove_replicas(vec![founder(GROUP)])
+        .await
+        .expect_err("the tombstone is not synced");
     assert!(why.contains("the log"), "{why}");
     assert!(is_held(&lifecycle));
 }
@@ -267,12 +280,16 @@ async fn a_removal_that_waits_for_the_applier_blocks_no_other_replica() {
     let (group, act) = (GROUP, Box::new(hold));
     lifecycle.applier.0.push(ApplyEvent::With { group, act });
     let patience = Duration::from_secs(60);
-    let removed = tokio::time::timeout(patience, lifecycle.remove_replicas(vec![GROUP])).await;
+    let removed =
+        tokio::time::timeout(patience, lifecycle.remove_replicas(vec![founder(GROUP)])).await;
     removed.expect("the removal should return").expect_err("something may still be applied to it");
     assert!(is_held(&lifecycle));
-    lifecycle.create_replicas(vec![spec(0)], true).await.expect("another replica should start");
+    lifecycle
+        .create_replicas(vec![founding(spec(0))], true)
+        .await
+        .expect("another replica should start");
     drop(go_on);
-    lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
+    lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("removed");
     assert!(!is_held(&lifecycle));
 }
 
@@ -282,7 +299,7 @@ async fn a_finished_deletion_survives_the_loss_of_unflushed_writes() {
     let lifecycle = TestNode::start_on(engine.clone());
     ensure(&lifecycle).await.expect("made");
     settled(&lifecycle).await;
-    lifecycle.remove_replicas(vec![GROUP]).await.expect("removed");
+    lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("removed");
     engine.crash(engine.unflushed() as u64);
     assert!(!is_held(&lifecycle));
 }

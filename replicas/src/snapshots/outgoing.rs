@@ -149,10 +149,12 @@ impl Transfer {
         let source = Source::begin(&self.node, self.applier.clone(), group, id).await?;
         let (index, term) = (source.header.mark.index, source.header.mark.term);
         tracing::info!(group = group.0, to = self.to.0, index, "preparing a snapshot");
-        let header = source.header.encode();
-        self.node
-            .replicas
-            .send_to_host(group, Event::SnapshotPrepared { group, index, term, header });
+        let (header, configuration) =
+            (source.header.encode(), source.header.mark.configuration.clone());
+        self.node.replicas.send_to_host(
+            group,
+            Event::SnapshotPrepared { group, index, term, configuration, header },
+        );
         let announced = self.node.runtime.timeout(ANNOUNCE_TIMEOUT, &mut self.announced).await;
         let (to_node, message) = announced
             .ok_or("the follower does not need the snapshot any more")?

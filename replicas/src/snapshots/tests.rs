@@ -91,7 +91,7 @@ pub(crate) fn committed(index: u64) -> Committed {
 
 pub(crate) fn applier(engine: &Arc<MemoryEngine>, replica: u64) -> PartitionApplier {
     let spec = spec(replica);
-    let mark = AppliedMark { index: 10, term: TERM, voters: vec![1, 2, 3] };
+    let mark = AppliedMark::new(10, TERM, vec![1, 2, 3]);
     initialise(engine.as_ref(), &spec, Some(&mark)).expect("begun");
     PartitionApplier::open(engine.clone(), spec).expect("opens")
 }

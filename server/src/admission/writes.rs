@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use stator_consensus::NodeId;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replica;
@@ -60,8 +59,8 @@ impl Admission {
 
     /// Whether this node leads a partition of which a majority of the replicas would refuse the entry.
     fn majority_is_full(&self, replica: &Replica, full: Full) -> bool {
-        let nodes = replica.spec.members.iter().map(|member| NodeId(member.node));
-        self.peers.as_ref().is_some_and(|peers| peers.full.block_majority(nodes, full))
+        let configuration = || replica.configuration();
+        self.peers.as_ref().is_some_and(|peers| peers.full.block_quorum(configuration, full))
             && replica.is_led_by(self.own)
     }
 }

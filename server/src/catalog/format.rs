@@ -9,7 +9,7 @@
 //! when it starts. After that number is raised no older program starts, so a second poll finds all that run.
 //!
 //! The leader polls the running programs, because the catalog's record of a node can describe a newer program that has been replaced by an
-//! older one (R37). A node that does not answer keeps the numbers as they are: it may come back with the older program.
+//! older one (R37). A node that does not answer keeps the numbers as they are until it is removed: it may come back with the older program.
 //!
 //! A change of a format checks [`Catalog::written_format`](super::state::Catalog::written_format) wherever it writes, and raises [`NEWEST`].
 
@@ -29,20 +29,25 @@ use crate::node::state::NodeState;
 use crate::serve::Service;
 
 /// The newest format that this program knows.
-pub(crate) const NEWEST: u32 = 4;
+pub(crate) const NEWEST: u32 = WITH_MEMBER_CHANGES;
+/// The format from which the members of groups may change (R36).
+pub(crate) const WITH_MEMBER_CHANGES: u32 = 5;
 /// The first released format. New clusters start with it, because their founders may run different versions. It is also
 /// assumed for nodes that do not report their newest format.
 pub(crate) const FIRST: u32 = 4;
 
 /// How often a node reads the cluster's format.
 const READ_EVERY: Duration = Duration::from_secs(3);
+/// Replaces `READ_EVERY` while the cluster writes an older format than this program knows.
+const READ_EVERY_UNTIL_RAISED: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Periodically reads the cluster's format version, and raises it when possible, until the node stops.
 pub(crate) async fn run(service: Arc<Service>, state: Arc<NodeState>) {
     loop {
-        tokio::time::sleep(READ_EVERY).await;
+        let is_raised = service.catalog.written_format() >= service.config.newest_format;
+        tokio::time::sleep(if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED }).await;
         if service.catalog.written_format() > 0
             && let Err(error) =
                 step(&service, &state, &service.background_context(STEP_TIMEOUT)).await
@@ -108,9 +113,13 @@ async fn all_know(
     cx: &CallContext,
 ) -> Result<bool> {
     let founders = number(cluster, "founders").map_or(0, u64::from);
-    let records = service.records(cx).nodes().await?;
-    let mut others: BTreeSet<NodeId> = records.iter().map(|record| record.id).collect();
-    others.extend((1..=founders).map(NodeId));
+    let mut others: BTreeSet<NodeId> = (1..=founders).map(NodeId).collect();
+    for record in service.records(cx).all_nodes().await? {
+        match record.state {
+            stator_catalog::nodes::NodeState::Removed => others.remove(&record.id),
+            _ => others.insert(record.id),
+        };
+    }
     others.remove(&service.own);
     let newest = join_all(others.into_iter().map(|other| newest_on(service, other))).await;
     Ok(newest.into_iter().all(|newest| newest.is_some_and(|newest| newest >= format)))

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::NodeId;
+use stator_consensus::{Configuration, NodeId};
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
 use stator_model::schema::{KeySchema, TableStatus};
@@ -27,10 +27,27 @@ fn no_table() -> Error {
 }
 
 impl Service {
+    /// The catalog's own table, with the newest members that this node knows.
+    pub(crate) fn catalog_table(&self) -> Arc<Table> {
+        self.own_catalog().1
+    }
+
+    /// The newest members of the catalog's group that this node knows.
+    pub(crate) fn catalog_configuration(&self) -> Arc<Configuration> {
+        self.own_catalog().0
+    }
+
+    fn own_catalog(&self) -> (Arc<Configuration>, Arc<Table>) {
+        if let Some(replica) = self.replicas.get(CATALOG_GROUP) {
+            self.catalog.update(&replica.configuration());
+        }
+        self.catalog.own()
+    }
+
     /// Returns the table for a client's request. Requests of nodes to the catalog get the catalog's own table.
     pub(crate) async fn table_for(&self, name: &str, cx: &CallContext) -> Result<Arc<Table>> {
         if cx.of_catalog || cx.target.is_some_and(|target| target.group == CATALOG_GROUP) {
-            return Ok(self.catalog.table.clone());
+            return Ok(self.catalog_table());
         }
         let table = self.table(name, cx).await?;
         if table.record.is_open() { Ok(table) } else { Err(no_table()) }

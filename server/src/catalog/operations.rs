@@ -88,7 +88,7 @@ impl TableOperations {
         let id = self.service.records(cx).next_table_id().await?;
         let candidates = self.candidates(&tables, cx).await?;
         let partitions = request.partitions.unwrap_or(self.service.config.table_partitions);
-        let factor = REPLICATION_FACTOR.min(self.catalog.founders());
+        let factor = REPLICATION_FACTOR.min(self.catalog.founders.len());
         let record = TableRecord {
             name: request.table_name.clone(),
             id,
@@ -98,6 +98,7 @@ impl TableOperations {
             deletion_protection: request.deletion_protection,
             settings,
             options,
+            copies: None,
             partitions: place(id, partitions, factor, candidates),
         };
         if !self.service.records(cx).create(&record.to_item()).await? {
@@ -113,7 +114,7 @@ impl TableOperations {
         let nodes =
             nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
         let candidates = placement::candidates(tables, nodes);
-        if candidates.len() < REPLICATION_FACTOR.min(self.catalog.founders()) {
+        if candidates.len() < REPLICATION_FACTOR.min(self.catalog.founders.len()) {
             let what = "The cluster is still starting: not all founding nodes have joined";
             let error = Error::new(ErrorKind::LimitExceeded, what);
             return Err(error.with_code(ErrorCode::TooFewNodes));

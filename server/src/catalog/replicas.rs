@@ -16,7 +16,7 @@ use futures::future::join_all;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_proto::peer::v1 as wire;
-use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::lifecycle::{Lifecycle, ReplicaName};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, TableSettings};
 use tokio::time::{Instant, timeout};
 
@@ -117,7 +117,8 @@ impl Cluster for ReplicaTask {
         let call = async {
             if to == self.service.own {
                 let lifecycle = &self.lifecycle;
-                let specs = partitions.iter().map(|partition| lifecycle.spec(table, partition));
+                let specs =
+                    partitions.iter().map(|partition| lifecycle.new_replica(table, partition));
                 let created = lifecycle.create_replicas(specs.collect::<Result<_, _>>()?, true);
                 return with_timeout(created).await;
             }
@@ -136,12 +137,15 @@ impl Cluster for ReplicaTask {
     async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String> {
         let call = async {
             if at == self.service.own {
-                let groups = partitions.iter().map(|partition| partition.group).collect();
-                return with_timeout(self.lifecycle.remove_replicas(groups)).await;
+                let names = partitions.iter().filter_map(|partition| {
+                    let added_at = partition.on(at)?.replica.added_at();
+                    Some(ReplicaName { group: partition.group, added_at })
+                });
+                return with_timeout(self.lifecycle.remove_replicas(names.collect())).await;
             }
             let Some(peers) = &self.peers else { return Ok(()) };
             let name = |partition: &&PartitionRecord| {
-                let member = partition.members.iter().find(|member| member.node == at)?;
+                let member = partition.on(at)?;
                 Some(wire::ReplicaName { group: partition.group.0, replica_id: member.replica.0 })
             };
             let replicas = partitions.iter().filter_map(name).collect();

@@ -1,9 +1,9 @@
 //! What this node knows about the catalog: its table, the cached records of other tables, and the cluster's format.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
-use stator_consensus::NodeId;
+use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
 use tokio::sync::Notify;
 
@@ -13,8 +13,10 @@ use crate::routing::unavailable;
 
 /// The catalog, as this node knows it.
 pub(crate) struct Catalog {
-    /// The catalog's own table.
-    pub(crate) table: Arc<Table>,
+    /// The nodes with the founding replicas of the catalog, in order of their rank.
+    pub(crate) founders: Vec<NodeId>,
+    /// The newest known members of the catalog's group, and the catalog's own table with these members.
+    own: RwLock<(Arc<Configuration>, Arc<Table>)>,
     /// The cached records of all tables except the catalog's own.
     pub(crate) tables: Arc<TableCache>,
     /// Notified after a write to the catalog on this node.
@@ -24,10 +26,13 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// `nodes` are the nodes with replicas of the catalog.
-    pub(crate) fn new(nodes: &[NodeId]) -> Self {
+    /// `founders` are the nodes with the founding replicas of the catalog.
+    pub(crate) fn new(founders: &[NodeId]) -> Self {
+        let table = Table::catalog(founders);
+        let configuration = Configuration::founding(table.partitions()[0].members.iter().copied());
         Self {
-            table: Arc::new(Table::catalog(nodes)),
+            founders: founders.to_vec(),
+            own: RwLock::new((Arc::new(configuration), Arc::new(table))),
             tables: Arc::default(),
             changed: Notify::new(),
             written_format: AtomicU32::new(0),
@@ -35,14 +40,21 @@ impl Catalog {
         }
     }
 
-    /// The nodes with replicas of the catalog, in order of their rank.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.table.partitions()[0].members.iter().map(|member| member.node)
+    /// The newest known members of the catalog's group, and the catalog's own table.
+    pub(super) fn own(&self) -> (Arc<Configuration>, Arc<Table>) {
+        self.own.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// How many nodes have created the cluster.
-    pub(crate) fn founders(&self) -> usize {
-        self.nodes().count()
+    /// Records a committed configuration of the catalog's group, unless a newer one is known.
+    pub(crate) fn update(&self, configuration: &Arc<Configuration>) {
+        if configuration.index <= self.own().0.index {
+            return;
+        }
+        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut record = own.1.record.clone();
+        if record.partitions[0].update(configuration) {
+            *own = (configuration.clone(), Arc::new(Table { record }));
+        }
     }
 
     /// The format that the cluster writes; 0 before this node has read it.

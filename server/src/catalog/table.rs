@@ -57,13 +57,12 @@ impl Table {
                 deletion_protection: true,
                 settings: SettingsRecord::default(),
                 options: None,
-                partitions: vec![PartitionRecord {
-                    group: CATALOG_GROUP,
-                    generation: 1,
-                    first_hash: 0,
-                    last_hash: u64::MAX,
-                    members: members.collect(),
-                }],
+                copies: None,
+                partitions: vec![PartitionRecord::founded(
+                    CATALOG_GROUP,
+                    (0, u64::MAX),
+                    members.collect(),
+                )],
             },
         }
     }

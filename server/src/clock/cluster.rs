@@ -38,8 +38,6 @@ const UNKNOWN: i64 = i64::MIN;
 pub(crate) struct ClusterClock {
     machine: Arc<dyn Clock>,
     own: NodeId,
-    /// The nodes that hold the catalog.
-    catalog: Vec<NodeId>,
     state: Mutex<State>,
     /// The last agreed time minus the monotonic clock, in milliseconds.
     offset_ms: AtomicI64,
@@ -47,6 +45,8 @@ pub(crate) struct ClusterClock {
 }
 
 struct State {
+    /// The nodes that hold the catalog.
+    catalog: Vec<NodeId>,
     readings: BTreeMap<NodeId, Reading>,
     steady: Steady,
 }
@@ -88,13 +88,22 @@ impl ClusterClock {
         let clock = Self {
             machine,
             own,
-            catalog,
             offset_ms: AtomicI64::new(steady.offset_ms().unwrap_or(UNKNOWN)),
-            state: Mutex::new(State { readings: BTreeMap::new(), steady }),
+            state: Mutex::new(State { catalog, readings: BTreeMap::new(), steady }),
             is_agreed: AtomicBool::new(false),
         };
         clock.compare();
         Arc::new(clock)
+    }
+
+    /// Sets the nodes that hold the catalog.
+    pub(crate) fn set_catalog(&self, nodes: Vec<NodeId>) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).catalog = nodes;
+    }
+
+    /// Forgets the clock of a node that was removed.
+    pub(crate) fn remove_node(&self, node: NodeId) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).readings.remove(&node);
     }
 
     /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix epoch.
@@ -154,7 +163,7 @@ impl ClusterClock {
         let readings = state.readings.iter().map(|(node, reading)| (*node, reading.offset_ms));
         let mut clocks: BTreeMap<NodeId, i64> = readings.collect();
         clocks.insert(self.own, offset(wall_ms, now_ns));
-        let mut voters: BTreeSet<NodeId> = self.catalog.iter().copied().collect();
+        let mut voters: BTreeSet<NodeId> = state.catalog.iter().copied().collect();
         if voters.len() < VOTERS_ENOUGH {
             voters.extend(clocks.keys());
         }

@@ -12,8 +12,8 @@ use crate::config::{EngineKind, engine_name};
 
 /// The newest format of `node.toml` and its directory that this version reads, and the one that it writes.
 pub const FORMAT: u64 = 1;
-/// The maximum size of `node.toml`. A valid file has only a few lines.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of `node.toml` and `members.toml`. A valid file has a few lines for each node.
+const FILE_BYTES_MAX: u64 = 2 << 20;
 
 /// What kind of database a directory is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub enum Mode {
     Embedded,
 }
 
-/// The location of a catalog replica. A node stores it in `node.toml` to find the catalog at its next start.
+/// A founding replica of the catalog. Later ones are in `members.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CatalogMember {
@@ -101,10 +101,10 @@ pub struct Identity {
     /// The node's id in its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<u64>,
-    /// The cluster's election timeout and lease duration. Stored if the catalog has several replicas.
+    /// The cluster's election timeout and lease duration. Stored if the cluster has several nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lengths: Option<Lengths>,
-    /// The last known replicas of the catalog.
+    /// The founding replicas of the catalog.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub catalog: Vec<CatalogMember>,
 }
@@ -136,17 +136,23 @@ impl Identity {
     }
 }
 
+/// Reads a small text file. Returns `None` if it does not exist.
+pub(super) fn read_small(file: &Path) -> Result<Option<String>, DirError> {
+    match fs::metadata(file) {
+        Ok(found) if found.len() > FILE_BYTES_MAX => {
+            let reason = format!("it is longer than {FILE_BYTES_MAX} bytes");
+            Err(DirError::Damaged { file: file.to_owned(), reason })
+        }
+        Ok(_) => fs::read_to_string(file).map(Some).map_err(DirError::io("read", file)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(DirError::io("read", file)(error)),
+    }
+}
+
 /// Reads `node.toml`. Returns `None` if it does not exist.
 pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
     let damaged = |reason: String| DirError::Damaged { file: file.to_owned(), reason };
-    let text = match fs::metadata(file) {
-        Ok(found) if found.len() > FILE_BYTES_MAX => {
-            return Err(damaged(format!("it is longer than {FILE_BYTES_MAX} bytes")));
-        }
-        Ok(_) => fs::read_to_string(file).map_err(DirError::io("read", file))?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(DirError::io("read", file)(error)),
-    };
+    let Some(text) = read_small(file)? else { return Ok(None) };
     let table: toml::Table =
         text.parse().map_err(|error: toml::de::Error| damaged(one_line(error.message())))?;
     // Check the format version first, because a newer format may have different fields.
@@ -163,16 +169,16 @@ pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
     Ok(Some(identity))
 }
 
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join("; ")
 }
 
 /// Writes a number as text, because an integer of TOML cannot hold all 64-bit numbers.
-fn to_hex<S: Serializer>(number: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn to_hex<S: Serializer>(number: &u64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&format!("{number:016x}"))
 }
 
-fn from_hex<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+pub(super) fn from_hex<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = String::deserialize(deserializer)?;
     let sixteen = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match u64::from_str_radix(&text, 16) {

@@ -37,6 +37,7 @@ use crate::config::EngineKind;
 
 mod error;
 mod identity;
+pub(crate) mod members;
 mod rebuild;
 #[cfg(test)]
 mod tests;

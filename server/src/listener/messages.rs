@@ -10,7 +10,6 @@ use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
 use stator_machine::net::TcpStream;
 use stator_proto::lane::{Next, PEER_HELLO, next_within};
 use stator_proto::peer::v1 as wire;
-use stator_storage::partition::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -43,8 +42,11 @@ impl MessageReceiver {
     /// Passes a batch to the hosts. Returns false if this node no longer accepts messages from the sender.
     pub(super) async fn receive(&mut self, batch: wire::MessageBatch) -> bool {
         let Self { node, peers, from, .. } = self;
-        // Reject the batch if the sender's node id has meanwhile been given to another data directory (R8), or if this node has failed.
-        if node.state.has_failed() || peers.incarnation(*from) != Some(self.incarnation) {
+        // Reject the batch if the sender has meanwhile been removed or its id given to another data directory (R8), or if this node has failed.
+        if node.state.has_failed()
+            || peers.is_removed(*from)
+            || peers.incarnation(*from) != Some(self.incarnation)
+        {
             return false;
         }
         let now_ns = node.service.clock.monotonic_ns();
@@ -127,8 +129,7 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
 fn take(node: &Inner, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
     let Some(replica) = node.resources.replicas.get(message.group) else { return };
-    let is_theirs = |member: &Member| (member.replica, member.node) == (message.from.0, from.0);
-    if replica.spec.members.iter().any(is_theirs) {
+    if replica.is_on(message.from, from) {
         replica.host.leave(Event::Message(message));
     } else {
         tracing::warn!(

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::GroupId;
+use stator_consensus::{GroupId, ReplicaId};
 use stator_model::api::ReturnConsumedCapacity;
 use stator_model::error::Retry;
 use stator_model::{Error, ErrorKind, Request, Result};
@@ -13,6 +13,7 @@ use stator_proto::metadata::PEER_LANE;
 use stator_proto::operation::{Effect, decode_request, encode_answer};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::peer_server::Peer;
+use stator_replicas::lifecycle::{NewReplica, ReplicaName};
 use tokio::time::Instant;
 use tokio_stream::Stream;
 use tonic::{Response, Status, Streaming};
@@ -24,13 +25,14 @@ use crate::catalog::records::CATALOG_GROUP;
 use crate::catalog::replicas::apply_settings;
 use crate::context::CallContext;
 use crate::context::Target;
+use crate::membership::roster;
 use crate::metrics::Outcome;
 use crate::node::Inner;
 use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 use crate::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
-use crate::wire::{from_replica_spec, from_table_settings};
+use crate::wire::{from_member_change, from_replica_spec, from_table_settings, to_configurations};
 
 /// How long creating or removing some replicas, or adding a node, may take.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -142,20 +144,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::EnsureReplicasRequest>,
     ) -> Result<Response<wire::EnsureReplicasResponse>, Status> {
-        if self.node.state.has_failed() {
-            return Err(Status::unavailable("this node has failed"));
-        }
-        let wanted = request.into_inner().specs;
-        check_replica_count(wanted.len())?;
-        let mut specs = Vec::with_capacity(wanted.len());
-        for wanted in wanted {
-            let (table, partition) = from_replica_spec(wanted).map_err(Status::invalid_argument)?;
-            if partition.group == CATALOG_GROUP || partition.group.0 >> 32 != u64::from(table.id) {
-                return Err(Status::invalid_argument("the partition does not belong to the table"));
-            }
-            let spec = self.node.service.lifecycle.spec(&table, &partition);
-            specs.push(spec.map_err(Status::failed_precondition)?);
-        }
+        let specs = self.new_replicas(request.into_inner().specs)?;
         let made = self.node.service.lifecycle.create_replicas(specs, true);
         let made = tokio::time::timeout(REPLICA_TIMEOUT, made).await;
         made.map_err(|_| Status::deadline_exceeded("the replicas were not created in time"))?
@@ -185,30 +174,69 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::RemoveReplicasResponse>, Status> {
         let named = request.into_inner().replicas;
         check_replica_count(named.len())?;
-        for name in &named {
-            let group = GroupId(name.group);
-            if group == CATALOG_GROUP {
-                return Err(Status::invalid_argument("the catalog cannot be removed"));
-            }
-            if self
+        let names = named.iter().map(|name| ReplicaName {
+            group: GroupId(name.group),
+            added_at: ReplicaId(name.replica_id).added_at(),
+        });
+        let names: Vec<_> = names.collect();
+        // A replica of the catalog is removed only once this node knows itself that it has left the group.
+        let catalog = self.node.service.catalog_table();
+        let has_left =
+            |name: &ReplicaName| catalog.partitions()[0].has_removed(self.node.id(), name.added_at);
+        if names.iter().any(|name| name.group == CATALOG_GROUP && !has_left(name)) {
+            return Err(Status::invalid_argument("the catalog cannot be removed"));
+        }
+        let is_another = |name: &wire::ReplicaName| {
+            let own = self
                 .node
                 .resources
                 .replicas
-                .get(group)
-                .is_some_and(|it| it.spec.replica != name.replica_id)
-            {
-                return Err(Status::failed_precondition(
-                    "this node has another replica of the partition",
-                ));
-            }
+                .get(GroupId(name.group))
+                .map(|it| ReplicaId(it.spec.replica));
+            own.is_some_and(|own| {
+                own.0 != name.replica_id && own.added_at() == ReplicaId(name.replica_id).added_at()
+            })
+        };
+        if named.iter().any(is_another) {
+            return Err(Status::failed_precondition(
+                "this node has another replica of the partition",
+            ));
         }
-        let groups = named.iter().map(|name| GroupId(name.group)).collect();
-        let removed = self.node.service.lifecycle.remove_replicas(groups);
+        let removed = self.node.service.lifecycle.remove_replicas(names);
         let removed = tokio::time::timeout(REPLICA_TIMEOUT, removed).await;
         removed
             .map_err(|_| Status::deadline_exceeded("the replicas were not removed in time"))?
             .map_err(Status::failed_precondition)?;
         Ok(Response::new(wire::RemoveReplicasResponse {}))
+    }
+
+    async fn change_members(
+        &self,
+        request: tonic::Request<wire::ChangeMembersRequest>,
+    ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
+        let changes = request.into_inner().changes;
+        check_replica_count(changes.len())?;
+        let changes = changes.iter().map(from_member_change).collect::<Option<_>>();
+        let changes =
+            changes.ok_or_else(|| Status::invalid_argument("a change names too many nodes"))?;
+        let configurations = self.node.service.lifecycle.change_members(changes).await;
+        Ok(Response::new(to_configurations(&configurations)))
+    }
+
+    async fn restore_quorum(
+        &self,
+        request: tonic::Request<wire::RestoreQuorumRequest>,
+    ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
+        let replicas = self.new_replicas(request.into_inner().specs)?;
+        let restored = self.node.service.lifecycle.restore_quorums(replicas).await;
+        Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
+    }
+
+    async fn describe_members(
+        &self,
+        _: tonic::Request<wire::DescribeMembersRequest>,
+    ) -> Result<Response<wire::ClusterMembers>, Status> {
+        Ok(Response::new(roster::to_wire(self.node.membership.roster())))
     }
 
     async fn join(
@@ -234,12 +262,9 @@ impl Peer for PeerService {
             return Err(Status::unavailable("this node is stopping"));
         }
         let wanted = request.into_inner().groups;
-        let groups = self.node.status.statuses_here(&wanted).await;
-        Ok(Response::new(wire::ReplicaStatusResponse {
-            node_id: self.node.id().0,
-            groups,
-            newest_format: self.node.config.newest_format,
-        }))
+        Ok(Response::new(
+            self.node.status.report_here(&wanted, self.node.config.newest_format).await,
+        ))
     }
 
     async fn compare_partition(
@@ -268,7 +293,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::TellComparisonRequest>,
     ) -> Result<Response<wire::TellComparisonResponse>, Status> {
-        let wire::TellComparisonRequest { group, compared_at, differs, suspects } =
+        let wire::TellComparisonRequest { group, compared_at, differs, suspects, .. } =
             request.into_inner();
         if let Some(replica) = self.node.resources.replicas.get(GroupId(group)) {
             let comparison = Comparison { index: compared_at, differs, suspects };
@@ -286,6 +311,28 @@ impl Peer for PeerService {
 }
 
 impl PeerService {
+    /// Checks and decodes the replicas that this node is asked to create.
+    fn new_replicas(&self, specs: Vec<wire::ReplicaSpec>) -> Result<Vec<NewReplica>, Status> {
+        if self.node.state.has_failed() {
+            return Err(Status::unavailable("this node has failed"));
+        }
+        check_replica_count(specs.len())?;
+        let replicas = specs.into_iter().map(|spec| {
+            let (table, partition) = from_replica_spec(spec).map_err(Status::invalid_argument)?;
+            // Only the founders themselves create the catalog's founding replicas.
+            let founds_catalog = partition.group == CATALOG_GROUP && partition.version == 0;
+            if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
+                return Err(Status::invalid_argument("the partition does not belong to the table"));
+            }
+            self.node
+                .service
+                .lifecycle
+                .new_replica(&table, &partition)
+                .map_err(Status::failed_precondition)
+        });
+        replicas.collect()
+    }
+
     /// Forwards a request for a node that cannot reach the leader.
     async fn relay(&self, message: wire::ForwardRequest) -> wire::ForwardResponse {
         use wire::forward_response::Result as Answered;

@@ -35,7 +35,10 @@ impl Membership {
         let is_member = self.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
         let is_here = self.service.replicas.get(CATALOG_GROUP).is_some()
             || self.service.replicas.has_failed(CATALOG_GROUP);
-        self.holds_catalog() && self.peers.is_some() && !is_member && !is_here
+        self.catalog.founders.contains(&self.record.id)
+            && self.peers.is_some()
+            && !is_member
+            && !is_here
     }
 
     /// Creates this node's replica of the catalog, if it should have one. The replica can vote from then on.
@@ -53,8 +56,13 @@ impl Membership {
         // from the catalog.
         let lengths = self.lengths().filter(|_| self.must_meet());
         self.store_identities(lengths).map_err(|error| error.to_string())?;
-        let catalog = self.catalog.table.clone();
-        self.service.lifecycle.create_replica(&catalog.record, &catalog.partitions()[0], true).await
+        let catalog = self.service.catalog_table();
+        let partition = &catalog.partitions()[0];
+        // An added replica may have to wait until its predecessor is deleted, so the rounds create it.
+        if partition.on(self.record.id).is_some_and(|own| own.replica.added_at() > 0) {
+            return Ok(());
+        }
+        self.service.lifecycle.create_replica(&catalog.record, partition, true).await
     }
 
     /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's nodes, and the election and lease
@@ -73,10 +81,6 @@ impl Membership {
         })
     }
 
-    fn holds_catalog(&self) -> bool {
-        self.catalog.nodes().any(|holder| holder == self.record.id)
-    }
-
     /// Creates this node's replica of the catalog once the other founders have accepted this node.
     ///
     /// # Errors
@@ -84,7 +88,7 @@ impl Membership {
     pub(super) async fn create_catalog_with_founders(&self) -> std::result::Result<(), String> {
         if let Some(peers) = self.peers.as_ref().filter(|_| self.must_meet()) {
             self.wait_for_founders(peers).await?;
-            if self.catalog.nodes().next() == Some(self.record.id) {
+            if self.catalog.founders.first() == Some(&self.record.id) {
                 // The first founder starts an election as soon as its replica exists, so wait until the others have
                 // replicas to vote with.
                 let _ = tokio::time::timeout(OTHERS_TIMEOUT, self.wait_for_replicas()).await;
@@ -118,7 +122,8 @@ impl Membership {
 
     /// Waits until the other founders have created their replicas of the catalog.
     async fn wait_for_replicas(&self) {
-        for other in self.catalog.nodes().filter(|other| *other != self.record.id) {
+        for other in self.catalog.founders.iter().copied().filter(|other| *other != self.record.id)
+        {
             let has_replica = async || {
                 let statuses =
                     self.status.replica_statuses(other, &[CATALOG_GROUP.0], OTHERS_TIMEOUT).await;
@@ -140,7 +145,9 @@ impl Membership {
     /// The addresses of the founders with a replica of the catalog that have not accepted this node yet.
     fn missing(&self, peers: &Peers) -> Vec<String> {
         self.catalog
-            .nodes()
+            .founders
+            .iter()
+            .copied()
             .filter(|other| *other != self.record.id && !peers.is_connected(*other))
             .map(|other| peers.address(other).unwrap_or_else(|| other.to_string()))
             .collect()
@@ -164,7 +171,7 @@ impl Membership {
             new.extend(as_attributes(Lengths::of(&self.service.config.consensus()).named()));
             // Store the number of founders, so that a joining node never gets the id of a founder that has not started
             // yet.
-            let founders = self.service.config.initial_nodes.len().max(self.catalog.founders());
+            let founders = self.service.config.initial_nodes.len().max(self.catalog.founders.len());
             new.insert("founders".into(), AttributeValue::N(Number::from(founders as u64)));
             if !self.service.config.initial_nodes.is_empty() {
                 let list =
@@ -196,10 +203,10 @@ impl Membership {
         Ok(())
     }
 
-    /// The election timeout and lease duration of this node. `None` if the catalog has a single replica, whose lease
-    /// does not depend on other nodes.
+    /// The election timeout and lease duration of this node. `None` if it is alone, because its leases then depend on no other node.
     pub(super) fn lengths(&self) -> Option<Lengths> {
-        (self.catalog.founders() > 1).then(|| Lengths::of(&self.service.config.consensus()))
+        let has_others = self.peers.as_ref().is_some_and(|peers| !peers.nodes().is_empty());
+        has_others.then(|| Lengths::of(&self.service.config.consensus()))
     }
 
     /// Compares this node's election and lease durations to the cluster's. Returns how they differ.

@@ -6,7 +6,9 @@ use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
 
 use super::joining::ask_to_join;
+use super::roster;
 use crate::config::NodeConfig;
+use crate::dir::members::StoredMembers;
 use crate::dir::{CatalogMember, DataDir, Lengths};
 use crate::node::start::{StartError, refused};
 
@@ -17,8 +19,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct NodeIdentity {
     pub(crate) own: NodeId,
     pub(crate) cluster_id: Option<String>,
-    /// The nodes with replicas of the catalog, in order of their rank.
+    /// The nodes with the founding replicas of the catalog, in order of their rank.
     pub(crate) catalog: Vec<CatalogMember>,
+    /// The last known members of the cluster.
+    pub(crate) members: StoredMembers,
 }
 
 impl NodeIdentity {
@@ -50,9 +54,10 @@ pub(crate) async fn determine(
     if !identity.catalog.is_empty() && !config.initial_nodes.is_empty() {
         agrees(config, &identity.catalog, identity.node_id.is_some())?;
     }
+    let mut members = StoredMembers::read(dir.path()).map_err(refused)?;
     if let Some(own) = identity.node_id {
         let (cluster_id, catalog) = (identity.cluster_id, identity.catalog);
-        return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog });
+        return Ok(NodeIdentity { own: NodeId(own), cluster_id, catalog, members });
     }
     let (own, cluster_id, holders) = if !config.join.is_empty() {
         let request = wire::JoinRequest {
@@ -64,6 +69,7 @@ pub(crate) async fn determine(
             lease_us: lengths.lease_us,
         };
         let joined = ask_to_join(&config.join, request, JOIN_TIMEOUT).await.map_err(refused)?;
+        members = joined.members.map(roster::from_wire).unwrap_or_default();
         let catalog =
             joined.catalog_nodes.into_iter().map(|node| (NodeId(node.node_id), node.address));
         (NodeId(joined.node_id), Some(joined.cluster_id), catalog.collect())
@@ -82,23 +88,23 @@ pub(crate) async fn determine(
         (NodeId(place as u64 + 1), None, founders.into_iter().take(3).collect())
     };
     let holders: Vec<(NodeId, String)> = holders;
-    let members = (1..).zip(holders).map(|(replica_id, (node, address))| {
+    let founders = (1..).zip(holders).map(|(replica_id, (node, address))| {
         // An earlier start that failed may have stored the incarnations already.
         let known = identity.catalog.iter().find(|member| member.node_id == node.0);
         let incarnation = known.and_then(|member| member.incarnation);
         CatalogMember { node_id: node.0, replica_id, address, incarnation }
     });
-    let catalog: Vec<CatalogMember> = members.collect();
+    let catalog: Vec<CatalogMember> = founders.collect();
     let remembered = dir.remember(|identity| {
         identity.catalog = catalog.clone();
         // After a successful join, store this node's election and lease durations as the cluster's: it accepts only
         // nodes whose durations match.
-        if cluster_id.is_some() && catalog.len() > 1 {
+        if cluster_id.is_some() {
             identity.lengths = Some(lengths);
         }
     });
     remembered.map_err(refused)?;
-    Ok(NodeIdentity { own, cluster_id, catalog })
+    Ok(NodeIdentity { own, cluster_id, catalog, members })
 }
 
 /// Refuses a list of initial nodes that has changed.

@@ -1,26 +1,29 @@
 //! Adds nodes to a running cluster.
 //!
 //! A new node asks any member ([`ask_to_join`]). The member checks the request, gives the node an id, and stores its record in the catalog
-//! ([`add_node`]).
+//! ([`Membership::add_node`]). A node that has lost its disk joins as a new one, and its former self is removed.
 
 use std::time::Duration;
 
+use stator_catalog::nodes::{NodeState, without_quorum};
 use stator_consensus::NodeId;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
 
 use super::Membership;
+use super::roster::{self, KNOWN_NODES_MAX};
 use crate::catalog::records::{NodeRecord, record_key};
 use crate::config::{is_address, is_name};
 use crate::context::CallContext;
 use crate::dir::Lengths;
+use crate::dir::members::KnownNode;
 use crate::peers::grpc;
 
 /// The timeout of a join request to one member. Retrying is safe, because the joining node gets the same id again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Maximum nodes in a cluster. A limit is needed because every node tracks all others, and ids are never reused.
-const NODES_MAX: usize = 256;
+/// Maximum nodes in a cluster. A limit is needed because every node tracks all others.
+pub(super) const NODES_MAX: usize = 256;
 const VERSION_BYTES_MAX: usize = 64;
 
 /// Validates a join request before its fields are stored in the catalog. Returns the reason if it is invalid.
@@ -93,26 +96,35 @@ impl Membership {
         let cluster_id = cluster_id
             .ok_or_else(|| crate::routing::unavailable("this node has not joined a cluster yet"))?;
         // Validate the request before allocating a node id, because ids are never reused.
-        if let Some(why) = check_request(&request, self.lengths()) {
+        if let Some(why) =
+            check_request(&request, Some(Lengths::of(&self.service.config.consensus())))
+        {
             return Err(Error::new(ErrorKind::Validation, why));
         }
-        let others = self.service.records(cx).nodes().await?;
+        let all = self.service.records(cx).all_nodes().await?;
+        let members = || all.iter().filter(|node| node.state != NodeState::Removed);
+        let refusal = |what: String| Err(Error::new(ErrorKind::Validation, what));
+        match all.iter().find(|node| node.incarnation == request.incarnation) {
+            Some(known) if known.state == NodeState::Removed => {
+                return refusal(format!(
+                    "its data directory belongs to node {}, which was removed: use an empty one",
+                    known.id
+                ));
+            }
+            None if members().count() >= NODES_MAX || all.len() >= KNOWN_NODES_MAX => {
+                return refusal(format!(
+                    "the cluster is full: it has {} nodes, and has had {}",
+                    members().count(),
+                    all.len()
+                ));
+            }
+            _ => {}
+        }
         let is_taken = |node: &&NodeRecord| {
             node.address == request.address && node.incarnation != request.incarnation
         };
-        if let Some(other) = others.iter().find(is_taken) {
-            return Err(Error::new(
-                ErrorKind::Validation,
-                format!(
-                    "the address {} belongs to node {}, which has another data directory: join with another address (advertise)",
-                    request.address, other.id
-                ),
-            ));
-        }
-        let is_new = others.iter().all(|node| node.incarnation != request.incarnation);
-        if is_new && others.len() >= NODES_MAX {
-            let what = format!("the cluster is full: it has {} nodes", others.len());
-            return Err(Error::new(ErrorKind::Validation, what));
+        if let Some(former) = members().find(is_taken) {
+            self.remove_former_node(former, members().map(|node| node.id), cx).await?;
         }
         let id = self.id_for(request.incarnation, cx).await?;
         let record = NodeRecord {
@@ -121,13 +133,67 @@ impl Membership {
             zone: request.zone,
             version: request.version,
             incarnation: request.incarnation,
+            state: NodeState::Active,
         };
         self.service.records(cx).put(&record.to_item()).await?;
-        let catalog_nodes = self.catalog.nodes().filter_map(|id| {
-            let address = self.address_of(id)?;
-            Some(wire::NodeAddress { node_id: id.0, address })
-        });
-        Ok(wire::JoinResponse { cluster_id, node_id: id.0, catalog_nodes: catalog_nodes.collect() })
+        all.iter().chain([&record]).for_each(|node| self.record_node(node.into()));
+        let founders = self.dir.iter().flat_map(|dir| dir.identity().catalog);
+        let founders =
+            founders.map(|it| wire::NodeAddress { node_id: it.node_id, address: it.address });
+        let members = Some(roster::to_wire(self.roster()));
+        Ok(wire::JoinResponse {
+            cluster_id,
+            node_id: id.0,
+            catalog_nodes: founders.collect(),
+            members,
+        })
+    }
+
+    /// Removes the node whose address a joining node has, because it has lost its data directory.
+    ///
+    /// # Errors
+    /// That node still answers, or a partition cannot do without it. The empty directory may be a mistake, such as a disk that is not mounted.
+    async fn remove_former_node(
+        &self,
+        former: &NodeRecord,
+        members: impl Iterator<Item = NodeId>,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let NodeRecord { id, address, .. } = former;
+        let answering = self.status.answering_nodes(members).await;
+        if answering.contains(id) {
+            let what = format!(
+                "the address {address} belongs to node {id}, which still runs: join with another address (advertise)"
+            );
+            return Err(Error::new(ErrorKind::Validation, what));
+        }
+        let (catalog, tables) =
+            (self.service.catalog_table(), self.service.records(cx).tables().await?);
+        let tables = || std::iter::once(&catalog.record).chain(&tables);
+        if let Some((table, _)) =
+            without_quorum(tables(), *id, |node| answering.contains(&node)).first()
+        {
+            let what = format!(
+                "the address {address} belongs to node {id}, and table {} has no quorum without that node: start it with its data \
+                 directory, or if that is lost, run `stator node remove {id} --lost` first",
+                table.name
+            );
+            // Waiting may help if only other nodes are missing.
+            let is_final =
+                !without_quorum(tables(), *id, |node| self.address_of(node).is_some()).is_empty();
+            return Err(Error::new(
+                if is_final { ErrorKind::Validation } else { ErrorKind::Unavailable },
+                what,
+            ));
+        }
+        tracing::warn!(
+            node = id.0,
+            address,
+            "a node with an empty data directory takes the address of a lost one"
+        );
+        self.service.records(cx).set_node_state(*id, NodeState::Removed).await?;
+        self.record_node(KnownNode { removed: true, ..former.into() });
+        Ok(())
     }
 
     /// Returns the node id for the data directory with this `incarnation`, and allocates one if needed. Repeated
@@ -138,7 +204,7 @@ impl Membership {
         if self.service.records(cx).get(key.clone()).await?.is_none() {
             let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
             let founders = cluster.and_then(|cluster| number_of(&cluster, "founders"));
-            let founders = founders.unwrap_or(self.catalog.founders() as u64);
+            let founders = founders.unwrap_or(self.catalog.founders.len() as u64);
             let id = founders + self.service.records(cx).next_id("node").await?;
             let mut joined = key.clone();
             joined.insert("node".into(), AttributeValue::N(Number::from(id)));

@@ -1,7 +1,7 @@
 //! Which nodes belong to the cluster, and which of them are alive.
 //!
 //! [`founding`] creates a cluster, and [`joining`] adds nodes to it. [`rounds`] keeps a node a member. [`identity`] determines the id of a node at its start.
-//! [`liveness`] records which nodes answer, and [`clocks`] warns about wrong clocks. [`join_check`] refuses `--join` for a directory of another cluster.
+//! [`roster`] keeps track of all nodes, and of the catalog's replicas. [`liveness`] records which nodes answer, and [`clocks`] warns about wrong clocks. [`join_check`] refuses `--join` for a directory of another cluster.
 
 pub(crate) mod clocks;
 pub(crate) mod founding;
@@ -9,6 +9,7 @@ pub(crate) mod identity;
 pub(crate) mod join_check;
 pub(crate) mod joining;
 pub(crate) mod liveness;
+pub(crate) mod roster;
 pub(crate) mod rounds;
 
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) struct Membership {
     pub(crate) status: Arc<StatusReader>,
     pub(crate) service: Arc<Service>,
     pub(crate) dir: Option<Arc<DataDir>>,
+    pub(crate) roster: roster::Roster,
 }
 
 impl Membership {

@@ -1,7 +1,7 @@
 //! Keeps a node a member of its cluster.
 //!
-//! In regular rounds, a node agrees on the cluster's id, stores its own record in the catalog, reads the records of the other nodes, and creates the
-//! replicas that were assigned to it while it was down.
+//! In regular rounds, a node agrees on the cluster's id, stores its own record in the catalog, reads the records of the other nodes, creates the
+//! replicas that were assigned to it while it was down, and removes those that were moved away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,10 @@ impl Membership {
         loop {
             if self.peers.as_ref().is_some_and(|peers| peers.is_id_taken()) {
                 self.state.fail(&self.known_by_another_directory());
+                return;
+            }
+            if self.peers.as_ref().is_some_and(|peers| peers.is_removed(self.record.id)) {
+                self.state.fail(&self.was_removed());
                 return;
             }
             let cx = self.service.background_context(ROUND_TIMEOUT);
@@ -81,21 +85,37 @@ impl Membership {
     }
 
     async fn round(&self, cx: &CallContext) -> Result<()> {
+        let lifecycle = &self.service.lifecycle;
+        // The catalog may need this node's replica for its quorum.
+        if self.holds_catalog() {
+            lifecycle
+                .create_missed_replicas(std::slice::from_ref(&self.service.catalog_table().record))
+                .await;
+        }
         self.agree_on_cluster(cx).await?;
         self.store_own_record(cx).await?;
-        if let Some(peers) = &self.peers {
-            for record in self.service.records(cx).nodes().await? {
-                peers.set_address(record.id, &record.address);
-                peers.set_incarnation(record.id, record.incarnation);
-            }
-            if let Err(error) = self.store_identities(None) {
+        let records = self.service.records(cx);
+        if self.peers.is_some() {
+            records.all_nodes().await?.iter().for_each(|record| self.record_node(record.into()));
+            self.store_roster();
+            if let Err(error) = self.store_identities(self.lengths()) {
                 tracing::warn!(%error, "cannot store the identities of the catalog's nodes");
             }
         }
-        self.service
-            .lifecycle
-            .create_missed_replicas(&self.service.records(cx).tables().await?)
-            .await;
+        let stored = lifecycle.stored_replicas();
+        let (tables, last_table_id) = (records.tables().await?, records.last_id("table").await?);
+        let catalog = self.service.catalog_table();
+        let partitions =
+            tables.iter().flat_map(|table| &table.partitions).chain(catalog.partitions());
+        if let Err(why) =
+            lifecycle.remove_outdated_replicas(stored, partitions, last_table_id).await
+        {
+            tracing::warn!(
+                why,
+                "cannot remove the replicas that this node no longer holds: will retry"
+            );
+        }
+        lifecycle.create_missed_replicas(&tables).await;
         Ok(())
     }
 
@@ -128,23 +148,25 @@ impl Membership {
             ". Only if the cluster never contained data, delete the data directories of all nodes and start them again"
         };
         format!(
-            "node {} had another data directory before: start it with that one. If it is lost, see \"A node is lost for \
-         good\" in docs/operations/recovery.md. Do not delete the data directories of the other nodes: they have the \
-         data{advice}",
+            "node {} had another data directory before: start it with that one. If it is lost, start this node with an empty \
+             --data-dir and with --join instead of --initial-nodes. Do not delete the data directories of the other nodes: they have the \
+             data{advice}",
             self.record.id
         )
     }
 
     /// The addresses of the other nodes with replicas of the catalog.
     fn catalog_addresses(&self) -> Vec<String> {
-        let others = self.catalog.nodes().filter(|id| *id != self.record.id);
+        let catalog = self.service.catalog_configuration();
+        let others = catalog.voters().map(|voter| voter.node).filter(|id| *id != self.record.id);
         others.filter_map(|id| self.address_of(id)).collect()
     }
 
     /// Loads the other nodes from the local replica of the catalog. A node that has lost its data directory must not be accepted with its old id,
-    /// even before the catalog has a leader (R8). `node.toml` contains only the nodes with replicas of the catalog.
+    /// even before the catalog has a leader (R8). Directories of older versions have no `members.toml`.
     pub(crate) fn load_nodes(&self) -> Result<()> {
-        let (Some(peers), Some(replica)) = (&self.peers, self.service.replicas.get(CATALOG_GROUP))
+        let replica = self.service.replicas.get(CATALOG_GROUP);
+        let Some(replica) = replica.filter(|it| self.peers.is_some() && it.data.note().is_some())
         else {
             return Ok(());
         };
@@ -157,9 +179,7 @@ impl Membership {
         let page = query(self.service.engine.as_ref(), &replica.spec, &prepared, &mut || false);
         let page = page.map_err(|error| Error::internal(format!("{error:?}")))?;
         for item in QueryAnswer::from(page).items {
-            let record = NodeRecord::from_item(&item.decode()?)?;
-            peers.set_address(record.id, &record.address);
-            peers.set_incarnation(record.id, record.incarnation);
+            self.record_node((&NodeRecord::from_item(&item.decode()?)?).into());
         }
         Ok(())
     }

@@ -105,7 +105,8 @@ pub(super) async fn open_storage(
         faults: faults.clone(),
         clock,
     };
-    let have_others_data = catalog.len() > 1;
+    let have_others_data =
+        identity.members.catalog.as_ref().map_or(catalog.len(), |it| it.voters().count()) > 1;
     let (stores, inventory, config, dir) = run_blocking(move || {
         let stores = open(&config, dir.as_ref(), is_rebuilt, &opening).map_err(refused)?;
         let inventory = Inventory::take(stores.engine.as_ref(), &stores.recovery)
@@ -218,6 +219,7 @@ pub(super) fn assemble_node(
         zone: config.zone.clone().unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         incarnation,
+        state: Default::default(),
     };
     let disk_pace = Arc::new(DiskPace::new(stores.syncs));
     let status = Arc::new(StatusReader {
@@ -237,6 +239,7 @@ pub(super) fn assemble_node(
         status: status.clone(),
         service: service.clone(),
         dir: dir.clone(),
+        roster: Default::default(),
     });
     let tables =
         Arc::new(TableOperations { catalog, status: status.clone(), service: service.clone() });
@@ -340,7 +343,7 @@ fn create_service(
     })
 }
 
-/// The nodes with replicas of the catalog, in order of their rank.
+/// The nodes with the founding replicas of the catalog, in order of their rank.
 fn catalog_nodes(identity: &NodeIdentity) -> Vec<NodeId> {
     identity.catalog.iter().map(|member| NodeId(member.node_id)).collect()
 }

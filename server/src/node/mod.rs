@@ -118,7 +118,7 @@ impl Inner {
             .replicas
             .all()
             .iter()
-            .filter(|replica| replica.view.leader().is_none())
+            .filter(|replica| replica.view.leader().is_none() && replica.is_voter())
             .count()
     }
 

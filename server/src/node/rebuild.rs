@@ -3,6 +3,7 @@
 //! The operator orders this, or the engine has recorded that a file is damaged; see `docs/decisions/005`. The node asks the others whether they
 //! have its data, moves its engine aside, and starts an empty one. [`stator_replicas::lifecycle::rebuild`] then restores the replicas.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use stator_storage::engine::noted_damage;
 use tokio::time::Instant;
 
 use crate::config::NodeConfig;
+use crate::dir::members::StoredMembers;
 use crate::dir::{DataDir, Identity};
 use crate::node::start::{StartError, refused};
 use crate::peers::grpc;
@@ -68,12 +70,18 @@ pub(crate) async fn others_agree(
     let Some(own) = identity.node_id else {
         return Err(refused("rebuild_engine = true is not allowed: the data directory is new"));
     };
-    let others: Vec<&str> = identity
-        .catalog
-        .iter()
-        .filter(|member| member.node_id != own)
-        .map(|member| config.peer_address(member.node_id).unwrap_or(&member.address))
-        .collect();
+    let members = StoredMembers::read(dir.path()).map_err(refused)?;
+    let founders = identity.catalog.iter().map(|founder| (founder.node_id, &founder.address));
+    let mut others: BTreeMap<u64, &String> = founders.collect();
+    for node in &members.nodes {
+        match node.removed {
+            true => others.remove(&node.node_id),
+            false => others.insert(node.node_id, &node.address),
+        };
+    }
+    others.remove(&own);
+    let others: Vec<&str> =
+        others.iter().map(|(id, address)| config.peer_address(*id).unwrap_or(address)).collect();
     if others.is_empty() {
         return Err(refused(NO_OTHER_NODE));
     }

@@ -88,6 +88,7 @@ impl Node {
                 address: "embedded".to_owned(),
                 incarnation: None,
             }],
+            members: Default::default(),
         };
         let data: (Arc<dyn Storage>, _) = (Arc::new(FileStorage), dir);
         Self::start(config, data, false, identity, "embedded".to_owned(), None).await
@@ -107,7 +108,7 @@ impl Node {
             start_replication(&mut storage, &identity, sockets.is_some())?;
         let is_engine_damaged = replication.is_engine_damaged;
         let mut node = assemble_node(storage, replication, &identity, address);
-        resume(&node.inner, &identity.catalog, inventory, is_rebuilt).await.map_err(refused)?;
+        resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
         if let Err(error) =
             join_check::refuse_single_node(&node.inner.config, &node.inner.membership).await
         {

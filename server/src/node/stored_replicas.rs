@@ -4,17 +4,17 @@ use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
 
 use super::Inner;
-use crate::dir::CatalogMember;
+use crate::membership::identity::NodeIdentity;
 
 /// Starts the replicas, continues interrupted deletions, loads the addresses of the other nodes, and creates the catalog if this node is a founder.
 pub(super) async fn resume(
     node: &Inner,
-    catalog: &[CatalogMember],
+    identity: &NodeIdentity,
     inventory: Inventory,
     is_rebuilt: bool,
 ) -> Result<(), String> {
     if let Some(peers) = &node.peers {
-        for member in catalog {
+        for member in &identity.catalog {
             let id = NodeId(member.node_id);
             peers.set_address(id, &member.address);
             if let Some(incarnation) = member.incarnation {
@@ -26,6 +26,7 @@ pub(super) async fn resume(
     // Load the identities of the other nodes before they can connect, so that a node with a replaced data directory is
     // rejected.
     node.membership.load_nodes().map_err(|error| error.to_string())?;
+    node.membership.merge_roster(identity.members.clone());
     if node.membership.must_meet() {
         return Ok(());
     }

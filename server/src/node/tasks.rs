@@ -93,6 +93,7 @@ impl Node {
         let mut tasks: Vec<(&'static str, BoxFuture<'static, ()>)> = vec![
             ("the sending of snapshots", snapshots.boxed()),
             ("the membership", node.membership.clone().run().boxed()),
+            ("the exchange of rosters", node.membership.clone().exchange_rosters().boxed()),
             ("the comparison of clocks", clocks.run().boxed()),
             ("the format", format::run(service.clone(), state.clone()).boxed()),
             ("the rebuild", rebuild.boxed()),

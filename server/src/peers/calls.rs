@@ -205,6 +205,45 @@ impl Peers {
         self.call(node, timeout, |client| client.configure(request)).await
     }
 
+    /// Asks the leaders on a node to change the members of their groups.
+    ///
+    /// # Errors
+    /// The call failed. The error says whether the request was sent.
+    pub(crate) async fn change_members(
+        &self,
+        node: NodeId,
+        request: wire::ChangeMembersRequest,
+        timeout: Duration,
+    ) -> Result<wire::ChangeMembersResponse, CallFailure> {
+        self.call(node, timeout, |client| client.change_members(request)).await
+    }
+
+    /// Makes replicas on a node the only members of their groups.
+    ///
+    /// # Errors
+    /// The call failed. The error says whether the request was sent.
+    pub(crate) async fn restore_quorum(
+        &self,
+        node: NodeId,
+        request: wire::RestoreQuorumRequest,
+        timeout: Duration,
+    ) -> Result<wire::ChangeMembersResponse, CallFailure> {
+        self.call(node, timeout, |client| client.restore_quorum(request)).await
+    }
+
+    /// Asks a node for the members of the cluster.
+    ///
+    /// # Errors
+    /// The call failed. The error says whether the request was sent.
+    pub(crate) async fn describe_members(
+        &self,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<wire::ClusterMembers, CallFailure> {
+        self.call(node, timeout, |client| client.describe_members(wire::DescribeMembersRequest {}))
+            .await
+    }
+
     /// Makes a node remove replicas.
     ///
     /// # Errors

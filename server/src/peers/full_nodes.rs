@@ -10,10 +10,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use stator_consensus::NodeId;
+use stator_consensus::{Configuration, NodeId};
 use tokio::time::Instant;
 
 use stator_replicas::disk_space::Full;
@@ -49,7 +49,11 @@ impl FullNodes {
 
     /// Whether so many of a partition's `members` are full that the rest are not a majority. With `Full::Log`, only
     /// full logs count; with `Full::Disk`, full disks count too.
-    pub(crate) fn block_majority(&self, members: impl Iterator<Item = NodeId>, full: Full) -> bool {
+    pub(crate) fn block_quorum(
+        &self,
+        configuration: impl FnOnce() -> Arc<Configuration>,
+        full: Full,
+    ) -> bool {
         if !self.any.load(Ordering::Relaxed) {
             return false;
         }
@@ -57,46 +61,44 @@ impl FullNodes {
         let refuses = |node: NodeId| {
             reports.get(&node).is_some_and(|(at, on)| *on >= full && at.elapsed() < REPORT_LIFETIME)
         };
-        let (mut full_nodes, mut all) = (0, 0);
-        for node in members {
-            all += 1;
-            full_nodes += usize::from(refuses(node));
-        }
-        all - full_nodes < all / 2 + 1
+        !configuration().has_quorum(|member| !refuses(member.node))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use stator_consensus::{Member, ReplicaId};
+
     use super::Full::{Disk, Log};
     use super::*;
 
-    fn members(count: u64) -> impl Iterator<Item = NodeId> {
-        (1..=count).map(NodeId)
+    fn members(count: u64) -> impl FnOnce() -> Arc<Configuration> {
+        let member = |id| Member { replica: ReplicaId(id), node: NodeId(id) };
+        move || Configuration::founding((1..=count).map(member)).into()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_majority_needs_space() {
         let full_nodes = FullNodes::default();
-        assert!(!full_nodes.block_majority(members(3), Disk));
+        assert!(!full_nodes.block_quorum(members(3), Disk));
         full_nodes.update(NodeId(2), Some(Disk));
-        assert!(!full_nodes.block_majority(members(3), Disk), "two are enough");
-        assert!(full_nodes.block_majority(members(2), Disk), "one is not");
+        assert!(!full_nodes.block_quorum(members(3), Disk), "two are enough");
+        assert!(full_nodes.block_quorum(members(2), Disk), "one is not");
         full_nodes.update(NodeId(3), Some(Disk));
-        assert!(full_nodes.block_majority(members(3), Disk));
-        assert!(!full_nodes.block_majority(members(5), Disk));
+        assert!(full_nodes.block_quorum(members(3), Disk));
+        assert!(!full_nodes.block_quorum(members(5), Disk));
         assert!(
-            !full_nodes.block_majority(members(1), Disk),
+            !full_nodes.block_quorum(members(1), Disk),
             "the disks of other nodes do not matter"
         );
         full_nodes.update(NodeId(2), None);
-        assert!(!full_nodes.block_majority(members(3), Disk), "there is space again");
+        assert!(!full_nodes.block_quorum(members(3), Disk), "there is space again");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_full_log_refuses_more_than_a_full_disk() {
         let full_nodes = FullNodes::default();
-        let blocks = || [Disk, Log].map(|full| full_nodes.block_majority(members(3), full));
+        let blocks = || [Disk, Log].map(|full| full_nodes.block_quorum(members(3), full));
         full_nodes.update(NodeId(2), Some(Disk));
         full_nodes.update(NodeId(3), Some(Log));
         assert_eq!(
@@ -118,11 +120,11 @@ mod tests {
         full_nodes.update(NodeId(2), Some(Disk));
         full_nodes.update(NodeId(3), Some(Disk));
         tokio::time::advance(REPORT_LIFETIME - Duration::from_millis(1)).await;
-        assert!(full_nodes.block_majority(members(3), Disk));
+        assert!(full_nodes.block_quorum(members(3), Disk));
         full_nodes.update(NodeId(2), Some(Disk));
         tokio::time::advance(Duration::from_millis(1)).await;
-        assert!(!full_nodes.block_majority(members(3), Disk), "one report has expired");
+        assert!(!full_nodes.block_quorum(members(3), Disk), "one report has expired");
         full_nodes.update(NodeId(3), Some(Disk));
-        assert!(full_nodes.block_majority(members(3), Disk));
+        assert!(full_nodes.block_quorum(members(3), Disk));
     }
 }

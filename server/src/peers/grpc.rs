@@ -92,6 +92,27 @@ impl Client {
         into_result(self.0.configure(request).await)
     }
 
+    pub(super) async fn change_members(
+        mut self,
+        request: wire::ChangeMembersRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        into_result(self.0.change_members(request).await)
+    }
+
+    pub(super) async fn restore_quorum(
+        mut self,
+        request: wire::RestoreQuorumRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        into_result(self.0.restore_quorum(request).await)
+    }
+
+    pub(super) async fn describe_members(
+        mut self,
+        request: wire::DescribeMembersRequest,
+    ) -> Result<wire::ClusterMembers, Failed> {
+        into_result(self.0.describe_members(request).await)
+    }
+
     pub(super) async fn remove_replicas(
         mut self,
         request: wire::RemoveReplicasRequest,

@@ -23,6 +23,9 @@ pub(super) const OTHER_CLUSTER: &str = "other-cluster";
 /// Rejection reason: the sender's id belongs to another data directory. The sender has lost its data, or two nodes share an id.
 pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 
+/// The sender was removed from the cluster.
+pub(super) const REMOVED: &str = "removed";
+
 /// The call has reached another node than the one it is for.
 pub(super) const OTHER_NODE: &str = "other-node";
 
@@ -92,6 +95,8 @@ pub(crate) enum Rejection {
     Twin(NodeId),
     /// No member with this id is known, perhaps because it has just joined.
     NotAMember(NodeId),
+    /// The sender was removed from the cluster.
+    Removed(NodeId),
     /// The call is for another node, or for another data directory with this node's id.
     OtherNode { meant: NodeId, own: NodeId },
     /// The sender uses a format that is not supported.
@@ -108,6 +113,7 @@ impl Rejection {
             Self::OtherDirectory(_) => OTHER_DIRECTORY,
             Self::Twin(_) => "twin",
             Self::NotAMember(_) => "not-a-member",
+            Self::Removed(_) => REMOVED,
             Self::OtherNode { .. } => OTHER_NODE,
             Self::OldFormat(_) => "old-format",
         }
@@ -137,6 +143,7 @@ impl fmt::Display for Rejection {
                 "another process already runs as node {node}: give each node its own address (advertise)"
             ),
             Self::NotAMember(node) => write!(f, "node {node} is not a member of this cluster"),
+            Self::Removed(node) => write!(f, "node {node} was removed from this cluster"),
             Self::OtherNode { meant, own } if meant == own => {
                 write!(f, "the request is for node {meant} with another data directory")
             }

@@ -28,7 +28,7 @@ const PING_EVERY: Duration = Duration::from_secs(1);
 /// The maximum number of frames queued for the gRPC stream.
 const FRAMES_MAX: usize = 4;
 
-/// The task that keeps a stream to a node open. It ends when `peers` is dropped.
+/// The task that keeps a stream to a node open. It ends when `peers` is dropped, or the node is removed.
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     pub(crate) peers: Weak<Peers>,
@@ -130,7 +130,7 @@ impl Link {
                 // Check regularly whether this link is still needed, and show that this node is alive.
                 () = tokio::time::sleep(PING_EVERY) => queue.ping(),
             }
-            if self.peers.strong_count() == 0 {
+            if self.peers.upgrade().is_none_or(|peers| peers.is_removed(self.node)) {
                 return true;
             }
         }

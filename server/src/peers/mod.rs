@@ -35,7 +35,7 @@ pub(crate) use self::link::PEER_FORMAT;
 use self::full_nodes::FullNodes;
 use self::grpc::{Channel, Client, Credentials};
 use self::introduction::{
-    CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, OwnIdentity, Rejection, same_founders,
+    CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, OwnIdentity, REMOVED, Rejection, same_founders,
 };
 use self::peer::Peer;
 use self::queue::{Pool, Pushed, Queue};
@@ -73,6 +73,8 @@ pub(crate) struct Peers {
     identity_errors: Mutex<BTreeMap<NodeId, String>>,
     /// Whether another node has rejected this one because this node's id belongs to a different data directory.
     id_taken: AtomicBool,
+    /// The nodes that were removed from the cluster. It includes this one once another node has rejected it for that.
+    removed: RwLock<BTreeSet<NodeId>>,
     /// Notified when an unknown node calls, so that the list of nodes is read from the catalog again.
     pub(crate) unknown_callers: Notify,
     /// Reports to the hosts that the connection to a node has failed.
@@ -133,6 +135,7 @@ impl Peers {
             connected: Mutex::default(),
             identity_errors: Mutex::default(),
             id_taken: AtomicBool::new(false),
+            removed: RwLock::default(),
             unknown_callers: Notify::new(),
             nodes: RwLock::default(),
             address_overrides,
@@ -174,8 +177,10 @@ impl Peers {
             OTHER_NODE => format!("the address of node {node} belongs to another node: {why}"),
             _ => format!("node {node} refuses this node: {why}"),
         });
-        if failed.refusal.as_deref() == Some(OTHER_DIRECTORY) {
-            self.id_taken.store(true, Ordering::Release);
+        match failed.refusal.as_deref() {
+            Some(OTHER_DIRECTORY) => self.id_taken.store(true, Ordering::Release),
+            Some(REMOVED) => self.revoke(self.own.node),
+            _ => {}
         }
         self.set_identity_error(node, identity_errors.clone());
         identity_errors.unwrap_or_else(|| why.clone())
@@ -261,10 +266,10 @@ impl Peers {
 
     /// Sets the address of a node, and connects to it if it is new.
     pub(crate) fn set_address(self: &Arc<Self>, node: NodeId, address: &str) {
-        if node == self.own.node {
+        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
+        if node == self.own.node || self.is_removed(node) {
             return;
         }
-        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = nodes.get(&node) {
             address.clone_into(&mut peer.address.lock().unwrap_or_else(PoisonError::into_inner));
             return;
@@ -274,6 +279,18 @@ impl Peers {
         let link = link::Link { node, peers: Arc::downgrade(self), peer };
         let link = fatal_on_panic(self.fatal.clone(), "the stream to a node", link.run());
         self.runtime.spawn(link);
+    }
+
+    /// Refuses a node for good, and ends the streams to and from it.
+    pub(crate) fn revoke(&self, node: NodeId) {
+        self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(node);
+        self.nodes.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
+        self.set_identity_error(node, None);
+    }
+
+    /// Whether a node was removed from the cluster.
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        self.removed.read().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
     /// Sets the incarnation of a node's data directory, as the catalog or `node.toml` knows it.
@@ -312,6 +329,9 @@ impl Peers {
         }
         if node.0 == 0 || node == self.own.node {
             return Err(Rejection::NotAMember(node));
+        }
+        if self.is_removed(node) {
+            return Err(Rejection::Removed(node));
         }
         let is_founder =
             usize::try_from(node.0).is_ok_and(|number| number <= self.own.founders().count());

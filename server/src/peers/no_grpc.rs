@@ -71,6 +71,27 @@ impl Client {
         match self.0 {}
     }
 
+    pub(super) async fn change_members(
+        self,
+        _: wire::ChangeMembersRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn restore_quorum(
+        self,
+        _: wire::RestoreQuorumRequest,
+    ) -> Result<wire::ChangeMembersResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn describe_members(
+        self,
+        _: wire::DescribeMembersRequest,
+    ) -> Result<wire::ClusterMembers, Failed> {
+        match self.0 {}
+    }
+
     pub(super) async fn remove_replicas(
         self,
         _: wire::RemoveReplicasRequest,

@@ -80,8 +80,11 @@ fn announced(
     if header.to_replica != spec.replica {
         return Err("the snapshot is for another replica");
     }
-    let is_members = spec.members.iter().any(|member| member.replica == header.from_replica);
-    if !is_members || header.from_replica == spec.replica {
+    // The sender may have been added after this replica (R26).
+    let is_added = ReplicaId(header.from_replica).added_at() > 0;
+    let is_member =
+        is_added || spec.members.iter().any(|member| member.replica == header.from_replica);
+    if !is_member || header.from_replica == spec.replica {
         return Err("the snapshot is not from another member of the group");
     }
     if header.generation != spec.generation {

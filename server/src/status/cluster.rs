@@ -109,7 +109,7 @@ pub(crate) async fn describe_cluster(
     });
     let catalog_leader = service.router.leader_of(CATALOG_GROUP);
     let cluster_id = service.router.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let catalog = service.catalog.table.clone();
+    let catalog = service.catalog_table();
     let copies =
         count_copies(&catalog.record, tables_known.then_some(&tables), records.len(), &statuses);
     let all = std::iter::once(&catalog.record).chain(&tables);
@@ -135,7 +135,7 @@ fn known_nodes(service: &Service, membership: &Membership) -> Vec<NodeRecord> {
     let record = |id: NodeId| {
         let address = membership.address_of(id)?;
         let (zone, version) = (String::new(), String::new());
-        Some(NodeRecord { id, address, zone, version, incarnation: 0 })
+        Some(NodeRecord { id, address, zone, version, incarnation: 0, state: Default::default() })
     };
     nodes.into_iter().filter_map(record).collect()
 }

@@ -77,6 +77,25 @@ impl StatusReader {
         statuses
     }
 
+    /// Returns the states of replicas like [`StatusReader::statuses_here`], with what the controller needs to know about this node.
+    pub(crate) async fn report_here(
+        &self,
+        wanted: &[u64],
+        newest_format: u32,
+    ) -> wire::ReplicaStatusResponse {
+        let groups = self.statuses_here(wanted).await;
+        let now_ns = self.resources.runtime.clock.monotonic_ns();
+        let others = self.peers.iter().flat_map(|peers| peers.nodes());
+        wire::ReplicaStatusResponse {
+            node_id: self.resources.own.0,
+            groups,
+            newest_format,
+            silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
+            free_bytes: self.resources.disk_space.beside_reserve(),
+            refuses_entries: self.resources.disk_space.full().is_some(),
+        }
+    }
+
     /// Reads the number and size of the items in these replicas.
     async fn counters_of(
         &self,
@@ -98,13 +117,13 @@ impl StatusReader {
         let spec = &replica.spec;
         let leader = replica.view.leader();
         let leads = leader == Some(self.resources.own);
-        let of_node = |node: NodeId| {
-            spec.members.iter().find(|member| member.node == node.0).map(|member| member.replica)
-        };
+        let configuration = replica.configuration();
+        let of_node = |node: NodeId| configuration.on(node).map(|(member, _)| member.replica.0);
         let state = self.resources.replicas.state(spec.group);
         let role = match self.resources.is_complete(replica) {
             _ if leads => wire::ReplicaRole::Leader,
-            true => wire::ReplicaRole::Follower,
+            true if replica.is_voter() => wire::ReplicaRole::Follower,
+            true => wire::ReplicaRole::Learner,
             false => wire::ReplicaRole::Lacking,
         };
         let compared = replica.compared.last();
@@ -131,6 +150,12 @@ impl StatusReader {
             compared_at: compared.index,
             differs: compared.differs,
             suspects: compared.suspects,
+            suspect_replicas: Vec::new(),
+            // A replica that has not received its first snapshot only guesses the members.
+            configuration: match spec.added_at() <= configuration.index {
+                true => configuration.encode(),
+                false => bytes::Bytes::new(),
+            },
         }
     }
 

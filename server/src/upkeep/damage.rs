@@ -47,7 +47,7 @@ impl DamageWatch {
             while let Some(DamagedFile { what, file }) = self.find().await {
                 tracing::error!(what, "the engine is damaged");
                 // A single node keeps the data that it can still read.
-                if dir.identity().catalog.len() < 2 {
+                if !self.resources.replicas.all().iter().any(|replica| replica.has_other_voters()) {
                     break;
                 }
                 loop {

@@ -21,7 +21,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_consensus::NodeId;
 use stator_replicas::Resources;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -244,8 +243,7 @@ impl DiskWatch {
         let mut in_common = BTreeMap::new();
         for replica in self.resources.replicas.all() {
             let group = replica.spec.group.0;
-            in_common
-                .extend(replica.spec.members.iter().map(|member| (NodeId(member.node), group)));
+            in_common.extend(replica.configuration().all().map(|member| (member.node, group)));
         }
         in_common.remove(&self.resources.own);
         let asked = in_common.into_iter().take(NODES_MAX).map(|(at, group)| async move {

@@ -255,11 +255,13 @@ impl Verify {
             compared_at: index,
             differs,
             suspects,
+            suspect_replicas: Vec::new(),
         };
         let others = replica.spec.members.iter().map(|member| NodeId(member.node));
         let others = others.filter(|other| *other != self.resources.own);
         // Ignore errors: a result with a difference is resent periodically.
-        join_all(others.map(|other| peers.tell_comparison(other, reported, SEND_TIMEOUT))).await;
+        join_all(others.map(|other| peers.tell_comparison(other, reported.clone(), SEND_TIMEOUT)))
+            .await;
     }
 
     /// Records the result of a comparison by any node, and logs it if it is new.

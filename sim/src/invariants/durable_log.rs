@@ -118,8 +118,10 @@ fn apply(state: &mut State, record: &Record) {
             group.terms.clear();
             group.mark = *mark;
         }
-        Record::Tombstone { .. } => {
-            *group = GroupRecovery { tombstone: true, ..GroupRecovery::default() };
+        Record::Added { added_at, .. } => (group.added_at, group.tombstone) = (*added_at, false),
+        Record::Tombstone { added_at, .. } => {
+            *group =
+                GroupRecovery { tombstone: true, added_at: *added_at, ..GroupRecovery::default() };
         }
     }
 }

@@ -45,7 +45,10 @@ impl Matching {
                 Record::Reset { mark, .. } => {
                     ends.insert(group, (mark.index, mark.term));
                 }
-                Record::HardState { .. } | Record::Truncate { .. } | Record::Tombstone { .. } => {}
+                Record::HardState { .. }
+                | Record::Truncate { .. }
+                | Record::Added { .. }
+                | Record::Tombstone { .. } => {}
             }
         }
         Ok(())

@@ -11,6 +11,7 @@ use stator_consensus::{Config, GroupId, NodeId};
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, QueryAnswer, UpdateItem};
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, Error, Result};
+use stator_replicas::lifecycle::ReplicaName;
 use stator_replicas::reads::Freshness;
 use stator_replicas::runtime::Executor as _;
 use stator_storage::engine::Engine;
@@ -146,9 +147,12 @@ impl Cluster for WorldHandle {
         table: &TableRecord,
         partitions: &[&PartitionRecord],
     ) -> Result<(), String> {
-        let specs = partitions.iter().filter_map(|it| table.replica_on(it, to)).collect();
+        let (table, partitions) =
+            (table.clone(), partitions.iter().copied().cloned().collect::<Vec<_>>());
         let serve = |to: Arc<Endpoint>| async move {
-            let created = to.lifecycle.create_replicas(specs, true).await;
+            let new =
+                partitions.iter().map(|partition| to.lifecycle.new_replica(&table, partition));
+            let created = to.lifecycle.create_replicas(new.collect::<Result<_, _>>()?, true).await;
             to.check_running_replicas();
             created
         };
@@ -157,9 +161,15 @@ impl Cluster for WorldHandle {
 
     async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String> {
         let groups: Vec<_> = partitions.iter().map(|partition| partition.group).collect();
-        let node = node_index(at);
+        let names = partitions.iter().filter_map(|partition| {
+            Some(ReplicaName {
+                group: partition.group,
+                added_at: partition.on(at)?.replica.added_at(),
+            })
+        });
+        let (names, node) = (names.collect(), node_index(at));
         let serve = |to: Arc<Endpoint>| async move {
-            to.lifecycle.remove_replicas(groups.clone()).await?;
+            to.lifecycle.remove_replicas(names).await?;
             to.world.count("replicas removed");
             to.world.update(move |world| {
                 groups.into_iter().for_each(|group| world.invariants.tables.removed(node, group));

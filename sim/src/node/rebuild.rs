@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use stator_replicas::lifecycle::NewReplica;
+
 use crate::faults::CrashKind;
 use crate::node::endpoint::Endpoint;
 use crate::world::layout::{Layout, NODES, initial_groups, partition_spec};
@@ -45,8 +47,12 @@ impl Endpoint {
     /// Recreates the node's initial replicas, which the catalog does not list, and waits until the rebuild finishes.
     pub(crate) async fn rebuild(self: Arc<Self>, layout: Layout) {
         let node = self.node;
-        let specs: Vec<_> =
-            initial_groups().map(|group| partition_spec(group, node, layout)).collect();
+        let specs: Vec<_> = initial_groups()
+            .map(|group| NewReplica {
+                spec: partition_spec(group, node, layout),
+                has_founders: true,
+            })
+            .collect();
         while self.lifecycle.create_replicas(specs.clone(), false).await.is_err() {
             self.world.delay(|_| 100 * MS).await;
         }

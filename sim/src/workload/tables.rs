@@ -62,6 +62,7 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         deletion_protection: false,
         settings: first_settings(rng),
         options: None,
+        copies: None,
         partitions: place(id, rng.between(1, 2) as u32, NODES, candidates(&tables, nodes)),
     };
     if !catalog.create(&record.to_item()).await? {

@@ -61,6 +61,8 @@ const TRUNCATE: u8 = 4;
 const RESET: u8 = 5;
 const TOMBSTONE: u8 = 6;
 const ENTRY_AGAIN: u8 = 7;
+const ADDED: u8 = 8;
+const TOMBSTONE_OF_ADDED: u8 = 9;
 
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +118,8 @@ pub(crate) enum Body<'a> {
     HardState(HardState),
     Truncate(Mark),
     Reset(Mark),
-    Tombstone,
+    Added(u64),
+    Tombstone(u64),
 }
 
 impl<'a> Body<'a> {
@@ -133,7 +136,8 @@ impl<'a> Body<'a> {
             Record::HardState { state, .. } => Self::HardState(*state),
             Record::Truncate { mark, .. } => Self::Truncate(*mark),
             Record::Reset { mark, .. } => Self::Reset(*mark),
-            Record::Tombstone { .. } => Self::Tombstone,
+            Record::Added { added_at, .. } => Self::Added(*added_at),
+            Record::Tombstone { added_at, .. } => Self::Tombstone(*added_at),
         }
     }
 }
@@ -238,7 +242,8 @@ pub(crate) fn record_bytes(record: &Record) -> u64 {
         Record::Entry { entry, .. } => ENTRY_FIXED + entry.data.len(),
         Record::HardState { .. } => BODY_MIN + 24,
         Record::Truncate { .. } | Record::Reset { .. } => BODY_MIN + 16,
-        Record::Tombstone { .. } => BODY_MIN,
+        Record::Tombstone { added_at: 0, .. } => BODY_MIN,
+        Record::Added { .. } | Record::Tombstone { .. } => BODY_MIN + 8,
     };
     (FRAME_BYTES + body) as u64
 }
@@ -257,7 +262,11 @@ pub(crate) fn encode(out: &mut Vec<u8>, seed: u32, record: &Record) {
         Record::Reset { group, mark } => {
             encode_words(out, seed, RESET, *group, &[mark.index, mark.term]);
         }
-        Record::Tombstone { group } => encode_words(out, seed, TOMBSTONE, *group, &[]),
+        Record::Added { group, added_at } => encode_words(out, seed, ADDED, *group, &[*added_at]),
+        Record::Tombstone { group, added_at: 0 } => encode_words(out, seed, TOMBSTONE, *group, &[]),
+        Record::Tombstone { group, added_at } => {
+            encode_words(out, seed, TOMBSTONE_OF_ADDED, *group, &[*added_at]);
+        }
     }
 }
 
@@ -360,7 +369,9 @@ fn decode_fields(bytes: &[u8]) -> Option<Frame<'_>> {
         }),
         TRUNCATE => Body::Truncate(reader.mark()?),
         RESET => Body::Reset(reader.mark()?),
-        TOMBSTONE => Body::Tombstone,
+        ADDED => Body::Added(reader.u64()?),
+        TOMBSTONE => Body::Tombstone(0),
+        TOMBSTONE_OF_ADDED => Body::Tombstone(reader.u64().filter(|added_at| *added_at > 0)?),
         _ => return None,
     };
     reader.0.is_empty().then_some(Frame { len: FRAME_BYTES + bytes.len(), group, body })

@@ -10,13 +10,13 @@
 //! A record that drops entries also drops those that are kept apart. So after each record, replay has the same entries
 //! as the original log had, except for those that were released.
 //!
-//! The needed records of a group are the entries after its mark, its last hard state, its mark, and its tombstone.
+//! The needed records of a group are the entries after its mark, its last hard state, its mark, and the record that added or removed its replica.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use crate::log::format::{Body, record_bytes};
-use crate::log::{GroupRecovery, HardState, Mark, Record};
+use crate::log::{GroupRecovery, HardState, LogEntry, Mark, Record};
 use crate::machine::GroupId;
 
 mod check;
@@ -57,6 +57,7 @@ pub struct Located {
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     term: u64,
+    is_configuration: bool,
     place: Place,
 }
 
@@ -74,6 +75,9 @@ struct Group {
     /// Entries up to this index may have been copied to newer segments, so their positions are unordered. Later entries
     /// are stored in index order.
     rewritten_to: u64,
+    /// The index of the entry that added the replica; 0 for a founding replica.
+    added_at: u64,
+    added_record_at: Option<Place>,
     tombstone_at: Option<Place>,
 }
 
@@ -99,17 +103,22 @@ impl Index {
             return Ok(());
         }
         let group = self.groups.entry(id).or_default();
-        if group.tombstone_at.is_some() && !matches!(body, Body::Tombstone) {
+        let may_follow_tombstone = match *body {
+            Body::Tombstone(_) => true,
+            Body::Added(added_at) => added_at > group.added_at,
+            _ => false,
+        };
+        if group.tombstone_at.is_some() && !may_follow_tombstone {
             return Err("a record of a group that was removed");
         }
         let live = &mut self.live;
         match *body {
             Body::Head(_) => {}
-            Body::Entry { index, term, again, .. } => {
+            Body::Entry { index, term, kind, again, .. } => {
                 if index <= group.mark.index || index == u64::MAX {
                     return Err("an entry at or below its group's mark");
                 }
-                let slot = Slot { term, place };
+                let slot = Slot { term, is_configuration: kind == LogEntry::CONFIGURATION, place };
                 if again {
                     group.replace_place(index, slot, live)?;
                 } else {
@@ -130,7 +139,14 @@ impl Index {
                 group.mark = mark;
                 live.replace(&mut group.mark_at, place);
             }
-            Body::Tombstone => {
+            Body::Added(added_at) => {
+                group.added_at = added_at;
+                live.remove(&mut group.tombstone_at);
+                live.replace(&mut group.added_record_at, place);
+            }
+            Body::Tombstone(added_at) => {
+                group.added_at = group.added_at.max(added_at);
+                live.remove(&mut group.added_record_at);
                 group.drop_through(u64::MAX, live);
                 live.remove(&mut group.hard_state_at);
                 live.remove(&mut group.mark_at);
@@ -200,6 +216,9 @@ impl Index {
         let mut bytes = 0;
         for (&group, it) in &self.groups {
             let before = records.len();
+            if here(it.added_record_at) {
+                records.push(Record::Added { group, added_at: it.added_at });
+            }
             if here(it.mark_at) {
                 records.push(Record::Truncate { group, mark: it.mark });
             }
@@ -207,7 +226,7 @@ impl Index {
                 records.push(Record::HardState { group, state: it.hard_state });
             }
             if here(it.tombstone_at) {
-                records.push(Record::Tombstone { group });
+                records.push(Record::Tombstone { group, added_at: it.added_at });
             }
             bytes += records[before..].iter().map(record_bytes).sum::<u64>();
             if bytes > max_bytes {
@@ -224,7 +243,7 @@ impl Index {
         let mut bytes = 0;
         for (id, group) in &self.groups {
             for (index, slot) in (group.first..).zip(&group.entries) {
-                let Slot { term, place } = *slot;
+                let Slot { term, place, .. } = *slot;
                 if place.segment != segment {
                     if index > group.rewritten_to {
                         break;
@@ -269,6 +288,11 @@ impl Index {
             hard_state: group.hard_state,
             mark: group.mark,
             terms: group.entries.iter().map(|slot| slot.term).collect(),
+            configurations: (group.first..)
+                .zip(&group.entries)
+                .filter_map(|(index, slot)| slot.is_configuration.then_some(index))
+                .collect(),
+            added_at: group.added_at,
             tombstone: group.tombstone_at.is_some(),
         };
         self.groups.iter().map(|(id, group)| (*id, give(group))).collect()

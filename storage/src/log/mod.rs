@@ -24,7 +24,7 @@
 //!   crash while a full log was being rewritten, opening it takes one segment more for a moment.
 //!
 //! # Limits
-//! - Tombstones are kept for as long as the log: 17 bytes for each removed group.
+//! - Tombstones are kept for as long as the log: 17 or 25 bytes for each removed group.
 //! - A batch is not atomic: after a crash, only its first records may be there. Hard states are written after all other
 //!   records of a batch, so that a commit index never names a missing entry.
 //! - No later write confirms the last write before a crash, so damage to it looks like a torn tail. [`Log::close`]
@@ -65,10 +65,15 @@ pub struct LogEntry {
     pub index: u64,
     /// The term it was proposed in.
     pub term: u64,
-    /// The kind of entry, opaque to the log.
+    /// The kind of entry. The log only reports which entries are of [`LogEntry::CONFIGURATION`].
     pub kind: u8,
     /// The content, opaque to the log.
     pub data: Bytes,
+}
+
+impl LogEntry {
+    /// The kind of an entry that changes the members of its group.
+    pub const CONFIGURATION: u8 = 3;
 }
 
 /// The state of a Raft replica that must survive a restart, besides its entries.
@@ -123,10 +128,19 @@ pub enum Record {
         /// The index and term of the snapshot. The group's log continues after this index.
         mark: Mark,
     },
-    /// Removes the group from this node for good. The log accepts no later records of the group.
-    Tombstone {
-        /// The Raft group to remove.
+    /// Starts the records of a replica that was added to an existing group. It replaces the tombstone of an earlier replica (R30).
+    Added {
+        /// The replica's Raft group.
         group: GroupId,
+        /// The index of the entry that added the replica.
+        added_at: u64,
+    },
+    /// Removes the group's replica from this node for good. The log accepts records of the group again only after a later replica is added.
+    Tombstone {
+        /// The replica's Raft group.
+        group: GroupId,
+        /// The index of the entry that added the replica; 0 for a founding replica.
+        added_at: u64,
     },
 }
 
@@ -139,7 +153,8 @@ impl Record {
             | Self::HardState { group, .. }
             | Self::Truncate { group, .. }
             | Self::Reset { group, .. }
-            | Self::Tombstone { group } => *group,
+            | Self::Added { group, .. }
+            | Self::Tombstone { group, .. } => *group,
         }
     }
 }
@@ -153,7 +168,11 @@ pub struct GroupRecovery {
     pub mark: Mark,
     /// The terms of the entries from `mark.index + 1` on, without gaps.
     pub terms: Vec<u64>,
-    /// Whether the group was permanently removed. If so, the other fields have their default values.
+    /// The indexes of the configuration entries among them.
+    pub configurations: Vec<u64>,
+    /// The index of the entry that added the replica; 0 for a founding replica.
+    pub added_at: u64,
+    /// Whether the replica was permanently removed. If so, the log has no state and no entries of it.
     pub tombstone: bool,
 }
 

@@ -113,7 +113,7 @@ impl LogQueue {
 /// Whether a record makes an earlier one of the same group obsolete.
 const fn voids(later: &Record, earlier: &Record) -> bool {
     match later {
-        Record::Reset { .. } => !matches!(earlier, Record::HardState { .. }),
+        Record::Reset { .. } => !matches!(earlier, Record::HardState { .. } | Record::Added { .. }),
         Record::Tombstone { .. } => true,
         _ => false,
     }

@@ -45,5 +45,5 @@ pub(super) fn reset(group: u64, index: u64, term: u64) -> Record {
 }
 
 pub(super) fn tombstone(group: u64) -> Record {
-    Record::Tombstone { group: GroupId(group) }
+    Record::Tombstone { group: GroupId(group), added_at: 0 }
 }

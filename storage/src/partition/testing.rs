@@ -47,7 +47,7 @@ pub(super) fn spec() -> PartitionSpec {
 }
 
 pub(super) fn first_mark() -> AppliedMark {
-    AppliedMark { index: FIRST, term: FIRST_TERM, voters: vec![1, 2, 3] }
+    AppliedMark::new(FIRST, FIRST_TERM, vec![1, 2, 3])
 }
 
 /// Two memory engines: one with snapshots and one without.

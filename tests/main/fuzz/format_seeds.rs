@@ -95,7 +95,7 @@ pub(super) fn all() -> Vec<Seed> {
         members: (1..=3).map(|id| Member { replica: id, node: id }).collect(),
         replica: 2,
     };
-    let mark = AppliedMark { index: 12, term: 3, voters: vec![1, 2, 3] };
+    let mark = AppliedMark::new(12, 3, vec![1, 2, 3]);
     let counters = Counters { item_count: 5, size_bytes: 500 };
     let record = AppliedRecord {
         state: ReplicaState::Serving,

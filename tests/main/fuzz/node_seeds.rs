@@ -250,6 +250,8 @@ fn ensure() -> wire::EnsureReplicasRequest {
         last_hash: u64::MAX,
         generation: 1,
         members: vec![wire::Member { replica_id: 1, node_id: 1, rank: 0 }],
+        learners: Vec::new(),
+        version: 0,
     };
     wire::EnsureReplicasRequest { specs: vec![spec] }
 }
@@ -263,7 +265,7 @@ fn snapshot() -> Vec<Vec<u8>> {
         hash_start: 0,
         hash_end: u64::MAX,
         generation: 1,
-        mark: AppliedMark { index: 100, term: 9, voters: vec![2, 1] },
+        mark: AppliedMark::new(100, 9, vec![2, 1]),
         highest_stamp: 0,
         counters: Counters::default(),
     };

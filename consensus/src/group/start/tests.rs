@@ -30,16 +30,26 @@ fn spec(replica: u64, members: &[u64]) -> GroupSpec {
 }
 
 fn start(recovered: &Recovered) -> Result<(RawNode<Store>, u64), Fault> {
-    raft_node(
+    let (node, _) = raft_node(
         &Config::default(),
         &spec(1, &[1, 2, 3]),
         recovered,
         LimitedLogReader::new(Arc::new(NoLog)),
-    )
+    )?;
+    let committed = node.raft.raft_log.committed;
+    Ok((node, committed))
 }
 
 fn recovered(commit: u64, terms: &[u64], applied: (u64, u64)) -> Recovered {
-    Recovered { term: 6, vote: 2, commit, mark: (10, 5), terms: terms.to_vec(), applied }
+    Recovered {
+        term: 6,
+        vote: 2,
+        commit,
+        mark: (10, 5),
+        terms: terms.to_vec(),
+        applied,
+        ..Recovered::default()
+    }
 }
 
 #[test]

@@ -264,7 +264,10 @@ impl World {
                 let data = open(&self.nodes[&node].engines[&group]).data.clone();
                 let (index, term) = data.applied;
                 let header = encode(&data);
-                self.send_event(node, Event::SnapshotPrepared { group, index, term, header });
+                self.send_event(
+                    node,
+                    Event::SnapshotPrepared { group, index, term, configuration: None, header },
+                );
             }
             Action::Read { node, incarnation, token, group, key, permission }
                 if self.is_alive(node, incarnation) =>

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::ApplyEvent;
+use crate::lifecycle::tests::founding;
 use crate::lifecycle::tests::{self as replicas, TestNode};
 
 const GROUP: GroupId = replicas::group(0);
@@ -21,6 +22,8 @@ fn known(mark: (u64, u64)) -> GroupRecovery {
         mark: Mark { index: mark.0, term: mark.1 },
         terms: vec![mark.1; 4],
         tombstone: false,
+        added_at: 0,
+        configurations: Vec::new(),
     }
 }
 
@@ -35,12 +38,12 @@ fn a_replica_keeps_its_votes_and_its_entries_and_has_data_only_if_its_log_has_al
     for (mark, applied) in [(FIRST_MARK, FIRST_MARK), ((500, 3), (0, 0))] {
         let rebuild = Rebuild::default();
         rebuild.set(true, BTreeMap::from([(GROUP, known(mark))]));
-        let found = rebuild.recovered(GROUP).expect("the log knows it");
+        let found = rebuild.recovered(GROUP, true).expect("the log knows it");
         assert_eq!((found.term, found.vote, found.commit), (TERM, 2, mark.0 + 3));
         assert_eq!((found.mark, found.terms, found.applied), (mark, vec![mark.1; 4], applied));
         assert!(rebuild.lost().keys().eq(&[GROUP]));
         rebuild.remove_lost(GROUP);
-        assert!(rebuild.recovered(GROUP).is_none() && rebuild.lost().is_empty());
+        assert!(rebuild.recovered(GROUP, true).is_none() && rebuild.lost().is_empty());
     }
 }
 
@@ -85,7 +88,7 @@ async fn a_rebuilt_replica_serves_no_reads_until_it_has_caught_up() {
         let _ = wait.recv();
     };
     lifecycle.applier.0.push(ApplyEvent::With { group: CATALOG_GROUP, act: Box::new(hold) });
-    lifecycle.create_replicas(vec![spec()], true).await.expect("begun");
+    lifecycle.create_replicas(vec![founding(spec())], true).await.expect("begun");
     let replica = lifecycle.node.replicas.get(GROUP).expect("it runs");
     assert!(replica.data.note().is_none(), "its data is older than earlier reads");
     assert_eq!(lifecycle.replicas_without_data(), Some(1));

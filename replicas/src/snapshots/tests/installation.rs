@@ -246,7 +246,7 @@ fn a_pending_snapshot_is_installed_before_the_replica_starts() {
             done: Box::new(move |restored| done.send(restored).expect("heard")),
         });
         let restored = restored.recv_timeout(Duration::from_secs(10)).expect("restored");
-        assert_eq!(restored, expected);
+        assert_eq!(restored.map(|mark| (mark.index, mark.term)), expected);
         thread.end();
     }
 }

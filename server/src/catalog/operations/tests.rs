@@ -55,6 +55,7 @@ async fn there_are_2500_tables_and_no_more() {
             partitions: place(id, 1, 1, vec![elsewhere.clone()]),
             settings: SettingsRecord::default(),
             options: None,
+            copies: None,
         };
         WriteRequest::Put(EncodedItem::encode(&record.to_item()))
     };

@@ -37,7 +37,10 @@ pub(super) fn record(options: Option<&Options>) -> TableRecord {
             first_hash: 0,
             last_hash: u64::MAX,
             members: Vec::new(),
+            learners: Vec::new(),
+            version: 0,
         }],
+        copies: None,
     }
 }
 

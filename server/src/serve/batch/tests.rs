@@ -176,7 +176,10 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     inner
         .service
         .lifecycle
-        .remove_replicas(vec![table.partitions()[1].group])
+        .remove_replicas(vec![stator_replicas::lifecycle::ReplicaName {
+            group: table.partitions()[1].group,
+            added_at: 0,
+        }])
         .await
         .expect("removed");
     (node, ids)

@@ -133,7 +133,7 @@ async fn a_write_with_an_unknown_outcome_is_counted() {
 /// A copy of the catalog's replica whose data is controlled by the test's own applier.
 fn applied_by(node: &Inner) -> (Replica, PartitionApplier) {
     let engine = Arc::new(MemoryEngine::new());
-    let mark = AppliedMark { index: 10, term: TERM, voters: vec![1] };
+    let mark = AppliedMark::new(10, TERM, vec![1]);
     initialise(engine.as_ref(), &spec(1), Some(&mark)).expect("begun");
     let applier = PartitionApplier::open(engine, spec(1)).expect("opens");
     let real = node.resources.replicas.get(CATALOG_GROUP).expect("it should exist");

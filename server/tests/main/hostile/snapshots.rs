@@ -44,7 +44,7 @@ async fn valid_headers(node: &Node, from: &Sender) -> (wire::SnapshotHeader, Sna
         hash_start: 0,
         hash_end: u64::MAX,
         generation: status.generation,
-        mark: AppliedMark { index: 1_000_000, term: 9, voters: vec![1, 2, 3] },
+        mark: AppliedMark::new(1_000_000, 9, vec![1, 2, 3]),
         highest_stamp: 0,
         counters: Counters::default(),
     };

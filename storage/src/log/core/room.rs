@@ -108,7 +108,7 @@ impl LogCore {
         match record {
             Record::Truncate { .. } | Record::Tombstone { .. } => true,
             Record::Reset { group, .. } => self.index.mark(*group).is_some(),
-            Record::Entry { .. } | Record::HardState { .. } => false,
+            Record::Entry { .. } | Record::HardState { .. } | Record::Added { .. } => false,
         }
     }
 

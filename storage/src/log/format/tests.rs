@@ -9,6 +9,7 @@ use crate::log::format::{
 };
 use crate::log::tests::{entry, hard, reset, tombstone, truncate};
 use crate::log::{Position, Record};
+use crate::machine::GroupId;
 
 fn record() -> impl Strategy<Value = Record> {
     let data = prop::collection::vec(any::<u8>(), 0..300).prop_map(Bytes::from);
@@ -19,6 +20,10 @@ fn record() -> impl Strategy<Value = Record> {
         any::<[u64; 3]>().prop_map(|[group, index, term]| truncate(group, index, term)),
         any::<[u64; 3]>().prop_map(|[group, index, term]| reset(group, index, term)),
         any::<u64>().prop_map(tombstone),
+        any::<[u64; 2]>()
+            .prop_map(|[group, added_at]| Record::Added { group: GroupId(group), added_at }),
+        any::<[u64; 2]>()
+            .prop_map(|[group, added_at]| Record::Tombstone { group: GroupId(group), added_at }),
     ]
 }
 

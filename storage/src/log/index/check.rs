@@ -11,6 +11,9 @@ use crate::machine::GroupId;
 struct GroupState {
     mark: Mark,
     last: u64,
+    /// Whether the log has any record of the group.
+    exists: bool,
+    added_at: u64,
     removed: bool,
     /// True until the batch appends to or resets this group. After that, the terms in the index may be outdated.
     untouched: bool,
@@ -36,12 +39,23 @@ impl Index {
         GroupState {
             mark: self.mark(id).unwrap_or_default(),
             last: self.last(id).unwrap_or_default(),
+            exists: self.groups.contains_key(&id),
+            added_at: self.groups.get(&id).map_or(0, |group| group.added_at),
             removed,
             untouched: true,
         }
     }
 
     fn check_one(&self, state: &mut GroupState, record: &Record) -> Result<(), &'static str> {
+        if let Record::Added { added_at, .. } = *record {
+            let is_next = state.removed && added_at > state.added_at;
+            let is_repeated = !state.removed && added_at == state.added_at;
+            if !is_next && !is_repeated && state.exists {
+                return Err("the log has another replica of the group");
+            }
+            (state.removed, state.added_at) = (false, added_at);
+        }
+        state.exists = true;
         if state.removed && !matches!(record, Record::Tombstone { .. }) {
             return Err("the group was removed");
         }
@@ -55,7 +69,7 @@ impl Index {
                 }
                 (state.last, state.untouched) = (entry.index, false);
             }
-            Record::HardState { .. } => {}
+            Record::HardState { .. } | Record::Added { .. } => {}
             Record::Truncate { group, mark } if mark.index > state.mark.index => {
                 if mark.index > state.last {
                     return Err("the mark is after the last entry");
@@ -81,7 +95,7 @@ impl Index {
             Record::Truncate { group, mark } => {
                 self.mark(*group).is_some_and(|now| mark.index <= now.index)
             }
-            Record::Tombstone { group } => {
+            Record::Tombstone { group, .. } => {
                 self.groups.get(group).is_some_and(|group| group.tombstone_at.is_some())
             }
             _ => false,

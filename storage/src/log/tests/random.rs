@@ -157,6 +157,9 @@ impl Model {
                 entries.clear();
                 group.mark = *mark;
             }
+            Record::Added { added_at, .. } => {
+                (group.added_at, group.tombstone) = (*added_at, false)
+            }
             Record::Tombstone { .. } => {
                 entries.clear();
                 *group = GroupRecovery { tombstone: true, ..GroupRecovery::default() };

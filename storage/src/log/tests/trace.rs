@@ -135,7 +135,8 @@ fn records_text(data: &[u8], seed: u32) -> String {
                 write!(text, " [g{group} truncate {}@{}]", mark.index, mark.term)
             }
             Body::Reset(mark) => write!(text, " [g{group} reset {}@{}]", mark.index, mark.term),
-            Body::Tombstone => write!(text, " [g{group} tombstone]"),
+            Body::Added(added_at) => write!(text, " [g{group} added at {added_at}]"),
+            Body::Tombstone(_) => write!(text, " [g{group} tombstone]"),
         };
         at += frame.len;
     }

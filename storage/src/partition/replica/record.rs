@@ -6,20 +6,25 @@
 //!
 //! ```text
 //! version 1 · state 1 · index 8 · term 8 · generation 8 · highest stamp 8 · item count 8 · size in bytes 8
-//! · complete from 8 · install steps 8 · count of voters 2, each 8 · crc32 of the key and all before
+//! · complete from 8 · install steps 8 · count of voters 2, each 8 · in version 2: the configuration
+//! · crc32 of the key and all before
 //! ```
 
 use bytes::{BufMut, Bytes};
 
 use super::spec::MEMBERS_MAX;
+use crate::configuration::Configuration;
 use crate::engine::{Batch, Reader};
 use crate::error::{Error, Result};
 use crate::key::EngineKey;
 use crate::machine::{AppliedMark, GroupId};
 use crate::partition::cursor::{self, Cursor};
 
-/// The format that is written, and the newest one that can be read.
+/// The format while the group has its founding members.
 pub const FORMAT: u8 = 1;
+
+/// The format after a change of members, and the newest one that can be read.
+pub const FORMAT_WITH_CONFIGURATION: u8 = 2;
 
 /// The state of the data in a replica's range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +93,7 @@ impl AppliedRecord {
     /// Encodes the value for [`AppliedRecord::decode`].
     #[must_use]
     pub fn encode(&self, group: GroupId) -> Bytes {
-        let mut out = vec![FORMAT];
+        let mut out = vec![format_of(&self.mark)];
         out.put_u8(match self.state {
             ReplicaState::Serving => 1,
             ReplicaState::AwaitingSnapshot => 2,
@@ -106,7 +111,7 @@ impl AppliedRecord {
         ] {
             out.put_u64(number);
         }
-        cursor::put_numbers(&mut out, &self.mark.voters);
+        put_members(&mut out, &self.mark);
         cursor::close(&key_of(group), out)
     }
 
@@ -116,13 +121,14 @@ impl AppliedRecord {
     /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the applied record of group {}", group.0);
-        let mut cursor = cursor::open(&key_of(group), value, FORMAT, &place)?;
-        Self::parse(&mut cursor)
+        let format = known_format(value);
+        let mut cursor = cursor::open(&key_of(group), value, format, &place)?;
+        Self::parse(&mut cursor, format)
             .filter(|_| cursor.is_empty())
             .ok_or_else(|| Error::corruption(place, 0, "not an applied record"))
     }
 
-    fn parse(cursor: &mut Cursor) -> Option<Self> {
+    fn parse(cursor: &mut Cursor, format: u8) -> Option<Self> {
         let state = match cursor.u8()? {
             1 => ReplicaState::Serving,
             2 => ReplicaState::AwaitingSnapshot,
@@ -137,7 +143,7 @@ impl AppliedRecord {
             counters: Counters { item_count: cursor.u64()?, size_bytes: cursor.u64()? },
             complete_from: cursor.u64()?,
             install_steps: cursor.u64()?,
-            mark: AppliedMark { index, term, voters: cursor.numbers(MEMBERS_MAX)? },
+            mark: parse_members(cursor, format, (index, term))?,
         })
     }
 
@@ -165,6 +171,41 @@ impl AppliedRecord {
     pub fn put(&self, group: GroupId, batch: &mut Batch) {
         batch.put(key_of(group), self.encode(group));
     }
+}
+
+/// The format of a record or snapshot header that contains `mark`.
+pub(in crate::partition) const fn format_of(mark: &AppliedMark) -> u8 {
+    if mark.configuration.is_some() { FORMAT_WITH_CONFIGURATION } else { FORMAT }
+}
+
+/// The format as which a record or snapshot header is read.
+pub(in crate::partition) fn known_format(value: &[u8]) -> u8 {
+    if value.first().is_some_and(|format| *format > FORMAT) {
+        FORMAT_WITH_CONFIGURATION
+    } else {
+        FORMAT
+    }
+}
+
+/// Appends the members of a mark. They end a record or snapshot header.
+pub(in crate::partition) fn put_members(out: &mut Vec<u8>, mark: &AppliedMark) {
+    cursor::put_numbers(out, &mark.voters);
+    if let Some(configuration) = &mark.configuration {
+        configuration.put(out);
+    }
+}
+
+/// Decodes the members that [`put_members`] has appended, and returns their mark.
+pub(in crate::partition) fn parse_members(
+    cursor: &mut Cursor,
+    format: u8,
+    (index, term): (u64, u64),
+) -> Option<AppliedMark> {
+    let mut mark = AppliedMark::new(index, term, cursor.numbers(MEMBERS_MAX)?);
+    if format == FORMAT_WITH_CONFIGURATION {
+        mark.configuration = Some(Configuration::take(&cursor.bytes(cursor.len())?)?.into());
+    }
+    Some(mark)
 }
 
 /// The engine key of the record.

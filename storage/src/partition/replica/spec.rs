@@ -26,6 +26,7 @@ use stator_model::schema::{
     IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, MoreKeys,
 };
 
+use crate::configuration::{self, Configuration, NodeId, ReplicaId};
 use crate::engine::{Batch, Direction, Reader};
 use crate::error::{Error, Result};
 use crate::item::Region;
@@ -75,7 +76,7 @@ pub struct PartitionSpec {
     pub key_schema: KeySchema,
     /// The name of this region in stamps; empty while the table is in one cluster only.
     pub region: Region,
-    /// The partition's replicas.
+    /// The partition's replicas when this one was created. Later members are in the applied record and in the log (R26).
     pub members: Vec<Member>,
     /// The id of this replica.
     pub replica: u64,
@@ -139,6 +140,21 @@ impl PartitionSpec {
     #[must_use]
     pub fn replicas(&self) -> Vec<u64> {
         self.members.iter().map(|member| member.replica).collect()
+    }
+
+    /// The members that the group had when this replica was created, all as voters.
+    #[must_use]
+    pub fn first_configuration(&self) -> Configuration {
+        Configuration::founding(self.members.iter().map(|member| configuration::Member {
+            replica: ReplicaId(member.replica),
+            node: NodeId(member.node),
+        }))
+    }
+
+    /// The index of the entry that added this replica; 0 for a founding replica.
+    #[must_use]
+    pub const fn added_at(&self) -> u64 {
+        ReplicaId(self.replica).added_at()
     }
 
     /// Encodes the value for [`PartitionSpec::decode`].

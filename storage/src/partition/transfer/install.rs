@@ -120,7 +120,7 @@ impl PartitionApplier {
         };
         self.expect_steps(steps)?;
         let (header, footer) = reader.finish(frame)?;
-        let record = AppliedRecord {
+        let mut record = AppliedRecord {
             state: ReplicaState::Serving,
             mark: header.mark,
             generation: header.generation,
@@ -129,6 +129,7 @@ impl PartitionApplier {
             complete_from: footer.end_index,
             install_steps: steps,
         };
+        record.mark.configuration.take_if(|_| planted(Mutation::SnapshotWithoutMembers));
         let mut batch = Batch::default();
         record.put(self.spec.group, &mut batch);
         self.engine.write(&batch)?;
@@ -147,6 +148,8 @@ impl PartitionApplier {
         let mut record =
             AppliedRecord::worthless(ReplicaState::AwaitingSnapshot, self.spec.generation);
         record.install_steps = installation.steps;
+        // If the snapshot is lost in a crash, the replica has to know whom to ask for another one.
+        record.mark.configuration.clone_from(&installation.reader.header().mark.configuration);
         record.put(self.spec.group, &mut batch);
         self.engine.write(&batch)?;
         self.installation = Some(installation);

@@ -4,7 +4,7 @@
 //! ```text
 //! frame    version 1 · kind 1 · body · crc32 of the snapshot's id (not of a header) and all before
 //! header   kind 1: id 8 · group 8 · table id 4 · first hash 8 · last hash 8 · generation 8 · index S 8 · term 8
-//!          · highest stamp 8 · item count 8 · size in bytes 8 · count of voters 2, each 8
+//!          · highest stamp 8 · item count 8 · size in bytes 8 · count of voters 2, each 8 · in version 2: the configuration
 //! chunk    kind 2: number 4, from 0 · count of pairs 4, each: length 4 · engine key · length 4 · value
 //! footer   kind 3: count of chunks 4 · count of pairs 8 · index E 8
 //! ```
@@ -34,13 +34,13 @@ use crate::machine::{AppliedMark, GroupId};
 use crate::mutation::{Mutation, planted};
 use crate::partition::change::ChangePosition;
 use crate::partition::cursor::{self, Cursor};
-use crate::partition::record::{AppliedRecord, Counters};
-use crate::partition::spec::{MEMBERS_MAX, PartitionSpec};
+use crate::partition::record::{self, AppliedRecord, Counters};
+use crate::partition::spec::PartitionSpec;
 
 pub use reader::SnapshotReader;
 pub use writer::SnapshotWriter;
 
-/// The format that is written, and the newest one that can be read.
+/// The format of all frames. Only a header with a configuration has version 2.
 pub const FORMAT: u8 = 1;
 
 /// The normal size of a chunk, in bytes of keys and values. A chunk may exceed it by one pair.
@@ -68,7 +68,7 @@ pub struct SnapshotHeader {
     pub hash_end: u64,
     /// The version of the partition's hash range.
     pub generation: u64,
-    /// The last applied entry when the snapshot started (S in the module's description), and the voters at that time.
+    /// The last applied entry when the snapshot started (S in the module's description), and the members at that time.
     pub mark: AppliedMark,
     /// The partition's highest stamp as of `mark`.
     pub highest_stamp: u64,
@@ -136,7 +136,7 @@ impl SnapshotHeader {
     /// Encodes the frame for [`SnapshotHeader::decode`].
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![FORMAT, HEADER];
+        let mut out = vec![record::format_of(&self.mark), HEADER];
         out.put_u64(self.id);
         out.put_u64(self.group.0);
         out.put_u32(self.table_id);
@@ -152,7 +152,7 @@ impl SnapshotHeader {
         ] {
             out.put_u64(number);
         }
-        cursor::put_numbers(&mut out, &self.mark.voters);
+        record::put_members(&mut out, &self.mark);
         cursor::close(&[], out)
     }
 
@@ -162,13 +162,14 @@ impl SnapshotHeader {
     /// `Error::Corruption` if the frame is invalid; `Error::Version` if it is newer than this code.
     pub fn decode(frame: &Bytes) -> Result<Self> {
         let place = "a snapshot's header";
-        let mut cursor = cursor::open(&[], frame, FORMAT, place)?;
-        Self::parse(&mut cursor)
+        let format = record::known_format(frame);
+        let mut cursor = cursor::open(&[], frame, format, place)?;
+        Self::parse(&mut cursor, format)
             .filter(|_| cursor.is_empty())
             .ok_or_else(|| Error::corruption(place, 0, "not a header"))
     }
 
-    fn parse(cursor: &mut Cursor) -> Option<Self> {
+    fn parse(cursor: &mut Cursor, format: u8) -> Option<Self> {
         if cursor.u8()? != HEADER {
             return None;
         }
@@ -184,7 +185,7 @@ impl SnapshotHeader {
             generation,
             highest_stamp: cursor.u64()?,
             counters: Counters { item_count: cursor.u64()?, size_bytes: cursor.u64()? },
-            mark: AppliedMark { index, term, voters: cursor.numbers(MEMBERS_MAX)? },
+            mark: record::parse_members(cursor, format, (index, term))?,
         })
     }
 }

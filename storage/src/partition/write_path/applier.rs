@@ -17,6 +17,7 @@
 use std::sync::Arc;
 
 use super::entry::{Entry, Write};
+use crate::configuration::Configuration;
 use crate::engine::{Batch, Change, Engine};
 use crate::error::{Error, Result};
 use crate::key::{EngineKey, hex};
@@ -129,6 +130,17 @@ impl PartitionApplier {
         AppliedRecord::expect(self.engine.as_ref(), self.spec.group)
     }
 
+    /// Moves the applied position to `mark` without applying the entries before it, which are lost (R33).
+    ///
+    /// # Errors
+    /// A fault of the engine, or a corrupt record.
+    pub fn skip_to(&mut self, mark: AppliedMark) -> Result<()> {
+        self.cached = None;
+        let mut batch = Batch::default();
+        AppliedRecord { mark, ..self.record()? }.put(self.spec.group, &mut batch);
+        self.engine.write(&batch)
+    }
+
     /// Adds consecutive entries to a batch for the engine, which may also contain those of other replicas. Call
     /// [`PartitionApplier::written`] once the engine has the batch.
     ///
@@ -182,6 +194,12 @@ impl PartitionApplier {
         record.mark.index = *index;
         record.mark.term = *term;
         if data.is_empty() {
+            return Ok(());
+        }
+        if Configuration::is_entry(data) {
+            let configuration = Configuration::decode(data).filter(|it| it.index == *index);
+            let invalid = || self.fault(&format!("entry {index} has an invalid configuration"));
+            record.mark.configuration = Some(configuration.ok_or_else(invalid)?.into());
             return Ok(());
         }
         let Entry { header, writes } = Entry::decode(*index, data)?;

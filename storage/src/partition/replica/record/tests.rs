@@ -13,7 +13,7 @@ fn any_record() -> impl Strategy<Value = AppliedRecord> {
         let [index, term, generation, highest_stamp, item_count, size_bytes, from, steps] = numbers;
         AppliedRecord {
             state,
-            mark: AppliedMark { index, term, voters },
+            mark: AppliedMark::new(index, term, voters),
             generation,
             highest_stamp,
             counters: Counters { item_count, size_bytes },

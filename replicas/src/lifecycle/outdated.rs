@@ -1,0 +1,45 @@
+//! Removes the replicas that have left their groups, or whose tables were deleted, while this node could not be reached.
+
+use std::collections::BTreeMap;
+
+use stator_catalog::records::PartitionRecord;
+use stator_consensus::GroupId;
+
+use super::{Lifecycle, ReplicaName};
+
+impl Lifecycle {
+    /// The replicas on this node, whether they run or not.
+    pub fn stored_replicas(&self) -> Vec<ReplicaName> {
+        let replicas = &self.node.replicas;
+        let mut groups = replicas.groups();
+        groups.extend(self.lost_replicas());
+        groups
+            .into_iter()
+            .map(|group| ReplicaName { group, added_at: replicas.added_at(group) })
+            .collect()
+    }
+
+    /// Removes those of `stored` that the catalog does not assign to this node any more.
+    ///
+    /// `partitions` are all partitions of the cluster, and `last_table_id` is the last assigned table id. Read both after `stored`: otherwise a new table looks deleted.
+    pub async fn remove_outdated_replicas<'a>(
+        &self,
+        mut stored: Vec<ReplicaName>,
+        partitions: impl Iterator<Item = &'a PartitionRecord>,
+        last_table_id: u64,
+    ) -> Result<(), String> {
+        let partitions: BTreeMap<GroupId, _> = partitions.map(|it| (it.group, it)).collect();
+        stored.retain(|name| match partitions.get(&name.group) {
+            Some(partition) => partition.has_removed(self.node.own, name.added_at),
+            // A catalog that has lost writes must not cause the deletion of a table that it never knew.
+            None => (1..=last_table_id).contains(&(name.group.0 >> 32)),
+        });
+        if !stored.is_empty() {
+            tracing::info!(
+                replicas = stored.len(),
+                "removing replicas that this node no longer holds"
+            );
+        }
+        self.remove_replicas(stored).await
+    }
+}

@@ -1,0 +1,175 @@
+//! What a node knows about the members of its cluster: all nodes, and the replicas of the catalog (R31).
+//!
+//! A node needs this to find the catalog, so it cannot rely on the catalog for it. It stores the roster in `members.toml`, and exchanges it with other
+//! nodes. Rosters merge in any order: nodes are only added or removed for good, and the newer configuration of the catalog wins.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::nodes::NodeState;
+use stator_consensus::{Configuration, NodeId};
+use stator_proto::peer::v1 as wire;
+
+use super::Membership;
+use super::joining::NODES_MAX;
+use crate::catalog::format::WITH_MEMBER_CHANGES;
+use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
+use crate::config::is_address;
+use crate::dir::members::{KnownNode, StoredMembers};
+
+/// How often a node asks others for their rosters.
+const EXCHANGE_INTERVAL: Duration = Duration::from_millis(500);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many nodes are asked at a time.
+const ASKED_AT_ONCE: usize = 2;
+/// Maximum nodes in a roster, including removed ones.
+pub(super) const KNOWN_NODES_MAX: usize = 16 * NODES_MAX;
+
+/// The nodes that this one knows.
+#[derive(Default)]
+pub(crate) struct Roster {
+    nodes: Mutex<BTreeMap<NodeId, KnownNode>>,
+    /// The content of `members.toml`. Locked while the file is written.
+    stored: Mutex<StoredMembers>,
+}
+
+impl Roster {
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, KnownNode>> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl From<&NodeRecord> for KnownNode {
+    fn from(record: &NodeRecord) -> Self {
+        Self {
+            node_id: record.id.0,
+            address: record.address.clone(),
+            incarnation: record.incarnation,
+            removed: record.state == NodeState::Removed,
+        }
+    }
+}
+
+impl Membership {
+    /// Exchanges rosters with the other nodes in turn, until it is cancelled.
+    pub(crate) async fn exchange_rosters(self: Arc<Self>) {
+        let Some(peers) = &self.peers else { return };
+        for round in 0_usize.. {
+            tokio::time::sleep(EXCHANGE_INTERVAL).await;
+            // Nodes of older formats know no rosters, and their catalog cannot move.
+            if !(1..WITH_MEMBER_CHANGES).contains(&self.catalog.required_format()) {
+                let nodes = peers.nodes();
+                let in_turn = nodes.iter().cycle().skip(round * ASKED_AT_ONCE % nodes.len().max(1));
+                let asked = in_turn.take(ASKED_AT_ONCE.min(nodes.len()));
+                let answers =
+                    join_all(asked.map(|node| peers.describe_members(*node, EXCHANGE_TIMEOUT)));
+                answers
+                    .await
+                    .into_iter()
+                    .flatten()
+                    .for_each(|members| self.merge_roster(from_wire(members)));
+            }
+            self.store_roster();
+        }
+    }
+
+    /// Adds what another node or `members.toml` knows. The addresses of known nodes stay, because they may be newer.
+    pub(crate) fn merge_roster(&self, members: StoredMembers) {
+        for node in members.nodes {
+            let is_known = self.roster.nodes().contains_key(&NodeId(node.node_id));
+            if node.removed || !is_known {
+                self.record_node(node);
+            }
+        }
+        if let Some(configuration) = members.catalog {
+            self.catalog.update(&Arc::new(configuration));
+        }
+    }
+
+    /// Records a node, and connects to it or disconnects from it. Stops this node if it has been removed itself.
+    pub(super) fn record_node(&self, node: KnownNode) {
+        let id = NodeId(node.node_id);
+        let mut nodes = self.roster.nodes();
+        let is_refused =
+            nodes.get(&id).map_or(nodes.len() >= KNOWN_NODES_MAX, |known| known.removed);
+        let Some(peers) = self.peers.as_ref().filter(|_| !is_refused) else { return };
+        if !node.removed {
+            peers.set_address(id, &node.address);
+            peers.set_incarnation(id, node.incarnation);
+        } else if id == self.record.id {
+            self.state.fail(&self.was_removed());
+        } else {
+            peers.revoke(id);
+            self.service.time.remove_node(id);
+        }
+        nodes.insert(id, node);
+    }
+
+    /// The error message for a node that has been removed from its cluster.
+    pub(super) fn was_removed(&self) -> String {
+        format!(
+            "node {} was removed from its cluster. To add this host again, start it with an empty --data-dir and --join",
+            self.record.id
+        )
+    }
+
+    /// The roster, with the newest configuration of the catalog that this node knows.
+    pub(crate) fn roster(&self) -> StoredMembers {
+        let catalog = self.service.catalog_configuration();
+        self.service.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
+        StoredMembers {
+            catalog: (catalog.index > 0).then(|| (*catalog).clone()),
+            nodes: self.roster.nodes().values().cloned().collect(),
+        }
+    }
+
+    /// Writes `members.toml` if the roster has changed.
+    pub(super) fn store_roster(&self) {
+        let Some(dir) = self.dir.as_ref().filter(|_| self.peers.is_some()) else { return };
+        let mut stored = self.roster.stored.lock().unwrap_or_else(PoisonError::into_inner);
+        let members = self.roster();
+        if members != *stored {
+            match members.write(dir.path()) {
+                Ok(()) => *stored = members,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot store the members of the cluster: will retry")
+                }
+            }
+        }
+    }
+
+    /// Whether the catalog's last known configuration gives this node a replica.
+    pub(super) fn holds_catalog(&self) -> bool {
+        let is_removed = self.service.replicas.was_removed(CATALOG_GROUP);
+        let own = self.service.catalog_configuration().on(self.record.id);
+        own.is_some_and(|(own, _)| {
+            !is_removed || own.replica.added_at() > self.service.replicas.added_at(CATALOG_GROUP)
+        })
+    }
+}
+
+/// Encodes a roster for another node.
+pub(crate) fn to_wire(members: StoredMembers) -> wire::ClusterMembers {
+    let nodes =
+        members.nodes.into_iter().map(|KnownNode { node_id, address, incarnation, removed }| {
+            wire::KnownNode { node_id, address, incarnation, removed }
+        });
+    let catalog = members.catalog.as_ref().map(Configuration::encode).unwrap_or_default();
+    wire::ClusterMembers { nodes: nodes.collect(), catalog }
+}
+
+/// Decodes the roster of another node, without its invalid parts.
+pub(crate) fn from_wire(members: wire::ClusterMembers) -> StoredMembers {
+    let is_valid =
+        |node: &wire::KnownNode| (1..1 << 20).contains(&node.node_id) && is_address(&node.address);
+    let nodes = members.nodes.into_iter().filter(is_valid).take(KNOWN_NODES_MAX);
+    let nodes = nodes.map(|wire::KnownNode { node_id, address, incarnation, removed }| KnownNode {
+        node_id,
+        address,
+        incarnation,
+        removed,
+    });
+    StoredMembers { catalog: Configuration::decode(&members.catalog), nodes: nodes.collect() }
+}
