@@ -29,6 +29,11 @@ use tokio::task::JoinHandle;
 const NEVER: [&str; 3] =
     ["panicked at", "the replicas of a partition differ", "unreadable or unexpected data"];
 
+/// The first line of a node's log that no node may log.
+pub(crate) fn alarm_in(log: &str) -> Option<&str> {
+    log.lines().find(|line| NEVER.iter().any(|never| line.contains(never)))
+}
+
 /// The contents of a node's fault file.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NodeFaults {
@@ -262,8 +267,7 @@ impl Cluster {
                 ));
             }
             let log = fs::read_to_string(self.file(node, ".log")).unwrap_or_default();
-            let is_wrong = |line: &&str| NEVER.iter().any(|never| line.contains(never));
-            if let Some(line) = log.lines().find(is_wrong) {
+            if let Some(line) = alarm_in(&log) {
                 return Err(format!("node {}: {line}", node + 1));
             }
         }

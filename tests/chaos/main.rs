@@ -15,6 +15,7 @@
 //! - [`regions`]: two clusters that share a table, and are cut off from each other.
 //! - [`plan`]: the possible faults. A full disk is only simulated here; `tests/main/faults` fills real ones.
 //!   [`nemesis`] causes the faults on a [`cluster`], through [`relay`]s. [`gray`]: gray failures.
+//! - [`members`]: nodes are lost, wiped and drained, and others take their places.
 //! - [`serving`]: whether every node serves again soon after each fault, with small disks and logs.
 //! - [`callers`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
 
@@ -22,6 +23,7 @@
 
 mod cluster;
 mod gray;
+mod members;
 mod nemesis;
 mod options;
 mod plan;
@@ -32,6 +34,7 @@ mod serving;
 use std::path::Path;
 use std::pin::Pin;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Parser as _;
@@ -52,13 +55,14 @@ type Running<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>
 type Scenario = for<'a> fn(&'a Path) -> Running<'a>;
 
 /// The scenarios of `cargo test`. The last one is a round with a fixed plan.
-const SCENARIOS: [(&str, Scenario); 7] = [
+const SCENARIOS: [(&str, Scenario); 8] = [
     ("a follower without its leader", |dir| Box::pin(gray::a_follower_without_its_leader(dir))),
     ("a leader without its followers", |dir| Box::pin(gray::a_leader_without_its_followers(dir))),
     ("a paused leader", |dir| Box::pin(gray::a_paused_leader(dir))),
     ("a leader with a slow disk", |dir| Box::pin(gray::a_leader_with_a_slow_disk(dir))),
     ("every node serves again", |dir| Box::pin(serving::run(serving::Run::SHORT, dir))),
     ("two regions", |dir| Box::pin(regions::round(0, regions::short(), dir))),
+    ("all founders are replaced", |dir| Box::pin(members::run(0, members::SHORT.to_vec(), dir))),
     ("a short round", |dir| Box::pin(round(3, 0, plan::short(), dir))),
 ];
 
@@ -104,6 +108,11 @@ fn play_seed(long: &Long, seed: u64) -> bool {
         let run = serving::Run { disk_mib: long.disk_mib, time: Some(long.time()), seed };
         let name = format!("every node serves again, seed {seed}");
         return play(&name, keep, |dir| Box::pin(serving::run(run, dir)));
+    }
+    if let Some(count) = long.replace {
+        let departures = long.departures().iter().copied().cycle().take(count).collect();
+        let name = format!("{count} nodes are replaced, seed {seed}");
+        return play(&name, keep, |dir| Box::pin(members::run(seed, departures, dir)));
     }
     if long.regions {
         let plan = regions::draw(seed, 1000 * long.seconds, long.kinds());
@@ -165,9 +174,24 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
         Err(why) => Err(why),
     };
     callers.stop().await;
+    let summary = check_history(dir, &endpoints, call_log, survived).await?;
+    cluster.check_nodes().await?;
+    cluster.stop_all().await?;
+    println!("  {} faults; {summary}", plan.len());
+    Ok(())
+}
+
+/// Checks that all partitions serve, that their replicas are equal, and that the history is linearizable. Returns a summary. The history is
+/// saved even if the cluster has not `survived` its faults.
+async fn check_history(
+    dir: &Path,
+    endpoints: &[String],
+    call_log: Arc<CallLog>,
+    survived: Result<(), String>,
+) -> Result<String, String> {
     let served = match survived {
         Ok(()) => {
-            let last = Caller::new(0, &endpoints, CALL, &call_log);
+            let last = Caller::new(0, endpoints, CALL, &call_log);
             last.finish(&keys::key_per_partition(PARTITIONS)).await
         }
         Err(why) => Err(why),
@@ -178,17 +202,13 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
     if let Some(what) = wrong.first() {
         return Err(format!("{} wrong answers, such as: {what}", wrong.len()));
     }
-    let items = replicas::verify(dir, &endpoints, PARTITIONS as usize)?;
-    cluster.check_nodes().await?;
-    cluster.stop_all().await?;
+    let items = replicas::verify(dir, endpoints, PARTITIONS as usize)?;
     let records = record::load(dir)?;
     record::check(&records)?;
     record::try_checker(&records)?;
     let uncertain = records.iter().filter(|record| record.returned_ns.is_none()).count();
-    println!(
-        "  {} faults; {} calls of {items} items answered, {uncertain} with an unknown outcome; all replicas equal",
-        plan.len(),
-        records.len() - uncertain,
-    );
-    Ok(())
+    let answered = records.len() - uncertain;
+    Ok(format!(
+        "{answered} calls of {items} items answered, {uncertain} with an unknown outcome; all replicas equal"
+    ))
 }

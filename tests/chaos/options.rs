@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use stator_sim::rng::Rng;
 
+use crate::members::{self, Departure};
 use crate::plan::{Fault, Kind};
 
 /// Arguments that start with this word are for [`Long`]. All others come from `cargo test`, which passes them to all
@@ -43,6 +44,14 @@ pub(crate) struct Long {
     /// Check after each fault that every node serves again within 30 s, with small disks and logs; needs root to mount the disks
     #[arg(long, conflicts_with_all = ["nodes", "plan", "check", "regions", "seconds", "faults"])]
     pub(crate) serving: bool,
+
+    /// Replace this many nodes one after another in each round
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
+    pub(crate) replace: Option<usize>,
+
+    /// Let nodes leave only in these ways, with --replace [default: all in turn]
+    #[arg(long, value_delimiter = ',', requires = "replace")]
+    pub(crate) by: Vec<Departure>,
 
     /// Set the size of each node's disk in MiB, with --serving
     #[arg(long, default_value_t = 1024, requires = "serving")]
@@ -89,6 +98,11 @@ impl Long {
         }
         let nodes = self.nodes_of(seed);
         Ok((nodes, crate::plan::draw(seed, nodes, 1000 * self.seconds, self.kinds())))
+    }
+
+    /// The ways in which nodes leave.
+    pub(crate) fn departures(&self) -> &[Departure] {
+        if self.by.is_empty() { &members::SHORT } else { &self.by }
     }
 
     /// The kinds of faults to use.

@@ -17,6 +17,8 @@ pub(crate) const NODES: u8 = 3;
 /// The name of the second region, which is a single-node cluster.
 pub(crate) const OTHER_REGION: &str = "us";
 pub(crate) const NODE_OF_OTHER_REGION: u8 = 4;
+/// The node that joins the first region in some seeds.
+const JOINING_NODE: u8 = 5;
 /// The minimum and maximum time from a fault to its repair, and from a repair to the next fault.
 const EVENT_EVERY_MS: (u64, u64) = (300, 2_000);
 /// How long a link is cut before its node is killed or cut off.
@@ -36,7 +38,7 @@ struct Reports {
     /// Why a node has failed.
     failure: Option<String>,
     coverage: Coverage,
-    /// Whether a node is waiting for its peers to approve its engine rebuild. No faults are injected meanwhile, because
+    /// Whether a node is waiting for its peers to approve its engine rebuild or its join. No faults are injected meanwhile, because
     /// they could make it give up.
     awaits_agreement: bool,
 }
@@ -51,7 +53,19 @@ pub(crate) struct Cluster {
     /// The link that is cut shortly before `fault` begins. Writes that were forwarded in that time are applied, but their answers do not arrive.
     cut_before: Option<(u8, u8)>,
     next_ms: u64,
-    has_lost_engine: bool,
+    /// Whether a node has lost its data, or will. Two losses could destroy a quorum.
+    has_lost_data: bool,
+    /// The change of nodes that is still to come.
+    change: Option<NodeChange>,
+}
+
+/// A change of the first region's nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NodeChange {
+    /// A node loses its disk, and joins again under its address.
+    DiskLost,
+    /// A fourth node joins, and gets its share of the replicas.
+    Join,
 }
 
 struct SimulatedNode {
@@ -77,7 +91,9 @@ enum Fault {
 }
 
 impl Cluster {
-    pub(crate) fn start(world: &Arc<World>, dir: &Path) -> Self {
+    pub(crate) fn start(world: &Arc<World>, seed: u64, dir: &Path) -> Self {
+        let change =
+            [Some(NodeChange::DiskLost), Some(NodeChange::Join), None][(seed % 3) as usize];
         let node = |number, region, of_region: RangeInclusive<u8>| SimulatedNode {
             number,
             config: NodeConfig {
@@ -110,9 +126,12 @@ impl Cluster {
             fault: None,
             cut_before: None,
             next_ms: 0,
-            has_lost_engine: false,
+            has_lost_data: change == Some(NodeChange::DiskLost),
+            change,
         };
-        lock(&cluster.reports).coverage.add("restarts", 0);
+        for event in ["restarts", "lost disks", "joins"] {
+            lock(&cluster.reports).coverage.add(event, 0);
+        }
         for node in &mut cluster.nodes {
             node.start(world, &cluster.reports);
         }
@@ -153,6 +172,9 @@ impl Cluster {
             // Correct all clocks, because items expire only while a majority of the nodes agrees on the time.
             return self.nodes.iter_mut().for_each(|node| node.set_clock(0));
         }
+        if let Some(change) = self.change.take() {
+            return self.change_nodes(change);
+        }
         let at = self.world.below(self.nodes.len() as u64) as usize;
         let fault = match self.world.below(8) {
             0 => Fault::Killed(at),
@@ -164,7 +186,7 @@ impl Cluster {
             }
             3 => Fault::Paused(at),
             4 => Fault::DiskFull(at),
-            5 | 6 if !self.has_lost_engine => Fault::EngineLost(at % usize::from(NODES)),
+            5 | 6 if !self.has_lost_data => Fault::EngineLost(at % usize::from(NODES)),
             5 | 6 => Fault::Killed(at),
             _ => {
                 // The clock stays wrong until the faults end.
@@ -184,6 +206,40 @@ impl Cluster {
         }
     }
 
+    /// Starts a node with an empty directory. The faults that follow hit the cluster while it moves replicas to that node.
+    fn change_nodes(&mut self, change: NodeChange) {
+        let at = self.world.below(NODES.into()) as usize;
+        self.world.note(&format!("{change:?} at node {at}"));
+        let (number, event) = match change {
+            NodeChange::DiskLost => (self.nodes[at].number, "lost disks"),
+            NodeChange::Join => (JOINING_NODE, "joins"),
+        };
+        let config = NodeConfig {
+            data_dir: self.nodes[at].config.data_dir.with_extension("new"),
+            listen: address(number).parse().expect("an address"),
+            initial_nodes: Vec::new(),
+            join: (1..=NODES).filter(|other| *other != number).map(address).collect(),
+            ..self.nodes[at].config.clone()
+        };
+        let mut node = SimulatedNode {
+            number,
+            config,
+            storage: Arc::default(),
+            wall_offset_ms: 0,
+            host: None,
+        };
+        if change == NodeChange::DiskLost {
+            self.nodes[at].kill(true, 0);
+        }
+        lock(&self.reports).coverage.add(event, 1);
+        lock(&self.reports).awaits_agreement = true;
+        node.start(&self.world, &self.reports);
+        match change {
+            NodeChange::DiskLost => self.nodes[at] = node,
+            NodeChange::Join => self.nodes.push(node),
+        }
+    }
+
     fn begin(&mut self, fault: Fault) {
         self.world.note(&format!("{fault:?}"));
         match fault {
@@ -196,7 +252,7 @@ impl Cluster {
             Fault::Paused(node) => self.nodes[node].pause(true),
             Fault::DiskFull(node) => self.nodes[node].storage.fill(self.world.below(u64::MAX)),
             Fault::EngineLost(node) => {
-                self.has_lost_engine = true;
+                self.has_lost_data = true;
                 let node = &mut self.nodes[node];
                 node.kill(false, 0);
                 node.storage.lose_engine();
@@ -282,11 +338,13 @@ async fn serve(number: u8, config: NodeConfig, storage: Arc<dyn Storage>, report
         Ok(sockets) => sockets,
         Err(error) => return fail(error.to_string()),
     };
-    let is_rebuilt = config.rebuild_engine;
+    let needs_agreement = config.rebuild_engine || !config.join.is_empty();
     match Node::serve_on(storage, config, sockets).await {
         Ok(node) => {
             let _counted = CountOnExit(&node, &reports);
-            lock(&reports).awaits_agreement &= !is_rebuilt;
+            if needs_agreement {
+                lock(&reports).awaits_agreement = false;
+            }
             fail(node.failed().await);
             // Keep the failed node alive: dropping it would add shutdown events to the trace.
             sleep(Duration::MAX).await;

@@ -4,7 +4,7 @@
 //!  seed ──▶ hosts that take turns in one thread: ──▶ checks, and a hash of everything that happened
 //!           three nodes, one of another region,
 //!           and a host with clients
-//!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks, full disks, lost engines
+//!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks, full disks, lost engines and disks, a fourth node
 //! ```
 //!
 //! The simulator in `sim/` runs the replicas of nodes, and injects faults between any two operations on the disk. This one also runs the
@@ -70,7 +70,7 @@ pub(crate) struct Outcome {
 pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let dir = tempfile::tempdir().expect("a directory");
     let world = World::new(seed, keeps_trace);
-    let mut cluster = Cluster::start(&world, dir.path());
+    let mut cluster = Cluster::start(&world, seed, dir.path());
     let progress = Arc::new(Mutex::new(Progress::default()));
     let mut clients =
         Host::start(&world, CLIENTS, 0, round::run(seed, world.clone(), progress.clone()));

@@ -3,6 +3,7 @@
 //! - The history of each item is linearizable.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
+//! - Every partition has three copies.
 //! - Expired items and deleted tables have been removed.
 
 use std::collections::BTreeMap;
@@ -94,6 +95,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
     within("copies are equal and items expire", || compare(&client, &other_region, &seen)).await?;
+    within("every partition has three copies", || count_copies(&transport)).await?;
     world.end_trace();
     stopper.stop();
     consuming.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
@@ -214,6 +216,17 @@ async fn compare(
         }
     }
     Ok(())
+}
+
+/// Checks that the catalog and the table with its index have three copies, and no other replicas.
+async fn count_copies(transport: &GrpcTransport) -> Result<(), String> {
+    let cluster = transport.describe_cluster().await.map_err(|error| error.to_string())?;
+    let copies = cluster.copies.iter().flat_map(|all| all.catalog.iter().chain(&all.tables));
+    let are_complete = copies.filter(|table| table.copies == 3).count() == 2;
+    match are_complete && cluster.partitions.iter().all(|partition| partition.replicas.len() == 3) {
+        true => Ok(()),
+        false => Err(format!("{cluster:?}")),
+    }
 }
 
 /// Reads all items of the table, or of its index, as sorted texts.

@@ -22,7 +22,7 @@ pub(crate) fn id(n: u64) -> String {
 }
 
 /// Incompressible bytes that only depend on a number.
-fn value(n: u64) -> Vec<u8> {
+pub(crate) fn value(n: u64) -> Vec<u8> {
     let mut state = n.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
         state ^= state << 13;

@@ -16,6 +16,7 @@ mod cluster;
 mod compare;
 mod engines;
 mod failover;
+mod healing;
 mod http;
 mod idle;
 mod kills;
@@ -61,7 +62,7 @@ struct Bar {
     has_small_scale: bool,
 }
 
-const BARS: [Bar; 11] = [
+const BARS: [Bar; 12] = [
     Bar {
         name: "clone",
         claim: clone::CLAIM,
@@ -103,6 +104,12 @@ const BARS: [Bar; 11] = [
         name: "catch-up",
         claim: catch_up::CLAIM,
         run: |s| Box::pin(catch_up::run(s)),
+        has_small_scale: true,
+    },
+    Bar {
+        name: "healing",
+        claim: healing::CLAIM,
+        run: |s| Box::pin(healing::run(s)),
         has_small_scale: true,
     },
     Bar {

@@ -12,12 +12,19 @@ use crate::serve::Service;
 pub(crate) struct CatalogRoute<'a> {
     service: &'a Service,
     cx: CallContext,
+    /// Whether any replica may answer a listing.
+    may_be_stale: bool,
 }
 
 impl Service {
     /// Returns a client for the catalog's records.
     pub(crate) fn records(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
-        CatalogClient(CatalogRoute { service: self, cx: cx.to_catalog() })
+        CatalogClient(CatalogRoute { service: self, cx: cx.to_catalog(), may_be_stale: false })
+    }
+
+    /// Returns a client that lists records without a quorum of the catalog. They may be outdated.
+    pub(crate) fn stale_records(&self, cx: &CallContext) -> CatalogClient<CatalogRoute<'_>> {
+        CatalogClient(CatalogRoute { may_be_stale: true, ..self.records(cx).0 })
     }
 }
 
@@ -39,6 +46,7 @@ impl CatalogTransport for CatalogRoute<'_> {
     }
 
     fn query(&self, request: Query) -> BoxFuture<'_, Result<QueryAnswer>> {
+        let request = Query { consistent_read: Some(!self.may_be_stale), ..request };
         Box::pin(async move { self.service.query(&request, &self.cx).await })
     }
 }

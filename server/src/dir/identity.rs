@@ -10,8 +10,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::DirError;
 use crate::config::{EngineKind, engine_name};
 
-/// The newest format of `node.toml` and its directory that this version reads, and the one that it writes.
-pub const FORMAT: u64 = 1;
+/// The newest format of `node.toml` and its directory that this version reads. A directory gets it when the members of groups may change, because
+/// older programs would report the new records as damage (R36).
+pub const FORMAT: u64 = 2;
+/// The format of a new directory.
+const FIRST_FORMAT: u64 = 1;
 /// The maximum size of `node.toml` and `members.toml`. A valid file has a few lines for each node.
 const FILE_BYTES_MAX: u64 = 2 << 20;
 
@@ -113,7 +116,7 @@ impl Identity {
     /// Creates the identity of a new directory.
     pub(super) const fn new(engine: EngineKind, mode: Mode, incarnation: u64) -> Self {
         Self {
-            format: FORMAT,
+            format: FIRST_FORMAT,
             mode,
             engine,
             incarnation,
@@ -161,7 +164,7 @@ pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
             let format = u64::try_from(format).unwrap_or(u64::MAX);
             return Err(DirError::Newer { file: file.to_owned(), format });
         }
-        Some(1) => {}
+        Some(1 | 2) => {}
         Some(other) => return Err(damaged(format!("unknown format {other}"))),
         None => return Err(damaged("the format is missing".into())),
     }

@@ -18,7 +18,7 @@ use super::Membership;
 use crate::catalog::format;
 use crate::catalog::records::{CATALOG_GROUP, record_key};
 use crate::context::CallContext;
-use crate::dir::{DirError, Lengths};
+use crate::dir::{DirError, FORMAT, Lengths};
 use crate::peers::Peers;
 
 /// How often to check whether all founders are connected.
@@ -65,7 +65,7 @@ impl Membership {
         self.service.lifecycle.create_replica(&catalog.record, partition, true).await
     }
 
-    /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's nodes, and the election and lease
+    /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's founders, the directory's format, and the election and lease
     /// durations if `lengths` is given.
     pub(super) fn store_identities(
         &self,
@@ -74,6 +74,9 @@ impl Membership {
         let (Some(dir), Some(peers)) = (&self.dir, &self.peers) else { return Ok(()) };
         dir.remember(|identity| {
             identity.lengths = lengths.or(identity.lengths);
+            if self.catalog.required_format() >= format::WITH_MEMBER_CHANGES {
+                identity.format = FORMAT;
+            }
             for member in &mut identity.catalog {
                 member.incarnation =
                     peers.incarnation(NodeId(member.node_id)).or(member.incarnation);

@@ -79,7 +79,7 @@ pub(crate) async fn refuse_single_node(
     // Read the nodes through the catalog's leader: after a crash, another node's record may be in the log but not yet
     // in the engine.
     let cx = service.background_context(CATALOG_TIMEOUT);
-    match service.records(&cx).nodes().await {
+    match service.records(&cx).all_nodes().await {
         Ok(nodes) if nodes.iter().all(|node| node.id == record.id) => {
             Err(refusal(config, "is a cluster of its own"))
         }

@@ -2,6 +2,7 @@
 //!
 //! [`founding`] creates a cluster, and [`joining`] adds nodes to it. [`rounds`] keeps a node a member. [`identity`] determines the id of a node at its start.
 //! [`roster`] keeps track of all nodes, and of the catalog's replicas. [`liveness`] records which nodes answer, and [`clocks`] warns about wrong clocks. [`join_check`] refuses `--join` for a directory of another cluster.
+//! [`lost_quorum`] removes nodes without which partitions have no quorum.
 
 pub(crate) mod clocks;
 pub(crate) mod founding;
@@ -9,6 +10,7 @@ pub(crate) mod identity;
 pub(crate) mod join_check;
 pub(crate) mod joining;
 pub(crate) mod liveness;
+pub(crate) mod lost_quorum;
 pub(crate) mod roster;
 pub(crate) mod rounds;
 

@@ -1,4 +1,4 @@
-//! Upgrades a cluster node by node to the current program, and back, while clients write.
+//! Upgrades a cluster node by node to the current program while clients write. It can go back until the last node is upgraded.
 //!
 //! `STATOR_RELEASED` must be the path of the released program, which `scripts/upgrade.sh` builds.
 
@@ -16,7 +16,9 @@ use stator::{Client, GlobalIndex, Item, KeyType, StreamView};
 use tokio::task::JoinHandle;
 
 use super::data::RecordedPorts;
-use stator_test_support::process::{Database, Running, directory, eventually, program, program_at};
+use stator_test_support::process::{
+    Database, Running, directory, eventually, finish, program, program_at,
+};
 
 const ADDRESSES: [&str; 3] = ["127.0.0.1:7600", "127.0.0.1:7610", "127.0.0.1:7620"];
 const WRITERS: i64 = 4;
@@ -30,6 +32,15 @@ fn serve(dir: &Path, index: usize, released: Option<&str>) -> Command {
     command.args(["serve", "--json", "--parent-pipe", "--admin-listen", "off"]);
     command.args(["--initial-nodes", &ADDRESSES.join(","), "--listen", ADDRESSES[index]]);
     command.args(["--data-dir", &format!("node-{index}")]);
+    command
+}
+
+/// The command for a node that joins through `member`. Without a member, the node founds a cluster alone.
+fn join(dir: &Path, index: usize, member: &str, released: Option<&str>) -> Command {
+    let mut command = released.map_or_else(|| program(dir), |released| program_at(released, dir));
+    command.args(["serve", "--json", "--parent-pipe", "--admin-listen", "off"]);
+    command.args(["--listen", ADDRESSES[index], "--data-dir", &format!("joined-{index}")]);
+    command.args(["--join", member].into_iter().filter(|_| !member.is_empty()));
     command
 }
 
@@ -106,8 +117,8 @@ async fn rolling_upgrade_and_downgrade_under_load() {
     let is_over = Arc::new(AtomicBool::new(false));
     let writers = (0..WRITERS).map(|n| tokio::spawn(write(client.clone(), n, is_over.clone())));
     let writers: Vec<_> = writers.collect();
-    for (round, program) in [(1, None), (2, Some(released.as_str()))] {
-        for index in 0..nodes.len() {
+    for (round, program, count) in [(1, None, 2), (2, Some(released.as_str()), 2), (3, None, 3)] {
+        for index in 0..count {
             let (code, stderr) = nodes.remove(index).terminate();
             assert_eq!(code, Some(0), "{stderr}");
             assert!(!stderr.contains("ERROR") && !stderr.contains("newer"), "{stderr}");
@@ -122,6 +133,12 @@ async fn rolling_upgrade_and_downgrade_under_load() {
             assert!(is_healthy, "{status}");
         }
     }
+    // Now the members can change: the first node loses its disk, and the older program refuses the others' directories.
+    let format = || database.run(&["status", "--output", "json"]).json()["format_version"].clone();
+    assert!(eventually(|| format() == 5));
+    nodes.remove(0).kill();
+    nodes.insert(0, Running::start(join(dir.path(), 0, ADDRESSES[1], None)));
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
     is_over.store(true, Ordering::Relaxed);
     check(&client, writers).await;
     let compared = database.run(&["admin", "verify"]);
@@ -130,6 +147,42 @@ async fn rolling_upgrade_and_downgrade_under_load() {
         let (code, stderr) = node.terminate();
         assert!(code == Some(0) && !stderr.contains("ERROR"), "{stderr}");
     }
+    let error = finish(serve(dir.path(), 1, Some(&released)), "").refused(1);
+    assert!(error.contains("a newer version of Stator"), "{error}");
+}
+
+#[test]
+#[ignore = "needs the released program: run scripts/upgrade.sh"]
+fn a_cluster_with_one_copy_gets_three_after_its_upgrade() {
+    let released = std::env::var("STATOR_RELEASED").expect("STATOR_RELEASED: a program's path");
+    let _ports = RecordedPorts::take();
+    let dir = directory();
+    let start = |index: usize, released: Option<&str>| {
+        Running::start(join(
+            dir.path(),
+            index,
+            if index == 0 { "" } else { ADDRESSES[0] },
+            released,
+        ))
+    };
+    let mut nodes: Vec<_> = (0..3).map(|index| start(index, Some(&released))).collect();
+    let database = Database::at(format!("http://{}", ADDRESSES[0]));
+    database.run(&["table", "create", "music", "--key", "id:S", "--wait"]).ok();
+    database.run(&["item", "put", "music", "--item", r#"{"id":"kept"}"#]).ok();
+    for index in 0..3 {
+        assert_eq!(nodes.remove(index).terminate().0, Some(0));
+        nodes.insert(index, start(index, None));
+    }
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
+    assert_eq!(
+        database.run(&["table", "describe", "music", "--output", "json"]).json()["copies"],
+        3
+    );
+
+    nodes.remove(0).kill();
+    let survivors = Database::at(format!("http://{}", ADDRESSES[1]));
+    let get = || survivors.run(&["item", "get", "music", "--key", r#"{"id":"kept"}"#]);
+    assert!(eventually(|| get().out.contains("kept")));
 }
 
 /// The first node gets no messages from the last one, and the node between them runs the old version, which cannot

@@ -101,6 +101,10 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
         let formats = nodes.iter().map(|node| node.inner.service.catalog.written_format());
         formats.collect::<Vec<_>>()
     };
+    let begun = Instant::now();
+    while written(&nodes).await != [old, old] {
+        assert!(begun.elapsed() < PATIENCE, "the format does not rise to the one that both know");
+    }
     assert_eq!(written(&nodes).await, [old, old]);
     // Downgrade the first node and upgrade the second. The first node's catalog record is still the one that the newer
     // version wrote.

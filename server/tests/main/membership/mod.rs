@@ -2,6 +2,7 @@
 
 mod founding;
 pub(crate) mod joining;
+mod lost_disks;
 pub(crate) mod peers;
 mod reused_address;
 mod shutdown;

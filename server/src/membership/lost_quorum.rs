@@ -1,0 +1,239 @@
+//! Removes nodes that are lost together with the quorums of partitions: `stator node remove --lost` (R33).
+//!
+//! The catalog may be one of these partitions, so it is restored first. Each partition continues on its best surviving replica
+//! ([`stator_replicas::lifecycle::lost_quorum`]), and the controller then adds its other copies. Every step can be repeated.
+
+mod plan;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::nodes::NodeState;
+use stator_consensus::{NodeId, ReplicaId};
+use stator_model::{Error, Result};
+use stator_proto::peer::v1 as wire;
+use stator_replicas::lifecycle::ReplicaName;
+use tokio::time::Instant;
+
+use self::plan::{Restoration, plan};
+use super::Membership;
+use crate::catalog::format::WITH_MEMBER_CHANGES;
+use crate::catalog::records::{CATALOG_GROUP, TableRecord};
+use crate::dir::members::KnownNode;
+use crate::peers::CallFailure;
+use crate::routing::unavailable;
+use crate::wire::{from_configurations, to_replica_spec};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node may take to apply the rest of a replica's log.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the steps are repeated after errors.
+const PATIENCE: Duration = Duration::from_secs(45);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// A partition that has lost its quorum.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LostPartition {
+    pub(crate) table_name: String,
+    pub(crate) group: u64,
+    /// The node whose replica remains, and may lack the latest writes. `None` if all items are lost.
+    pub(crate) survivor: Option<NodeId>,
+}
+
+impl Membership {
+    /// Returns the partitions that have no quorum without `nodes`. If `is_confirmed`, removes these nodes and restores the partitions.
+    ///
+    /// # Errors
+    /// One of `nodes` is unknown or answers, another node does not answer, or no replica of the catalog is left.
+    pub(crate) async fn remove_lost(
+        &self,
+        nodes: &[NodeId],
+        is_confirmed: bool,
+    ) -> Result<Vec<LostPartition>> {
+        let known = self.roster().nodes;
+        let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
+        if let Some(unknown) = nodes.iter().find(|node| !is_known(node)) {
+            return Err(Error::validation(format!(
+                "node {unknown} is not a member of this cluster"
+            )));
+        }
+        let (lost, others): (Vec<_>, Vec<_>) = known
+            .into_iter()
+            .partition(|node| node.removed || nodes.contains(&NodeId(node.node_id)));
+        if let Some(running) = self.status.answering_nodes(nodes.iter().copied()).await.first() {
+            return Err(Error::validation(format!(
+                "node {running} answers, so it is not lost: remove it without --lost"
+            )));
+        }
+        let ids = |nodes: &[KnownNode]| {
+            nodes.iter().map(|node| NodeId(node.node_id)).collect::<BTreeSet<_>>()
+        };
+        let removal = LostNodes { membership: self, others: ids(&others), lost: ids(&lost) };
+        let affected = removal.affected_partitions().await?;
+        if is_confirmed {
+            lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
+            self.store_roster();
+            let deadline = Instant::now() + PATIENCE;
+            while let Err(error) = removal.restore_all().await {
+                if Instant::now() >= deadline {
+                    return Err(error);
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(affected)
+    }
+}
+
+/// The removal of lost nodes.
+struct LostNodes<'a> {
+    membership: &'a Membership,
+    /// The lost nodes, and those that were removed earlier.
+    lost: BTreeSet<NodeId>,
+    others: BTreeSet<NodeId>,
+}
+
+impl LostNodes<'_> {
+    /// Asks all remaining nodes for their replicas. A silent node may have a better replica, or a quorum with the others.
+    async fn reports(&self) -> Result<Vec<wire::ReplicaStatusResponse>> {
+        let Membership { status, peers, service, .. } = self.membership;
+        let reports = self.others.iter().map(|node| async move {
+            let report = match peers.as_ref().filter(|_| *node != service.own) {
+                Some(peers) => {
+                    peers.replica_status(*node, Default::default(), CALL_TIMEOUT).await.ok()
+                }
+                None => Some(status.report_here(&[], service.config.newest_format).await),
+            };
+            match report {
+                Some(report) if report.newest_format >= WITH_MEMBER_CHANGES => Ok(report),
+                Some(_) => Err(Error::validation(format!(
+                    "node {node} runs an older version of Stator: upgrade it first"
+                ))),
+                None => Err(Error::validation(format!(
+                    "node {node} does not answer: start it, or name it as lost too"
+                ))),
+            }
+        });
+        join_all(reports).await.into_iter().collect()
+    }
+
+    /// Finds the partitions without a quorum, and changes nothing.
+    async fn affected_partitions(&self) -> Result<Vec<LostPartition>> {
+        let (service, reports) = (&self.membership.service, self.reports().await?);
+        let catalog = service.catalog_table();
+        let of_catalog = plan(&catalog.record, &self.lost, &reports);
+        if of_catalog.iter().any(|restoration| restoration.is_empty) {
+            return Err(Error::validation(
+                "no remaining node has a complete replica of the catalog, so the cluster cannot be restored: start one of the lost nodes, or load a dump into a new cluster",
+            ));
+        }
+        let cx = service.background_context(CALL_TIMEOUT);
+        let records =
+            if of_catalog.is_empty() { service.records(&cx) } else { service.stale_records(&cx) };
+        let tables = records.tables().await?;
+        let restorations = tables.iter().flat_map(|table| plan(table, &self.lost, &reports));
+        let lost = of_catalog.into_iter().chain(restorations).map(|it| LostPartition {
+            table_name: it.table.name.clone(),
+            group: it.partition.group.0,
+            survivor: (!it.is_empty).then_some(it.node),
+        });
+        Ok(lost.collect())
+    }
+
+    async fn restore_all(&self) -> Result<()> {
+        let (service, reports) = (&self.membership.service, self.reports().await?);
+        self.restore_table(&service.catalog_table().record, &reports).await?;
+        let cx = service.background_context(CALL_TIMEOUT);
+        let records = service.records(&cx);
+        // The restored catalog may have forgotten ids that are in use.
+        let tables_in_use =
+            reports.iter().flat_map(|report| &report.groups).map(|status| status.group >> 32);
+        let nodes_in_use = self.lost.union(&self.others).map(|node| node.0);
+        let founders = service.catalog.founders.len() as u64;
+        for (kind, in_use) in [
+            ("table", tables_in_use.max()),
+            ("node", nodes_in_use.max().map(|id| id.saturating_sub(founders))),
+        ] {
+            while records.last_id(kind).await? < in_use.unwrap_or(0) {
+                records.next_id(kind).await?;
+            }
+        }
+        for node in &self.lost {
+            records.set_node_state(*node, NodeState::Removed).await?;
+        }
+        for table in records.tables().await? {
+            self.restore_table(&table, &reports).await?;
+        }
+        Ok(())
+    }
+
+    async fn restore_table(
+        &self,
+        table: &TableRecord,
+        reports: &[wire::ReplicaStatusResponse],
+    ) -> Result<()> {
+        let restorations = plan(table, &self.lost, reports);
+        if restorations.iter().any(|restoration| restoration.is_empty) && table.settings.version > 0
+        {
+            self.apply_settings_again(table).await?;
+        }
+        for restoration in &restorations {
+            self.restore(restoration).await.map_err(|why| {
+                unavailable(&format!(
+                    "cannot restore a partition of table {} on node {}: {why}",
+                    table.name, restoration.node
+                ))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Makes the controller apply a table's settings again, which an empty partition lacks. It repeats that until all partitions serve.
+    async fn apply_settings_again(&self, table: &TableRecord) -> Result<()> {
+        let service = &self.membership.service;
+        let mut pending = table.clone();
+        pending.settings.taken_up = table.settings.taken_up.min(table.settings.version - 1);
+        match service
+            .records(&service.background_context(CALL_TIMEOUT))
+            .change(table, &pending)
+            .await?
+        {
+            true => Ok(()),
+            false => Err(unavailable("the table is being changed")),
+        }
+    }
+
+    async fn restore(&self, restoration: &Restoration<'_>) -> Result<(), String> {
+        let Restoration { table, partition, node, is_empty } = restoration;
+        let Membership { service, peers, .. } = self.membership;
+        let (group, lifecycle) = (partition.group, &service.lifecycle);
+        // An incomplete replica on the node must make way for the empty one.
+        let earlier = is_empty.then(|| ReplicaName { group, added_at: partition.version - 1 });
+        let restored = match peers.as_ref().filter(|_| *node != service.own) {
+            None => {
+                lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
+                lifecycle.restore_quorums(vec![lifecycle.new_replica(table, partition)?]).await?
+            }
+            Some(peers) => {
+                let text = |failure: CallFailure| failure.to_string();
+                let earlier = earlier.and_then(|it| ReplicaId::added(it.added_at, *node));
+                let replicas =
+                    earlier.map(|it| wire::ReplicaName { group: group.0, replica_id: it.0 });
+                let removal =
+                    wire::RemoveReplicasRequest { replicas: replicas.into_iter().collect() };
+                peers.remove_replicas(*node, removal, RESTORE_TIMEOUT).await.map_err(text)?;
+                let request = wire::RestoreQuorumRequest {
+                    specs: vec![to_replica_spec(table, partition, *node)],
+                };
+                let restored =
+                    peers.restore_quorum(*node, request, RESTORE_TIMEOUT).await.map_err(text)?;
+                from_configurations(&restored)
+            }
+        };
+        for (_, configuration) in restored.iter().filter(|(group, _)| *group == CATALOG_GROUP) {
+            service.catalog.update(configuration);
+        }
+        Ok(())
+    }
+}

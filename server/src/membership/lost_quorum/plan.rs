@@ -1,0 +1,77 @@
+//! Decides which partitions have lost their quorum, and where each one continues. Does no IO.
+
+use std::collections::BTreeSet;
+
+use stator_consensus::{Configuration, Member, NodeId, ReplicaId};
+use stator_model::schema::TableStatus;
+use stator_proto::peer::v1 as wire;
+use stator_proto::peer::v1::ReplicaRole;
+use stator_replicas::lifecycle::lost_quorum::index_after_loss;
+
+use crate::catalog::records::{PartitionRecord, TableRecord};
+
+/// Where a partition without a quorum continues.
+#[derive(Debug)]
+pub(super) struct Restoration<'a> {
+    pub(super) table: &'a TableRecord,
+    /// The partition, with a replica on `node`.
+    pub(super) partition: PartitionRecord,
+    pub(super) node: NodeId,
+    /// Whether no complete replica is left, so that the partition starts without items.
+    pub(super) is_empty: bool,
+}
+
+/// Plans the restoration of a table's partitions that have no quorum without the `lost` nodes. `reports` are those of all other nodes.
+///
+/// The result depends only on the arguments, so two operators who run the command at once choose the same replica.
+pub(super) fn plan<'a>(
+    table: &'a TableRecord,
+    lost: &BTreeSet<NodeId>,
+    reports: &[wire::ReplicaStatusResponse],
+) -> Vec<Restoration<'a>> {
+    let partitions = table.partitions.iter().filter(|_| table.status != TableStatus::Deleting);
+    partitions
+        .filter_map(|partition| plan_partition(table, partition.clone(), lost, reports))
+        .collect()
+}
+
+fn plan_partition<'a>(
+    table: &'a TableRecord,
+    mut partition: PartitionRecord,
+    lost: &BTreeSet<NodeId>,
+    reports: &[wire::ReplicaStatusResponse],
+) -> Option<Restoration<'a>> {
+    let group = partition.group.0;
+    let replicas = reports.iter().filter_map(|report| {
+        Some((NodeId(report.node_id), report.groups.iter().find(|status| status.group == group)?))
+    });
+    let replicas: Vec<_> = replicas.collect();
+    let reported =
+        replicas.iter().filter_map(|(_, status)| Configuration::decode(&status.configuration));
+    let newest = reported
+        .filter(|it| it.index > 0 && it.index >= partition.version)
+        .max_by_key(|it| it.index);
+    let newest =
+        newest.unwrap_or_else(|| Configuration::founding(partition.members.iter().copied()));
+    if newest.has_quorum(|voter| !lost.contains(&voter.node)) {
+        return None;
+    }
+    partition.update(&newest);
+    let complete = replicas.iter().filter(|(node, status)| {
+        matches!(status.role(), ReplicaRole::Leader | ReplicaRole::Follower | ReplicaRole::Learner)
+            && partition.on(*node).is_some_and(|member| member.replica.0 == status.replica_id)
+    });
+    let best = complete.max_by_key(|(node, status)| {
+        let is_sound = !status.suspect_replicas.contains(&status.replica_id);
+        (is_sound, status.term, status.last_index.max(status.applied_index), *node)
+    });
+    if let Some((node, _)) = best {
+        return Some(Restoration { table, partition, node: *node, is_empty: false });
+    }
+    let node =
+        NodeId(reports.get(usize::try_from(group).ok()?.checked_rem(reports.len())?)?.node_id);
+    partition.version = index_after_loss(partition.version);
+    partition.members = vec![Member { replica: ReplicaId::added(partition.version, node)?, node }];
+    partition.learners.clear();
+    Some(Restoration { table, partition, node, is_empty: true })
+}
