@@ -11,6 +11,7 @@
 //! then the other nodes in turn. Nodes that were recently unreachable come last. The next node is tried only if the request **certainly**
 //! did not reach the previous one, because no connection was made. For all other errors the [retry policy](crate::retry) decides.
 
+mod cluster;
 mod lane;
 mod nodes;
 mod regions;
@@ -301,7 +302,10 @@ impl Shared {
                 }
                 Ok(Ok(Err(status))) => {
                     let error = from_status(&status, Effect::Read).error;
-                    if error.kind() != ErrorKind::Unavailable {
+                    // During an upgrade, another node may know the method.
+                    if ![ErrorKind::Unavailable, ErrorKind::UnknownOperation]
+                        .contains(&error.kind())
+                    {
                         return Err(error);
                     }
                     answered = Some(error);

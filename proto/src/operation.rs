@@ -187,6 +187,15 @@ operations! {
     Watch(Read): WatchRequest => WatchResponse,
 }
 
+/// Nodes never forward this operation, so it has no id of its own in messages between them.
+impl WireOperation for api::CreateTableWithCopies {
+    type RequestMessage = v1::CreateTableWithCopiesRequest;
+    type ResponseMessage = v1::CreateTableResponse;
+    const OPERATION: Operation = Operation::CreateTable;
+}
+
+impl CapacityRequest for v1::CreateTableWithCopiesRequest {}
+
 /// Appends a message. A `BytesMut` grows as needed, so this cannot fail.
 fn put(message: &impl Message, out: &mut BytesMut) {
     out.reserve(message.encoded_len());

@@ -134,8 +134,12 @@ mod tests {
     #[test]
     fn the_check_passes_only_if_all_copies_are_known_to_exist() {
         let code = |catalog, table, tables_known| {
-            let copies =
-                ClusterCopies { catalog: Some(catalog), tables: vec![table], tables_known };
+            let copies = ClusterCopies {
+                catalog: Some(catalog),
+                tables: vec![table],
+                tables_known,
+                copies_setting: 3,
+            };
             check(Some(&copies)).map_err(|failure| failure.code())
         };
         assert_eq!(code(table(3), table(3), true), Ok(()));

@@ -78,6 +78,7 @@ pub(super) async fn send(
 
     call! {
         CreateTable: create_table, CreateTableRequest;
+        CreateTableWithCopies: create_table_with_copies, CreateTableWithCopiesRequest;
         DescribeTable: describe_table, DescribeTableRequest;
         ListTables: list_tables, ListTablesRequest;
         UpdateTable: update_table, UpdateTableRequest;

@@ -1,10 +1,10 @@
 //! Creates, describes, lists, updates and deletes tables.
 
 use stator_model::api::{
-    CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
-    DescribeTableAnswer, DescribeTimeToLive, DescribeTimeToLiveAnswer, GlobalIndexUpdate,
-    ListTables, ListTablesAnswer, ReplicaUpdate, StreamSwitch, UpdateTable, UpdateTableAnswer,
-    UpdateTimeToLive, UpdateTimeToLiveAnswer,
+    CreateTable, CreateTableAnswer, CreateTableWithCopies, DeleteTable, DeleteTableAnswer,
+    DescribeTable, DescribeTableAnswer, DescribeTimeToLive, DescribeTimeToLiveAnswer,
+    GlobalIndexUpdate, ListTables, ListTablesAnswer, ReplicaUpdate, StreamSwitch, UpdateTable,
+    UpdateTableAnswer, UpdateTimeToLive, UpdateTimeToLiveAnswer,
 };
 use stator_model::schema::{
     GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex, StreamView,
@@ -59,6 +59,7 @@ pub(crate) struct CreateTableFields {
     partition: Option<KeyAttribute>,
     sort: Option<KeyAttribute>,
     partitions: Option<u32>,
+    copies: Option<u32>,
     deletion_protection: bool,
     stream: Option<StreamView>,
     local_indexes: Vec<LocalIndex>,
@@ -132,6 +133,12 @@ impl CreateTableBuilder {
         self
     }
 
+    /// Sets the number of copies of each partition: 1, 3 or 5. The default is the cluster's setting.
+    pub fn copies(mut self, copies: u32) -> Self {
+        self.request.copies = Some(copies);
+        self
+    }
+
     /// Sets whether to protect the table against deletion.
     pub fn deletion_protection(mut self, protect: bool) -> Self {
         self.request.deletion_protection = protect;
@@ -155,6 +162,7 @@ impl CreateTableBuilder {
             partition,
             sort,
             partitions,
+            copies,
             deletion_protection,
             stream,
             local_indexes,
@@ -167,7 +175,7 @@ impl CreateTableBuilder {
             ))
         })?;
         let key_schema = KeySchema { local_indexes, ..KeySchema::new(partition, sort) };
-        let request = CreateTable {
+        let table = CreateTable {
             table_name,
             key_schema,
             partitions,
@@ -175,7 +183,12 @@ impl CreateTableBuilder {
             stream,
             global_indexes,
         };
-        self.client.call(request, self.settings).await
+        match copies {
+            Some(copies) => {
+                self.client.call(CreateTableWithCopies { table, copies }, self.settings).await
+            }
+            None => self.client.call(table, self.settings).await,
+        }
     }
 }
 

@@ -16,7 +16,7 @@ pub mod streams;
 mod tables;
 pub mod validate;
 
-pub use validate::{check_global_indexes, refuse_useless_placeholders};
+pub use validate::{check_copies, check_global_indexes, refuse_useless_placeholders};
 
 use std::collections::BTreeMap;
 
@@ -46,9 +46,9 @@ pub use streams::{
     WatchFrom,
 };
 pub use tables::{
-    CreateTable, CreateTableAnswer, DeleteTable, DeleteTableAnswer, DescribeTable,
-    DescribeTableAnswer, GlobalIndexUpdate, ListTables, ListTablesAnswer, StreamSwitch,
-    UpdateTable, UpdateTableAnswer,
+    CreateTable, CreateTableAnswer, CreateTableWithCopies, DeleteTable, DeleteTableAnswer,
+    DescribeTable, DescribeTableAnswer, GlobalIndexUpdate, ListTables, ListTablesAnswer,
+    StreamSwitch, UpdateTable, UpdateTableAnswer,
 };
 
 /// The attribute names that `#name` placeholders stand for. The keys include the `#`.
@@ -149,6 +149,8 @@ operations! {
     MergeItems => MergeItemsAnswer,
     /// Returns the next items and changes of a table.
     Watch => WatchAnswer,
+    /// Creates a table with its own number of copies.
+    CreateTableWithCopies => CreateTableAnswer,
 }
 
 impl Request {
@@ -181,6 +183,7 @@ impl Request {
             Self::DescribeTimeToLive(request) => &request.table_name,
             Self::MergeItems(request) => &request.table_name,
             Self::Watch(request) => &request.table_name,
+            Self::CreateTableWithCopies(request) => &request.table.table_name,
         }
     }
 }

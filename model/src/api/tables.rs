@@ -20,6 +20,15 @@ pub struct CreateTable {
     pub global_indexes: Vec<GlobalIndex>,
 }
 
+/// Creates a table with its own number of copies, instead of the cluster's. DynamoDB has no such request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreateTableWithCopies {
+    /// The table.
+    pub table: CreateTable,
+    /// The number of copies of each partition: 1, 3 or 5. A cluster with fewer nodes keeps one copy on each.
+    pub copies: u32,
+}
+
 /// The answer of CreateTable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateTableAnswer {

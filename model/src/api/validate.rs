@@ -26,5 +26,5 @@ mod values;
 
 pub(crate) use expressions::check_placeholders;
 pub use expressions::refuse_useless as refuse_useless_placeholders;
-pub use tables::check_global_indexes;
+pub use tables::{check_copies, check_global_indexes};
 pub(crate) use values::check as check_value;

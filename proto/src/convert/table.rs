@@ -193,6 +193,21 @@ impl TryFrom<v1::CreateTableRequest> for api::CreateTable {
     }
 }
 
+impl From<api::CreateTableWithCopies> for v1::CreateTableWithCopiesRequest {
+    fn from(request: api::CreateTableWithCopies) -> Self {
+        Self { table: Some(request.table.into()), copies: request.copies }
+    }
+}
+
+impl TryFrom<v1::CreateTableWithCopiesRequest> for api::CreateTableWithCopies {
+    type Error = Error;
+
+    fn try_from(request: v1::CreateTableWithCopiesRequest) -> Result<Self> {
+        let table = request.table.ok_or_else(|| missing("table"))?.try_into()?;
+        Ok(Self { table, copies: request.copies })
+    }
+}
+
 impl From<api::DescribeTable> for v1::DescribeTableRequest {
     fn from(request: api::DescribeTable) -> Self {
         Self { table_name: request.table_name }

@@ -7,6 +7,7 @@
 mod client;
 pub(crate) mod format;
 mod lookup;
+pub(crate) mod node_operations;
 pub(crate) mod operations;
 pub(crate) mod reconcile_loop;
 pub(crate) mod replicas;

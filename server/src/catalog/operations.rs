@@ -16,7 +16,7 @@ use stator_model::schema::{ReplicaStatus, TableDescription, TableStatus};
 use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
 use crate::catalog::indexes::{IndexRecord, entries_of};
-use crate::catalog::placement::{self, Candidate, place};
+use crate::catalog::placement::place;
 use crate::catalog::records::TableRecord;
 #[cfg(not(feature = "grpc"))]
 use crate::catalog::regions::RegionsRecord;
@@ -29,12 +29,12 @@ use crate::feeds::region_updates::update_replicas;
 use crate::serve::Service;
 use crate::status::StatusReader;
 
+mod copies;
+
 /// How long to wait for the size of an index.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum attempts to update a table's record. An attempt fails if the record was changed concurrently.
 const ATTEMPTS: usize = 5;
-/// The number of replicas per partition, unless the cluster was founded with fewer nodes.
-pub(crate) const REPLICATION_FACTOR: usize = 3;
 /// The cluster format from which all nodes support change logs.
 pub(super) const FORMAT_WITH_CHANGES: u32 = 3;
 /// The cluster format from which all nodes support global indexes and several regions.
@@ -65,6 +65,18 @@ impl TableOperations {
         options: Option<String>,
         cx: &CallContext,
     ) -> Result<TableRecord> {
+        self.create_record(request, settings, options, None, cx).await
+    }
+
+    /// Creates a table. `copies` is its own setting for the number of copies.
+    async fn create_record(
+        &self,
+        request: &CreateTable,
+        settings: impl FnOnce(SettingsRecord) -> SettingsRecord,
+        options: Option<String>,
+        copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
         let exists = || {
             let what = format!("Table already exists: {}", request.table_name);
             Error::new(ErrorKind::ResourceInUse, what).with_code(ErrorCode::TableAlreadyExists)
@@ -88,7 +100,10 @@ impl TableOperations {
         let id = self.service.records(cx).next_table_id().await?;
         let candidates = self.candidates(&tables, cx).await?;
         let partitions = request.partitions.unwrap_or(self.service.config.table_partitions);
-        let factor = REPLICATION_FACTOR.min(self.catalog.founders.len());
+        // A global index has the copies of its table.
+        let base = settings.index_of.and_then(|of| tables.iter().find(|it| it.id == of.table_id));
+        let setting = base.map_or(copies, |base| base.copies);
+        let factor = self.initial_copies(setting, &candidates, cx).await?;
         let record = TableRecord {
             name: request.table_name.clone(),
             id,
@@ -98,28 +113,13 @@ impl TableOperations {
             deletion_protection: request.deletion_protection,
             settings,
             options,
-            copies: None,
+            copies,
             partitions: place(id, partitions, factor, candidates),
         };
         if !self.service.records(cx).create(&record.to_item()).await? {
             return Err(exists());
         }
         Ok(record)
-    }
-
-    /// The nodes on which replicas can be placed, with their loads.
-    async fn candidates(&self, tables: &[TableRecord], cx: &CallContext) -> Result<Vec<Candidate>> {
-        let nodes = self.service.records(cx).nodes().await?;
-        let answering = self.status.answering_nodes(nodes.iter().map(|node| node.id)).await;
-        let nodes =
-            nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
-        let candidates = placement::candidates(tables, nodes);
-        if candidates.len() < REPLICATION_FACTOR.min(self.catalog.founders.len()) {
-            let what = "The cluster is still starting: not all founding nodes have joined";
-            let error = Error::new(ErrorKind::LimitExceeded, what);
-            return Err(error.with_code(ErrorCode::TooFewNodes));
-        }
-        Ok(candidates)
     }
 
     pub(crate) async fn describe_table(

@@ -27,12 +27,12 @@ impl Source {
     /// Counts the cluster's replicas after each metrics scrape; the next scrape reports the result. So a scrape never
     /// waits for other nodes, and a node that is not scraped never asks them.
     async fn count_copies_after_scrapes(&self) {
-        let Inner { service, membership, status, metrics, .. } = &*self.node;
+        let Inner { service, membership, metrics, .. } = &*self.node;
         loop {
             self.scraped.notified().await;
             let begun = tokio::time::Instant::now();
             let cx = service.background_context(COUNT_TIMEOUT);
-            if let Some(copies) = describe_cluster(service, membership, status, &cx).await.copies {
+            if let Some(copies) = describe_cluster(membership, &cx).await.copies {
                 metrics.copies(copies, service.clock.wall_ms());
             }
             // Every node reports all its replicas for a count, so large clusters count less often.

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::GroupId;
-use stator_model::api::{self, Operation};
+use stator_model::api::Operation;
 use stator_model::{Error, Result};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
 use stator_proto::metadata::{
@@ -12,22 +11,18 @@ use stator_proto::metadata::{
 };
 use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
-use stator_proto::v1;
-use stator_proto::v1::stator_server::Stator;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use self::pages::{Next, PAGE_READS_PER_THREAD, Pages};
+use self::pages::PAGE_READS_PER_THREAD;
 use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::CallContext;
-use crate::feeds::regions::{add_region, list_regions, remove_region};
 use crate::node::Inner;
-use crate::status::cluster::{describe_cluster, describe_routes};
-use crate::verify::VERIFY_TIME_MAX;
 
+mod methods;
 mod pages;
 
 /// Processing ends up to this long before the client's timeout, to leave time for sending an error.
@@ -120,6 +115,12 @@ impl ClientService {
         };
         let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
         Ok(response(answer, held))
+    }
+
+    /// Reserves capacity for a request that asks all nodes for all their replicas.
+    fn description_permit(&self) -> Result<SemaphorePermit<'_>> {
+        let permit = self.descriptions.try_acquire();
+        permit.map_err(|_| Limit::ClusterDescriptions.refuse(&self.node.metrics))
     }
 
     /// Adds the endpoint of the node that served the request, so that the client uses it the next time.
@@ -231,148 +232,6 @@ fn timeout(metadata: &MetadataMap) -> Option<Duration> {
         "n" => Duration::from_nanos(count),
         _ => return None,
     })
-}
-
-macro_rules! unary {
-    ($($method:ident: $operation:ident, $request:ident => $response:ident;)*) => {
-        #[tonic::async_trait]
-        impl Stator for ClientService {
-            $(
-                async fn $method(
-                    &self,
-                    request: tonic::Request<v1::$request>,
-                ) -> Result<Response<v1::$response>, Status> {
-                    self.answer::<api::$operation>(request).await
-                }
-            )*
-
-            type QueryPagesStream = Pages<v1::QueryResponse>;
-
-            async fn query_pages(
-                &self,
-                request: tonic::Request<v1::QueryRequest>,
-            ) -> Result<Response<Self::QueryPagesStream>, Status> {
-                let next = |request: &mut api::Query, answer: &api::QueryAnswer| {
-                    request.exclusive_start_key = answer.last_evaluated_key.clone();
-                    if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                };
-                self.pages(request, next)
-            }
-
-            type ScanPagesStream = Pages<v1::ScanResponse>;
-
-            async fn scan_pages(
-                &self,
-                request: tonic::Request<v1::ScanRequest>,
-            ) -> Result<Response<Self::ScanPagesStream>, Status> {
-                let next = |request: &mut api::Scan, answer: &api::ScanAnswer| {
-                    request.exclusive_start_key = answer.last_evaluated_key.clone();
-                    if request.exclusive_start_key.is_some() { Next::Page } else { Next::End }
-                };
-                self.pages(request, next)
-            }
-
-            type WatchStream = Pages<v1::WatchResponse>;
-
-            async fn watch(
-                &self,
-                request: tonic::Request<v1::WatchRequest>,
-            ) -> Result<Response<Self::WatchStream>, Status> {
-                let next = |request: &mut api::Watch, answer: &api::WatchAnswer| {
-                    let is_first = request.place.is_none();
-                    request.place = answer.place.clone();
-                    match answer.is_all && answer.items.is_empty() && answer.records.is_empty() {
-                        _ if answer.place.is_none() => Next::End,
-                        true if !is_first => Next::Later,
-                        _ => Next::Page,
-                    }
-                };
-                self.pages(request, next)
-            }
-
-            async fn describe_routes(
-                &self,
-                request: tonic::Request<v1::DescribeRoutesRequest>,
-            ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-                let routes = async |message: v1::DescribeRoutesRequest, cx: &CallContext| {
-                    describe_routes(&self.node.service, &self.node.membership, &message.table_name, cx).await
-                };
-                self.answer_other(request, routes).await
-            }
-
-            async fn add_region(
-                &self,
-                request: tonic::Request<v1::AddRegionRequest>,
-            ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                let add = async |message, cx: &CallContext| add_region(&self.node.service, message, cx).await;
-                self.answer_other(request, add).await
-            }
-
-            async fn remove_region(
-                &self,
-                request: tonic::Request<v1::RemoveRegionRequest>,
-            ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
-                let remove =
-                    async |message, cx: &CallContext| remove_region(&self.node.service, message, cx).await;
-                self.answer_other(request, remove).await
-            }
-
-            async fn list_regions(
-                &self,
-                request: tonic::Request<v1::ListRegionsRequest>,
-            ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-                self.answer_other(request, async |_, cx: &CallContext| list_regions(&self.node.service, cx).await).await
-            }
-
-            async fn describe_cluster(
-                &self,
-                request: tonic::Request<v1::DescribeClusterRequest>,
-            ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
-                let cluster = async |_, cx: &CallContext| {
-                    let Ok(_permit) = self.descriptions.try_acquire() else {
-                        return Err(Limit::ClusterDescriptions.refuse(&self.node.metrics));
-                    };
-                    Ok(describe_cluster(&self.node.service, &self.node.membership, &self.node.status, cx).await)
-                };
-                self.answer_other(request, cluster).await
-            }
-
-            async fn verify_partition(
-                &self,
-                request: tonic::Request<v1::VerifyPartitionRequest>,
-            ) -> Result<Response<v1::VerifyPartitionResponse>, Status> {
-                let time = time(request.metadata()).unwrap_or(VERIFY_TIME_MAX);
-                let cx = self.node.service.background_context(time.min(VERIFY_TIME_MAX));
-                let verify = async |message: v1::VerifyPartitionRequest, cx: &CallContext| {
-                    self.node.verify.verify_partition(GroupId(message.group), cx).await
-                };
-                self.answer_other_within(request, cx, verify).await
-            }
-        }
-    };
-}
-
-unary! {
-    create_table: CreateTable, CreateTableRequest => CreateTableResponse;
-    describe_table: DescribeTable, DescribeTableRequest => DescribeTableResponse;
-    list_tables: ListTables, ListTablesRequest => ListTablesResponse;
-    update_table: UpdateTable, UpdateTableRequest => UpdateTableResponse;
-    delete_table: DeleteTable, DeleteTableRequest => DeleteTableResponse;
-    put_item: PutItem, PutItemRequest => PutItemResponse;
-    get_item: GetItem, GetItemRequest => GetItemResponse;
-    update_item: UpdateItem, UpdateItemRequest => UpdateItemResponse;
-    delete_item: DeleteItem, DeleteItemRequest => DeleteItemResponse;
-    query: Query, QueryRequest => QueryResponse;
-    scan: Scan, ScanRequest => ScanResponse;
-    batch_get_item: BatchGetItem, BatchGetItemRequest => BatchGetItemResponse;
-    batch_write_item: BatchWriteItem, BatchWriteItemRequest => BatchWriteItemResponse;
-    list_streams: ListStreams, ListStreamsRequest => ListStreamsResponse;
-    describe_stream: DescribeStream, DescribeStreamRequest => DescribeStreamResponse;
-    get_shard_iterator: GetShardIterator, GetShardIteratorRequest => GetShardIteratorResponse;
-    get_records: GetRecords, GetRecordsRequest => GetRecordsResponse;
-    watch_once: Watch, WatchRequest => WatchResponse;
-    update_time_to_live: UpdateTimeToLive, UpdateTimeToLiveRequest => UpdateTimeToLiveResponse;
-    describe_time_to_live: DescribeTimeToLive, DescribeTimeToLiveRequest => DescribeTimeToLiveResponse;
 }
 
 #[cfg(test)]

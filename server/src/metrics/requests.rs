@@ -86,7 +86,7 @@ impl RequestKind {
     #[must_use]
     pub const fn of(request: &Request) -> Self {
         match request {
-            Request::CreateTable(_) => Self::CreateTable,
+            Request::CreateTable(_) | Request::CreateTableWithCopies(_) => Self::CreateTable,
             Request::DescribeTable(_) => Self::DescribeTable,
             Request::ListTables(_) => Self::ListTables,
             Request::UpdateTable(_) => Self::UpdateTable,

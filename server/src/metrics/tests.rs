@@ -190,7 +190,7 @@ fn copies_have_series_only_for_tables_in_use() {
     };
     let count = |tables| {
         let catalog = Some(table("catalog", false));
-        metrics.copies(ClusterCopies { catalog, tables, tables_known: true }, 7);
+        metrics.copies(ClusterCopies { catalog, tables, tables_known: true, copies_setting: 3 }, 7);
         metrics.encode()
     };
     let text = count(vec![table("music", false), table("films", true)]);
@@ -200,7 +200,10 @@ fn copies_have_series_only_for_tables_in_use() {
     }
     assert_eq!(value(&text, "stator_copies_counted_at_ms"), "7");
     let catalog = Some(table("catalog", false));
-    metrics.copies(ClusterCopies { catalog, tables: Vec::new(), tables_known: false }, 8);
+    metrics.copies(
+        ClusterCopies { catalog, tables: Vec::new(), tables_known: false, copies_setting: 3 },
+        8,
+    );
     assert!(metrics.encode().contains("music"), "an unreadable catalog clears no alert");
     assert!(!text.contains("films") && !count(Vec::new()).contains("music"));
 }

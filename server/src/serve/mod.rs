@@ -181,6 +181,9 @@ impl Inner {
             Request::CreateTable(request) => {
                 Answer::CreateTable(self.tables.create_table(request, cx).await?)
             }
+            Request::CreateTableWithCopies(request) => Answer::CreateTableWithCopies(
+                self.tables.create_table_with_copies(request, cx).await?,
+            ),
             Request::DescribeTable(request) => {
                 Answer::DescribeTable(self.tables.describe_table(request, cx).await?)
             }

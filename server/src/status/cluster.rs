@@ -1,23 +1,22 @@
 //! Describes the cluster and the routes to a table's partitions, for clients and operators.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
+use stator_catalog::nodes::NodeState;
 use stator_consensus::NodeId;
-use stator_model::{Error, Result};
+use stator_model::Result;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 
 use super::copies::count_copies;
-use super::partitions::partitions;
+use super::moves::evacuations;
+use super::partitions::describe_partitions;
+use super::state::ClusterState;
+use crate::catalog::format::{FIRST, WITH_MEMBER_CHANGES};
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::context::CallContext;
 use crate::membership::Membership;
 use crate::serve::Service;
-use crate::status::StatusReader;
-
-/// How long to wait for the catalog before the cluster is described without it.
-const CATALOG_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Describes which nodes serve a table, for clients that call the leaders directly.
 pub(crate) async fn describe_routes(
@@ -66,76 +65,90 @@ pub(crate) async fn describe_routes(
 
 /// Describes the state of the cluster. While the catalog has no leader, the description contains only the nodes that this node knows, and no tables.
 pub(crate) async fn describe_cluster(
-    service: &Service,
     membership: &Membership,
-    status: &StatusReader,
     cx: &CallContext,
 ) -> v1::DescribeClusterResponse {
-    let cx = &cx.for_at_most(CATALOG_TIMEOUT, service.clock.monotonic_ns());
-    let known = async {
-        Ok::<_, Error>((service.records(cx).nodes().await?, service.records(cx).tables().await?))
-    };
-    let known = known.await;
-    let tables_known = known.is_ok();
-    let (records, tables) =
-        known.unwrap_or_else(|_| (known_nodes(service, membership), Vec::new()));
-    // Read the clock before calling the nodes, so that waiting for a slow node does not make the others seem silent.
-    let now_ns = service.clock.monotonic_ns();
-    let statuses = status.statuses_on(records.iter().map(|record| record.id), &[]).await;
+    let service = &membership.service;
+    let cluster = ClusterState::read(membership, cx).await;
     let clocks = service.time.compare();
     let wrong: BTreeMap<NodeId, i64> = clocks.wrong().collect();
-    let nodes = records.iter().map(|record| {
-        let own = statuses.get(&record.id);
-        let (liveness, silent_ms) = service.router.liveness.of(record.id, now_ns);
-        let count = |wanted: &dyn Fn(&wire::GroupStatus) -> bool| {
-            own.map_or(0, |own| own.iter().filter(|status| wanted(status)).count())
+    let mut evacuations = evacuations(&cluster);
+    let (mut nodes, mut removed_nodes) = (Vec::new(), Vec::new());
+    for record in &cluster.nodes {
+        let evacuation = evacuations.remove(&record.id);
+        let list = match record.state {
+            NodeState::Removed if evacuation.is_none() => continue,
+            NodeState::Removed => &mut removed_nodes,
+            _ => &mut nodes,
         };
-        v1::NodeDescription {
-            node_id: record.id.0,
-            endpoint: format!("http://{}", record.address),
-            zone: record.zone.clone(),
-            version: record.version.clone(),
-            liveness: liveness.into(),
-            silent_ms,
-            partitions_led: u32::try_from(count(&|status| {
-                status.role() == wire::ReplicaRole::Leader
-            }))
-            .unwrap_or(u32::MAX),
-            replicas: u32::try_from(count(&|_| true)).unwrap_or(u32::MAX),
-            slow_disk: count(&|status| status.slow_disk) > 0,
-            log_sync_us: own.into_iter().flatten().map(|own| own.log_sync_us).max().unwrap_or(0),
+        let is_evacuated = record.state != NodeState::Active && cluster.records.is_ok();
+        list.push(v1::NodeDescription {
             clock_ahead_ms: wrong.get(&record.id).copied().unwrap_or(0),
-        }
-    });
+            evacuation: is_evacuated.then(|| evacuation.unwrap_or_default()),
+            ..describe_node(service, &cluster, record)
+        });
+    }
     let catalog_leader = service.router.leader_of(CATALOG_GROUP);
     let cluster_id = service.router.peers.as_ref().and_then(|peers| peers.cluster_id());
-    let catalog = service.catalog_table();
-    let copies =
-        count_copies(&catalog.record, tables_known.then_some(&tables), records.len(), &statuses);
-    let all = std::iter::once(&catalog.record).chain(&tables);
-    let (partitions, partition_count) = partitions(all, &statuses);
+    let (partitions, partition_count) = describe_partitions(&cluster);
+    let is_upgrading = (FIRST..WITH_MEMBER_CHANGES).contains(&service.catalog.written_format());
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
         answering_node_id: service.own.0,
         catalog_leader_node_id: catalog_leader.map(|leader| leader.0),
         format_version: service.catalog.required_format(),
-        nodes: nodes.collect(),
+        nodes,
+        removed_nodes,
         partitions,
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
-        copies: Some(copies),
+        copies: Some(count_copies(&cluster)),
+        upgrade: is_upgrading.then(|| pending_upgrade(&cluster)),
     }
 }
 
-/// The nodes that are known without the catalog.
-fn known_nodes(service: &Service, membership: &Membership) -> Vec<NodeRecord> {
-    let others = service.router.peers.as_ref().map(|peers| peers.nodes()).unwrap_or_default();
-    let mut nodes: BTreeSet<NodeId> = others.into_iter().collect();
-    nodes.insert(service.own);
-    let record = |id: NodeId| {
-        let address = membership.address_of(id)?;
-        let (zone, version) = (String::new(), String::new());
-        Some(NodeRecord { id, address, zone, version, incarnation: 0, state: Default::default() })
+fn describe_node(
+    service: &Service,
+    cluster: &ClusterState,
+    record: &NodeRecord,
+) -> v1::NodeDescription {
+    let replicas = cluster.reports.get(&record.id).map_or(&[][..], |report| &report.groups);
+    let leaders = replicas.iter().filter(|status| status.role() == wire::ReplicaRole::Leader);
+    let (liveness, silent_ms) = service.router.liveness.of(record.id, cluster.asked_ns);
+    let (state, liveness) = match record.state {
+        NodeState::Removed => (v1::NodeState::Removed, v1::Liveness::Dead),
+        _ if cluster.records.is_err() => (v1::NodeState::Unspecified, liveness),
+        NodeState::Active => (v1::NodeState::Active, liveness),
+        NodeState::Draining => (v1::NodeState::Draining, liveness),
     };
-    nodes.into_iter().filter_map(record).collect()
+    v1::NodeDescription {
+        node_id: record.id.0,
+        endpoint: format!("http://{}", record.address),
+        zone: record.zone.clone(),
+        version: record.version.clone(),
+        state: state.into(),
+        liveness: liveness.into(),
+        silent_ms,
+        partitions_led: u32::try_from(leaders.count()).unwrap_or(u32::MAX),
+        replicas: u32::try_from(replicas.len()).unwrap_or(u32::MAX),
+        slow_disk: replicas.iter().any(|status| status.slow_disk),
+        log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
+        ..v1::NodeDescription::default()
+    }
+}
+
+/// Lists the nodes that keep the cluster from writing the format that lets replicas move (R37).
+fn pending_upgrade(cluster: &ClusterState) -> v1::PendingUpgrade {
+    let mut upgrade =
+        v1::PendingUpgrade { format_version: WITH_MEMBER_CHANGES, ..Default::default() };
+    for node in cluster.nodes.iter().filter(|node| node.state != NodeState::Removed) {
+        match cluster.reports.get(&node.id) {
+            None => upgrade.silent_node_ids.push(node.id.0),
+            Some(report) if report.newest_format < WITH_MEMBER_CHANGES => {
+                upgrade.outdated_node_ids.push(node.id.0);
+            }
+            Some(_) => {}
+        }
+    }
+    upgrade
 }

@@ -1,16 +1,16 @@
 //! Counts the healthy replicas ("copies") of each table, and finds out why copies are missing.
 
-use std::collections::BTreeMap;
-
-use stator_consensus::NodeId;
+use stator_catalog::nodes::NodeState;
+use stator_consensus::Member;
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
+use stator_storage::configuration::Role;
 
-use super::partitions::{Statuses, describe, index_by_replica};
+use super::partitions::{PartitionState, differs_without_majority};
+use super::state::ClusterState;
 use crate::catalog::indexes::{entries_of, kind_of};
-use crate::catalog::operations::REPLICATION_FACTOR;
-use crate::catalog::records::{PartitionRecord, TableRecord};
+use crate::catalog::records::TableRecord;
 
 #[cfg(test)]
 mod tests;
@@ -18,27 +18,24 @@ mod tests;
 /// A replica that lags by this many entries does not count as a copy: the partition could not commit with it at once.
 const LAG_MAX: u64 = 1000;
 
-/// Counts the copies in a cluster of `nodes` nodes. `records` contains the tables and their global indexes, if the catalog could be read.
-pub(super) fn count_copies(
-    catalog: &TableRecord,
-    records: Option<&[TableRecord]>,
-    nodes: usize,
-    statuses: &Statuses,
-) -> v1::ClusterCopies {
-    let counter = CopyCounter { nodes, statuses, by_replica: index_by_replica(statuses) };
-    let by_name: BTreeMap<&str, &TableRecord> =
-        records.into_iter().flatten().map(|record| (record.name.as_str(), record)).collect();
-    let tables = by_name.values().filter(|record| kind_of(&record.name) == "table").map(|table| {
+/// Counts the copies of the catalog and of all tables.
+pub(super) fn count_copies(cluster: &ClusterState) -> v1::ClusterCopies {
+    let catalog = Some(count_table(cluster, &cluster.catalog, std::iter::empty()));
+    let Ok(records) = &cluster.records else {
+        return v1::ClusterCopies { catalog, ..v1::ClusterCopies::default() };
+    };
+    let tables = records.tables.values().filter(|record| kind_of(&record.name) == "table");
+    let tables = tables.map(|table| {
         let prefix = entries_of(&table.name, "");
-        let indexes = by_name.range(prefix.as_str()..).map(|(_, index)| *index);
+        let indexes = records.tables.range(prefix.clone()..).map(|(_, index)| index);
         let indexes = indexes.take_while(|index| index.name.starts_with(&prefix));
-        let indexes = indexes.filter(|index| !is_in_transition(index.status));
-        counter.count_table(table, indexes.flat_map(|index| &index.partitions))
+        count_table(cluster, table, indexes.filter(|index| !is_in_transition(index.status)))
     });
     v1::ClusterCopies {
-        catalog: Some(counter.count_table(catalog, std::iter::empty())),
+        catalog,
         tables: tables.collect(),
-        tables_known: records.is_some(),
+        tables_known: true,
+        copies_setting: records.copies.into(),
     }
 }
 
@@ -46,81 +43,90 @@ const fn is_in_transition(status: TableStatus) -> bool {
     matches!(status, TableStatus::Creating | TableStatus::Deleting)
 }
 
-struct CopyCounter<'a> {
-    nodes: usize,
-    statuses: &'a Statuses,
-    by_replica: BTreeMap<(u64, NodeId), &'a wire::GroupStatus>,
-}
-
 struct PartitionCopies {
-    copies: u32,
-    wanted: u32,
-    losses_survived: u32,
+    copies: usize,
+    wanted: usize,
+    losses_survived: usize,
 }
 
-impl CopyCounter<'_> {
-    fn count_table<'a>(
-        &self,
-        table: &'a TableRecord,
-        index_partitions: impl Iterator<Item = &'a PartitionRecord>,
-    ) -> v1::TableCopies {
-        let mut total = v1::TableCopies {
-            table_name: table.name.clone(),
-            table_id: table.id,
-            in_transition: is_in_transition(table.describe().status),
-            ..v1::TableCopies::default()
-        };
-        let partitions = table.partitions.iter().chain(index_partitions);
-        let counts = partitions.map(|partition| self.count_partition(partition, &mut total));
-        let worst = counts.min_by_key(|it| (it.copies >= it.wanted, it.losses_survived, it.copies));
-        if let Some(worst) = worst {
-            total.copies = worst.copies;
-            total.copies_wanted = worst.wanted;
-            total.losses_survived = worst.losses_survived;
-        }
-        total
+fn count_table<'a>(
+    cluster: &'a ClusterState,
+    table: &'a TableRecord,
+    indexes: impl Iterator<Item = &'a TableRecord>,
+) -> v1::TableCopies {
+    let mut total = v1::TableCopies {
+        table_name: table.name.clone(),
+        table_id: table.id,
+        in_transition: is_in_transition(table.describe().status),
+        copies_setting: table.copies.map(u32::from),
+        ..v1::TableCopies::default()
+    };
+    let partitions = std::iter::once(table).chain(indexes).flat_map(|it| cluster.partitions_of(it));
+    let counts = partitions.map(|partition| count_partition(&partition, &mut total));
+    let worst = counts.min_by_key(|it| (it.copies >= it.wanted, it.losses_survived, it.copies));
+    if let Some(PartitionCopies { copies, wanted, losses_survived }) = worst {
+        [total.copies, total.copies_wanted, total.losses_survived] =
+            [copies, wanted, losses_survived].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
     }
+    total
+}
 
-    /// Counts the copies of a partition, and adds the causes of missing copies to `table`.
-    fn count_partition(
-        &self,
-        partition: &PartitionRecord,
-        table: &mut v1::TableCopies,
-    ) -> PartitionCopies {
-        let status_on = |node: NodeId| self.by_replica.get(&(partition.group.0, node)).copied();
-        let mut copies = 0_u32;
-        let described = describe(&table.table_name, partition, status_on);
-        for replica in &described.replicas {
-            let node = NodeId(replica.node_id);
-            let is_stuck = replica.behind >= Some(LAG_MAX)
-                || status_on(node).is_some_and(|status| status.cannot_apply);
-            let cause = match status_on(node).map(wire::GroupStatus::role) {
-                _ if !self.statuses.contains_key(&node) => &mut table.silent_node_ids,
-                // Missing and empty replicas count as lacking, not damaged, even if they are suspects: their node
-                // creates or rebuilds them by itself.
-                None | Some(wire::ReplicaRole::Lacking) => &mut table.lacking_node_ids,
-                Some(wire::ReplicaRole::Stopped) => &mut table.damaged_node_ids,
-                Some(_) if replica.suspect => &mut table.damaged_node_ids,
-                Some(_) if is_stuck => &mut table.lacking_node_ids,
-                Some(_) => {
-                    copies += 1;
-                    continue;
-                }
-            };
-            if let Err(position) = cause.binary_search(&node.0) {
-                cause.insert(position, node.0);
-            }
+/// Counts the copies of a partition, and adds the causes of missing copies to `table`.
+fn count_partition(partition: &PartitionState<'_>, table: &mut v1::TableCopies) -> PartitionCopies {
+    let described = partition.describe();
+    let mut healthy = Vec::new();
+    for (member, replica) in partition.members.voters().zip(&described.replicas) {
+        match cause_of_loss(partition, member, replica, table) {
+            Some(nodes) => insert_sorted(nodes, member.node.0),
+            None => healthy.push(member),
         }
-        let members = partition.members.len();
-        if described.differs_at > 0 && !described.replicas.iter().any(|replica| replica.suspect) {
-            // No majority has the same data, so at most one replica is right. A single replica is damaged itself.
-            copies = copies.min(u32::from(members > 1));
-            table.replicas_differ = true;
-        }
-        let wanted = REPLICATION_FACTOR.min(self.nodes).max(members);
-        table.too_few_replicas |= members < wanted;
-        let [wanted, quorum] =
-            [wanted, members / 2 + 1].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-        PartitionCopies { copies, wanted, losses_survived: copies.saturating_sub(quorum) }
+    }
+    if differs_without_majority(&described) {
+        // At most one replica is right. A single replica is damaged itself.
+        healthy.truncate(usize::from(described.replicas.len() > 1));
+        table.replicas_differ = true;
+    }
+    // A joint configuration needs a majority of the old voters and one of the new voters.
+    let [(_, old_spare), (copies, new_spare)] =
+        [Role::is_old_voter, Role::is_new_voter].map(|is| {
+            let voters = partition.members.with_role(is);
+            let copies = voters.clone().filter(|voter| healthy.contains(voter)).count();
+            (copies, copies.saturating_sub(voters.count() / 2 + 1))
+        });
+    let wanted = partition.copies_wanted();
+    table.too_few_replicas |= partition.voter_count() < wanted;
+    table.too_many_replicas |= partition.voter_count() > wanted;
+    table.learners += u32::try_from(described.learners.len()).unwrap_or(0);
+    if let Some(obstacle) = (copies < wanted).then(|| partition.obstacle()).flatten() {
+        insert_sorted(&mut table.obstacles, obstacle.into());
+    }
+    PartitionCopies { copies, wanted, losses_survived: old_spare.min(new_spare) }
+}
+
+/// If a voter is not a copy, returns the list in `table` for the cause.
+fn cause_of_loss<'a>(
+    partition: &PartitionState<'_>,
+    member: Member,
+    replica: &v1::ReplicaDescription,
+    table: &'a mut v1::TableCopies,
+) -> Option<&'a mut Vec<u64>> {
+    let (cluster, status) = (partition.cluster, partition.status_of(member));
+    let is_stuck = replica.behind >= Some(LAG_MAX) || status.is_some_and(|it| it.cannot_apply);
+    Some(match status.map(wire::GroupStatus::role) {
+        _ if cluster.state_of(member.node) == NodeState::Removed => &mut table.removed_node_ids,
+        _ if !cluster.answers(member.node) => &mut table.silent_node_ids,
+        // Missing and empty replicas count as lacking, not damaged, even if they are suspects: their node
+        // creates or rebuilds them by itself.
+        None | Some(wire::ReplicaRole::Lacking) => &mut table.lacking_node_ids,
+        Some(wire::ReplicaRole::Stopped) => &mut table.damaged_node_ids,
+        Some(_) if replica.suspect => &mut table.damaged_node_ids,
+        Some(_) if is_stuck => &mut table.lacking_node_ids,
+        Some(_) => return None,
+    })
+}
+
+fn insert_sorted<T: Ord>(set: &mut Vec<T>, value: T) {
+    if let Err(position) = set.binary_search(&value) {
+        set.insert(position, value);
     }
 }

@@ -1,11 +1,15 @@
 //! Reports the state of replicas, tables and the cluster.
 //!
-//! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`cluster`] asks all nodes, and [`partitions`] combines their answers.
-//! [`copies`] counts the copies of each table.
+//! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes, and [`partitions`] combines their answers.
+//! [`copies`] counts the copies of each table, [`moves`] finds out why replicas cannot move, and [`cluster`] builds the description.
 
 pub(crate) mod cluster;
 mod copies;
+mod moves;
 mod partitions;
+pub(crate) mod state;
+#[cfg(test)]
+pub(crate) mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +26,6 @@ use stator_replicas::{Replica, Resources};
 use stator_storage::partition::{AppliedRecord, Counters};
 use tokio::sync::OwnedSemaphorePermit;
 
-use self::partitions::Statuses;
 use crate::admission::Admission;
 use crate::catalog::records::{CATALOG_GROUP, TableRecord};
 use crate::membership::liveness::NodeLiveness;
@@ -35,6 +38,9 @@ use crate::upkeep::disk_pace::DiskPace;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A status request for at most this many groups is cheap, and bypasses the limit on concurrent status reads.
 const FEW_GROUPS: usize = 16;
+
+/// The states of the replicas on the nodes that answered.
+pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 
 /// Reads the states of replicas, on this node and on others.
 pub(crate) struct StatusReader {
@@ -178,9 +184,19 @@ impl StatusReader {
         groups: &[u64],
         timeout: Duration,
     ) -> Result<Vec<wire::GroupStatus>, CallFailure> {
+        Ok(self.report_of(at, groups, timeout).await?.groups)
+    }
+
+    /// Returns the report of any node. This node's own report has no format.
+    async fn report_of(
+        &self,
+        at: NodeId,
+        groups: &[u64],
+        timeout: Duration,
+    ) -> Result<wire::ReplicaStatusResponse, CallFailure> {
         if at == self.resources.own {
-            let statuses = tokio::time::timeout(timeout, self.statuses_here(groups)).await;
-            return statuses.map_err(|_| {
+            let report = tokio::time::timeout(timeout, self.report_here(groups, 0)).await;
+            return report.map_err(|_| {
                 CallFailure::NotSent("this node is busy with other requests for its status".into())
             });
         }
@@ -188,7 +204,26 @@ impl StatusReader {
             return Err(CallFailure::NotSent("this node has no peers".into()));
         };
         let request = wire::ReplicaStatusRequest { groups: groups.to_vec() };
-        Ok(peers.replica_status(at, request, timeout).await?.groups)
+        peers.replica_status(at, request, timeout).await
+    }
+
+    /// Returns the reports of several nodes, without the nodes that do not answer.
+    pub(crate) async fn reports_on(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        groups: &[u64],
+    ) -> BTreeMap<NodeId, wire::ReplicaStatusResponse> {
+        let calls = nodes.map(|at| async move {
+            let report = self.report_of(at, groups, ANSWER_TIMEOUT).await;
+            match &report {
+                Ok(_) => {
+                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns());
+                }
+                Err(_) => self.liveness.record_missed_call(at),
+            }
+            report.ok().map(|report| (at, report))
+        });
+        join_all(calls).await.into_iter().flatten().collect()
     }
 
     /// Returns the states of the replicas on several nodes, without the nodes that do not answer.
@@ -197,17 +232,8 @@ impl StatusReader {
         nodes: impl Iterator<Item = NodeId>,
         groups: &[u64],
     ) -> Statuses {
-        let calls = nodes.map(|at| async move {
-            let statuses = self.replica_statuses(at, groups, ANSWER_TIMEOUT).await;
-            match &statuses {
-                Ok(_) => {
-                    self.liveness.record_contact(at, self.resources.runtime.clock.monotonic_ns());
-                }
-                Err(_) => self.liveness.record_missed_call(at),
-            }
-            statuses.ok().map(|statuses| (at, statuses))
-        });
-        join_all(calls).await.into_iter().flatten().collect()
+        let reports = self.reports_on(nodes, groups).await;
+        reports.into_iter().map(|(node, report)| (node, report.groups)).collect()
     }
 
     /// Returns the nodes that answer now.

@@ -151,7 +151,10 @@ fn answer<O: Operation>() -> O::Answer {
 }
 
 macro_rules! methods {
-    ($($method:ident: $operation:ident, $request:ident => $response:ident;)*) => {
+    (
+        unknown { $($unknown:ident: $unknown_request:ident => $unknown_response:ident;)* }
+        $($method:ident: $operation:ident, $request:ident => $response:ident;)*
+    ) => {
         #[tonic::async_trait]
         impl Stator for Node {
             $(
@@ -160,6 +163,15 @@ macro_rules! methods {
                     request: tonic::Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
                     self.serve::<api::$operation>(request, answer::<api::$operation>()).await
+                }
+            )*
+
+            $(
+                async fn $unknown(
+                    &self,
+                    _: tonic::Request<v1::$unknown_request>,
+                ) -> Result<Response<v1::$unknown_response>, Status> {
+                    Err(Status::unimplemented("it does not manage a cluster"))
                 }
             )*
 
@@ -205,38 +217,27 @@ macro_rules! methods {
                 Ok(Response::new(v1::DescribeClusterResponse { cluster_id, ..Default::default() }))
             }
 
-            async fn add_region(
-                &self,
-                _: tonic::Request<v1::AddRegionRequest>,
-            ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                Err(Status::unimplemented("it knows no other cluster"))
-            }
-
-            async fn remove_region(
-                &self,
-                _: tonic::Request<v1::RemoveRegionRequest>,
-            ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
-                Err(Status::unimplemented("it knows no other cluster"))
-            }
-
             async fn list_regions(
                 &self,
                 _: tonic::Request<v1::ListRegionsRequest>,
             ) -> Result<Response<v1::ListRegionsResponse>, Status> {
                 Ok(Response::new(v1::ListRegionsResponse::default()))
             }
-
-            async fn verify_partition(
-                &self,
-                _: tonic::Request<v1::VerifyPartitionRequest>,
-            ) -> Result<Response<v1::VerifyPartitionResponse>, Status> {
-                Err(Status::unimplemented("it has no partitions"))
-            }
         }
     };
 }
 
 methods! {
+    unknown {
+        set_node_state: SetNodeStateRequest => SetNodeStateResponse;
+        remove_lost_nodes: RemoveLostNodesRequest => RemoveLostNodesResponse;
+        set_cluster_copies: SetClusterCopiesRequest => SetClusterCopiesResponse;
+        set_table_copies: SetTableCopiesRequest => SetTableCopiesResponse;
+        create_table_with_copies: CreateTableWithCopiesRequest => CreateTableResponse;
+        add_region: AddRegionRequest => AddRegionResponse;
+        remove_region: RemoveRegionRequest => RemoveRegionResponse;
+        verify_partition: VerifyPartitionRequest => VerifyPartitionResponse;
+    }
     create_table: CreateTable, CreateTableRequest => CreateTableResponse;
     describe_table: DescribeTable, DescribeTableRequest => DescribeTableResponse;
     list_tables: ListTables, ListTablesRequest => ListTablesResponse;

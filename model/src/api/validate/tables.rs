@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::api::regions::is_region_name;
 use crate::api::{
-    CreateTable, DeleteTable, DescribeTable, DescribeTimeToLive, GlobalIndexUpdate, ListTables,
-    UpdateTable, UpdateTimeToLive,
+    CreateTable, CreateTableWithCopies, DeleteTable, DescribeTable, DescribeTimeToLive,
+    GlobalIndexUpdate, ListTables, UpdateTable, UpdateTimeToLive,
 };
 use crate::error::{Error, Result};
 use crate::limits::{
@@ -201,6 +201,27 @@ impl CreateTable {
         check_local_indexes(&self.key_schema)?;
         check_global_indexes(&self.key_schema, &self.global_indexes.iter().collect::<Vec<_>>())
     }
+}
+
+impl CreateTableWithCopies {
+    /// Checks the new table and its number of copies.
+    ///
+    /// # Errors
+    /// `ValidationException`.
+    pub fn validate(&self) -> Result<()> {
+        self.table.validate()?;
+        check_copies(self.copies).map(drop)
+    }
+}
+
+/// Checks a setting for the number of copies. An even number is invalid, because it survives no more losses than the next lower one.
+///
+/// # Errors
+/// `ValidationException` unless it is 1, 3 or 5.
+pub fn check_copies(copies: u32) -> Result<u8> {
+    u8::try_from(copies).ok().filter(|copies| matches!(copies, 1 | 3 | 5)).ok_or_else(|| {
+        Error::validation(format!("invalid number of copies {copies}: expected 1, 3 or 5"))
+    })
 }
 
 impl DescribeTable {

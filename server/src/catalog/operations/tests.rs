@@ -6,6 +6,7 @@ use stator_model::error::Applied;
 use stator_model::{EncodedItem, Error};
 
 use super::*;
+use crate::catalog::placement::Candidate;
 use crate::catalog::records::{CATALOG_NAME, record_key};
 use crate::config::NodeConfig;
 use crate::node::Node;

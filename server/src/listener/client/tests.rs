@@ -1,10 +1,12 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
-use stator_model::api::{CreateTable, PutItem, Query};
+use stator_model::api::{self, CreateTable, PutItem, Query};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, ErrorKind, Item, Request};
 use stator_proto::status::from_status;
+use stator_proto::v1;
+use stator_proto::v1::stator_server::Stator as _;
 
 use super::pages::PAGE_SPACE;
 use super::*;

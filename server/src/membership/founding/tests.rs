@@ -261,9 +261,7 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     let cx = node.inner.service.background_context(PATIENCE);
     let key = record_key("cluster", "cluster");
     let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
-    let description =
-        describe_cluster(&node.inner.service, &node.inner.membership, &node.inner.status, &cx)
-            .await;
+    let description = describe_cluster(&node.inner.membership, &cx).await;
     assert_eq!(description.format_version, format::NEWEST);
     record.insert("format_version".into(), AttributeValue::from(5));
     node.inner.service.records(&cx).put(&record).await.expect("written");

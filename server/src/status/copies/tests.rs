@@ -1,29 +1,13 @@
-use stator_consensus::GroupId;
-use wire::ReplicaRole::{Follower, Lacking, Stopped};
+use stator_model::Error;
+use stator_storage::configuration::Change::{SetLearners, SetVoters};
+use v1::Obstacle;
+use wire::ReplicaRole::{Lacking, Stopped};
 
 use super::*;
-use crate::catalog::table::Table;
+use crate::status::testing::{cluster, table};
 
-/// A table with one partition on the first `members` nodes.
-fn table(name: &str, group: u64, members: u64) -> TableRecord {
-    let mut table = Table::catalog(&(1..=members).map(NodeId).collect::<Vec<_>>()).record;
-    table.name = name.to_owned();
-    table.partitions[0].group = GroupId(group);
-    table
-}
-
-/// The reports of the first `nodes` nodes, with healthy replicas of the groups 0 to 3.
-fn healthy(nodes: u64) -> Statuses {
-    let status = |group| wire::GroupStatus { group, role: Follower.into(), ..Default::default() };
-    (1..=nodes).map(|node| (NodeId(node), (0..4).map(status).collect())).collect()
-}
-
-fn replica(statuses: &mut Statuses, node: u64, group: usize) -> &mut wire::GroupStatus {
-    &mut statuses.get_mut(&NodeId(node)).expect("the node answers")[group]
-}
-
-fn count(records: &[TableRecord], nodes: usize, statuses: &Statuses) -> Vec<v1::TableCopies> {
-    count_copies(&table("catalog", 0, 3), Some(records), nodes, statuses).tables
+fn first(cluster: &ClusterState) -> v1::TableCopies {
+    count_copies(cluster).tables.remove(0)
 }
 
 fn numbers(table: &v1::TableCopies) -> [u32; 3] {
@@ -40,35 +24,77 @@ fn the_numbers_depend_on_members_nodes_and_answers() {
         (3, 3, 2, [2, 3, 0], false),
         (3, 1, 1, [1, 3, 0], false),
     ] {
-        let counted = &count(&[table("music", 1, members)], nodes, &healthy(answering))[0];
-        assert_eq!((numbers(counted), counted.too_few_replicas), (expected, too_few));
+        let mut cluster = cluster(nodes, &[table("music", 1, members)]);
+        (answering + 1..=nodes).for_each(|node| cluster.silence(node));
+        let counted = first(&cluster);
+        assert_eq!((numbers(&counted), counted.too_few_replicas), (expected, too_few));
         assert_eq!(counted.silent_node_ids, (answering + 1..=members).collect::<Vec<_>>());
     }
 }
 
 #[test]
+fn a_table_and_its_indexes_follow_its_own_setting_or_the_clusters() {
+    for (own, of_cluster, expected, too_many) in [
+        (None, 5, [3, 5, 1], false),
+        (Some(5), 3, [3, 5, 1], false),
+        (Some(3), 5, [3, 3, 1], false),
+        (Some(1), 3, [3, 1, 1], true),
+    ] {
+        let music = TableRecord { copies: own, ..table("music", 1, 3) };
+        let mut cluster = cluster(6, &[music, table("music:by-year", 2, 3)]);
+        cluster.records.as_mut().expect("records").copies = of_cluster;
+        let counted = first(&cluster);
+        assert_eq!((numbers(&counted), counted.too_many_replicas), (expected, too_many));
+        assert_eq!(counted.copies_setting, own.map(u32::from));
+    }
+}
+
+#[test]
+fn a_removed_node_has_no_copies_until_they_are_replaced() {
+    let mut three = cluster(3, &[table("music", 1, 3)]);
+    three.set_state(3, NodeState::Draining);
+    assert_eq!(numbers(&first(&three)), [3, 3, 1]);
+    three.set_state(3, NodeState::Removed);
+    let counted = first(&three);
+    assert_eq!(numbers(&counted), [2, 3, 0]);
+    assert_eq!((&counted.removed_node_ids[..], counted.silent_node_ids.len()), (&[3][..], 0));
+    assert!(counted.obstacles().eq([Obstacle::NoTarget]));
+
+    let mut four = cluster(4, &[table("music", 1, 3)]);
+    four.set_state(3, NodeState::Removed);
+    four.change(1, SetLearners, &[4]);
+    let counted = first(&four);
+    assert_eq!((numbers(&counted), counted.learners), ([2, 3, 0], 1), "a learner is no copy");
+    assert!(counted.obstacles.is_empty());
+    four.change(1, SetVoters, &[1, 2, 4]);
+    assert_eq!(numbers(&first(&four)), [3, 3, 0], "the old majority has no spare voter");
+}
+
+#[test]
 fn stopped_suspect_and_empty_replicas_are_not_copies() {
-    let mut statuses = healthy(3);
-    replica(&mut statuses, 1, 1).set_role(Stopped);
-    replica(&mut statuses, 2, 1).set_role(Lacking);
-    let third = replica(&mut statuses, 3, 1);
+    let mut cluster = cluster(3, &[table("music", 1, 3)]);
+    cluster.replica(1, 1).set_role(Stopped);
+    cluster.replica(2, 1).set_role(Lacking);
+    let third = cluster.replica(3, 1);
     (third.compared_at, third.differs, third.suspects) = (9, true, 0b100);
-    let counted = &count(&[table("music", 1, 3)], 3, &statuses)[0];
-    assert_eq!(numbers(counted), [0, 3, 0]);
+    let counted = first(&cluster);
+    assert_eq!(numbers(&counted), [0, 3, 0]);
     assert_eq!(counted.damaged_node_ids, [1, 3]);
     assert_eq!(counted.lacking_node_ids, [2]);
 }
 
 #[test]
 fn a_table_includes_its_indexes_unless_they_are_in_transition() {
-    let mut statuses = healthy(3);
-    replica(&mut statuses, 2, 3).set_role(Stopped);
+    let count = |records: &[TableRecord]| {
+        let mut cluster = cluster(3, records);
+        cluster.replica(2, 3).set_role(Stopped);
+        count_copies(&cluster).tables
+    };
     let mut records = [table("music", 1, 3), table("music2", 2, 3), table("music:by-year", 3, 3)];
-    let counted = count(&records, 3, &statuses);
-    assert_eq!(counted.iter().map(numbers).collect::<Vec<_>>(), [[2, 3, 0], [3, 3, 1]]);
+    assert_eq!(count(&records).iter().map(numbers).collect::<Vec<_>>(), [[2, 3, 0], [3, 3, 1]]);
     for status in [TableStatus::Creating, TableStatus::Deleting] {
         (records[1].status, records[2].status) = (status, status);
-        let counted = count(&records, 3, &statuses);
+        let counted = count(&records);
         assert_eq!(numbers(&counted[0]), [3, 3, 1]);
         assert!(!counted[0].in_transition && counted[1].in_transition);
     }
@@ -76,21 +102,27 @@ fn a_table_includes_its_indexes_unless_they_are_in_transition() {
 
 #[test]
 fn an_unreadable_catalog_is_still_counted() {
-    let counted = count_copies(&table("catalog", 0, 3), None, 3, &healthy(1));
+    let mut cluster =
+        ClusterState { records: Err(Error::internal("no leader")), ..cluster(3, &[]) };
+    cluster.silence(2);
+    cluster.silence(3);
+    let counted = count_copies(&cluster);
     assert!(!counted.tables_known);
-    assert_eq!(counted.catalog.as_ref().map(numbers), Some([1, 3, 0]));
+    let catalog = counted.catalog.expect("counted");
+    assert_eq!(numbers(&catalog), [1, 3, 0]);
+    assert!(catalog.obstacles().eq([Obstacle::NoQuorum]));
 }
 
 #[test]
 fn replicas_that_lag_or_differ_without_a_majority_are_not_copies() {
-    let mut statuses = healthy(3);
+    let mut cluster = cluster(3, &[table("lags", 1, 3), table("varies", 2, 3)]);
     for node in [1, 2] {
-        replica(&mut statuses, node, 1).applied_index = LAG_MAX;
+        cluster.replica(node, 1).applied_index = LAG_MAX;
     }
-    replica(&mut statuses, 2, 1).cannot_apply = true;
-    let compared = replica(&mut statuses, 1, 2);
+    cluster.replica(2, 1).cannot_apply = true;
+    let compared = cluster.replica(1, 2);
     (compared.compared_at, compared.differs) = (9, true);
-    let counted = count(&[table("lags", 1, 3), table("varies", 2, 3)], 3, &statuses);
+    let counted = count_copies(&cluster).tables;
     assert_eq!(counted.iter().map(numbers).collect::<Vec<_>>(), [[1, 3, 0]; 2]);
     assert_eq!(counted[0].lacking_node_ids, [2, 3]);
     assert!(!counted[0].replicas_differ && counted[1].replicas_differ);

@@ -1,0 +1,124 @@
+//! Sets the number of copies of the cluster and of tables, and places the replicas of a new table.
+
+use std::time::Duration;
+
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, copies_wanted};
+use stator_model::api::{CreateTableAnswer, CreateTableWithCopies, check_copies};
+use stator_model::error::ErrorCode;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::v1;
+
+use super::{TableOperations, busy};
+use crate::catalog::format::WITH_MEMBER_CHANGES;
+use crate::catalog::indexes::kind_of;
+use crate::catalog::placement::{self, Candidate};
+use crate::catalog::records::TableRecord;
+use crate::context::CallContext;
+
+/// How long a setting waits for the cluster's format. A new cluster raises it within about two seconds.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(8);
+const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+impl TableOperations {
+    pub(crate) async fn create_table_with_copies(
+        &self,
+        request: &CreateTableWithCopies,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
+        let copies = Some(self.storable_copies(request.copies, cx).await?);
+        let record = self.create_record(&request.table, |first| first, None, copies, cx).await?;
+        Ok(CreateTableAnswer { table: record.describe() })
+    }
+
+    pub(crate) async fn set_cluster_copies(
+        &self,
+        request: v1::SetClusterCopiesRequest,
+        cx: &CallContext,
+    ) -> Result<v1::SetClusterCopiesResponse> {
+        let copies = self.storable_copies(request.copies, cx).await?;
+        self.service.records(cx).set_copies(copies).await?;
+        tracing::info!(copies, "the operator set the cluster's number of copies");
+        Ok(v1::SetClusterCopiesResponse {})
+    }
+
+    pub(crate) async fn set_table_copies(
+        &self,
+        request: v1::SetTableCopiesRequest,
+        cx: &CallContext,
+    ) -> Result<v1::SetTableCopiesResponse> {
+        let name = request.table_name;
+        stator_model::api::DescribeTable { table_name: name.clone() }.validate()?;
+        if kind_of(&name) != "table" {
+            return Err(Error::validation("a global index has the copies of its table"));
+        }
+        let copies = match request.copies {
+            Some(copies) => Some(self.storable_copies(copies, cx).await?),
+            None => None,
+        };
+        let table = self.existing_table(&name, cx).await?;
+        if table.status == TableStatus::Deleting
+            || !self.service.records(cx).set_table_copies(&table, copies).await?
+        {
+            return Err(busy(&table, "deleted"));
+        }
+        Ok(v1::SetTableCopiesResponse {})
+    }
+
+    /// Validates a number of copies, and waits briefly until all nodes can read it (R36).
+    async fn storable_copies(&self, copies: u32, cx: &CallContext) -> Result<u8> {
+        let copies = check_copies(copies)?;
+        // Leave a part of the time for the write itself.
+        let timeout = FORMAT_TIMEOUT.min(cx.left(self.service.clock.monotonic_ns()) * 4 / 5);
+        let raised = async {
+            while self.catalog.written_format() < WITH_MEMBER_CHANGES {
+                tokio::time::sleep(FORMAT_POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(timeout, raised).await.map(|()| copies).map_err(|_| {
+            let what = "The number of copies cannot be set until all nodes run this version: `stator status` names the nodes that the \
+                        upgrade waits for";
+            Error::new(ErrorKind::ResourceInUse, what)
+        })
+    }
+
+    /// The nodes on which replicas can be placed, with their loads.
+    pub(super) async fn candidates(
+        &self,
+        tables: &[TableRecord],
+        cx: &CallContext,
+    ) -> Result<Vec<Candidate>> {
+        let too_few = |what: &str| {
+            Err(Error::new(ErrorKind::LimitExceeded, what).with_code(ErrorCode::TooFewNodes))
+        };
+        let mut nodes = self.service.records(cx).all_nodes().await?;
+        if nodes.len() < self.catalog.founders.len() {
+            return too_few("The cluster is still starting: not all founding nodes have joined");
+        }
+        nodes.retain(|node| node.state == NodeState::Active);
+        if nodes.is_empty() {
+            return too_few("All nodes are draining: run `stator node drain NODE --cancel`");
+        }
+        let answering = self.status.answering_nodes(nodes.iter().map(|node| node.id)).await;
+        let nodes =
+            nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
+        Ok(placement::candidates(tables, nodes))
+    }
+
+    /// The number of replicas for each partition of a new table with this `setting` of its own.
+    pub(super) async fn initial_copies(
+        &self,
+        setting: Option<u8>,
+        candidates: &[Candidate],
+        cx: &CallContext,
+    ) -> Result<usize> {
+        let setting = match setting {
+            Some(setting) => setting,
+            None => self.service.records(cx).copies().await?.unwrap_or(COPIES_DEFAULT),
+        };
+        let wanted = copies_wanted(setting, candidates.len(), 0);
+        // A table whose replicas have no quorum would never become active. It starts with fewer, and the controller adds the rest.
+        let answering = candidates.iter().filter(|candidate| candidate.answers).count();
+        Ok(if answering > wanted / 2 { wanted } else { answering.max(1) })
+    }
+}

@@ -1,0 +1,73 @@
+//! Finds the replicas that still have to leave a node, and the obstacles that keep the controller from moving replicas.
+
+use std::collections::BTreeMap;
+
+use stator_catalog::nodes::NodeState;
+use stator_consensus::NodeId;
+use stator_proto::v1::{self, Obstacle};
+
+use super::partitions::{PartitionState, differs_without_majority};
+use super::state::ClusterState;
+
+#[cfg(test)]
+mod tests;
+
+/// Maximum tables that are named for one obstacle.
+const NAMED_TABLES_MAX: usize = 5;
+
+impl PartitionState<'_> {
+    /// Why the members of this partition cannot become what they should be, if there is a reason.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        let cluster = self.cluster;
+        if !self.has_quorum(None) {
+            return Some(Obstacle::NoQuorum);
+        }
+        let Some((_, leader)) = self.leader() else { return Some(Obstacle::NoLeader) };
+        if differs_without_majority(&self.describe()) {
+            return Some(Obstacle::ReplicasDiffer);
+        }
+        let is_voter = |node| self.members.voters().any(|voter| voter.node == node);
+        let stays = |node| cluster.state_of(node) == NodeState::Active;
+        if self.members.voters().filter(|it| stays(it.node)).count() >= self.copies_wanted() {
+            return None;
+        }
+        let others = cluster.active_nodes().filter(|node| !is_voter(*node));
+        let mut targets = others.filter_map(|node| cluster.reports.get(&node)).peekable();
+        if targets.peek().is_none() {
+            return Some(Obstacle::NoTarget);
+        }
+        // A node needs space for the snapshot and the installed data together. A learner has taken its part already.
+        let needed = if self.learners().next().is_some() { 0 } else { 2 * leader.size_bytes };
+        let has_space = targets
+            .any(|it| !it.refuses_entries && it.free_bytes.is_none_or(|free| free >= needed));
+        (!has_space).then_some(Obstacle::NoSpace)
+    }
+}
+
+/// Describes the replicas that are left on each draining or removed node. Nodes without replicas are omitted.
+pub(super) fn evacuations(cluster: &ClusterState) -> BTreeMap<NodeId, v1::Evacuation> {
+    let mut evacuations: BTreeMap<NodeId, v1::Evacuation> = BTreeMap::new();
+    for partition in cluster.partitions() {
+        let nodes = partition.members.all().map(|member| member.node);
+        for node in nodes.filter(|node| cluster.state_of(*node) != NodeState::Active) {
+            let evacuation = evacuations.entry(node).or_default();
+            evacuation.replicas_left += 1;
+            if let Some(obstacle) = partition.obstacle() {
+                add_blocked(&mut evacuation.blocked, obstacle, &partition.table.name);
+            }
+        }
+    }
+    evacuations
+}
+
+fn add_blocked(all: &mut Vec<v1::BlockedReplicas>, obstacle: Obstacle, table_name: &str) {
+    let at = all.iter().position(|it| it.obstacle() == obstacle).unwrap_or_else(|| {
+        all.push(v1::BlockedReplicas { obstacle: obstacle.into(), ..Default::default() });
+        all.len() - 1
+    });
+    let v1::BlockedReplicas { replicas, table_names, .. } = &mut all[at];
+    *replicas += 1;
+    if table_names.len() < NAMED_TABLES_MAX && table_names.iter().all(|it| it != table_name) {
+        table_names.push(table_name.to_owned());
+    }
+}

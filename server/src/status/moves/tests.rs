@@ -1,0 +1,45 @@
+use stator_proto::peer::v1 as wire;
+
+use super::*;
+use crate::status::testing::{cluster, table};
+
+/// The obstacles of draining node 3 of four, after `change`. The node has the catalog and one partition of a table.
+fn blocked(change: impl FnOnce(&mut ClusterState)) -> Vec<(Obstacle, String)> {
+    let mut cluster = cluster(4, &[table("music", 1, 3), table("small", 2, 1)]);
+    cluster.set_state(3, NodeState::Draining);
+    change(&mut cluster);
+    let evacuation = evacuations(&cluster).remove(&NodeId(3)).expect("it has replicas");
+    assert_eq!(evacuation.replicas_left, 2);
+    evacuation.blocked.iter().map(|it| (it.obstacle(), it.table_names.join(" "))).collect()
+}
+
+#[test]
+fn each_obstacle_of_a_drain_is_named_with_its_tables() {
+    let only = |obstacle, tables: &str| vec![(obstacle, tables.to_owned())];
+    assert_eq!(blocked(|_| {}), []);
+    assert_eq!(blocked(|it| it.silence(4)), only(Obstacle::NoTarget, "catalog music"));
+    let drained = blocked(|it| it.set_state(4, NodeState::Draining));
+    assert_eq!(drained, only(Obstacle::NoTarget, "catalog music"));
+    let silent = blocked(|it| [2, 3].into_iter().for_each(|node| it.silence(node)));
+    assert_eq!(silent, only(Obstacle::NoQuorum, "catalog music"));
+    let leaderless = blocked(|it| it.replica(1, 1).set_role(wire::ReplicaRole::Candidate));
+    assert_eq!(leaderless, only(Obstacle::NoLeader, "music"));
+    let different =
+        blocked(|it| (it.replica(2, 1).differs, it.replica(2, 1).compared_at) = (true, 9));
+    assert_eq!(different, only(Obstacle::ReplicasDiffer, "music"));
+    let full = blocked(|it| it.report(4).refuses_entries = true);
+    assert_eq!(full, only(Obstacle::NoSpace, "catalog music"));
+    let small = blocked(|it| {
+        (it.replica(1, 1).size_bytes, it.report(4).free_bytes) = (1 << 30, Some(1 << 30));
+    });
+    assert_eq!(small, only(Obstacle::NoSpace, "music"));
+}
+
+#[test]
+fn a_lower_setting_needs_no_other_node() {
+    let lowered = blocked(|cluster| {
+        cluster.silence(4);
+        cluster.records.as_mut().expect("records").copies = 1;
+    });
+    assert_eq!(lowered, []);
+}

@@ -1,0 +1,117 @@
+//! The state of the cluster at one moment: the catalog's records, and the reports of the nodes that answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeState};
+use stator_consensus::NodeId;
+use stator_model::schema::TableStatus;
+use stator_model::{Error, Result};
+use stator_proto::peer::v1 as wire;
+
+use crate::catalog::records::{NodeRecord, TableRecord};
+use crate::context::CallContext;
+use crate::membership::Membership;
+
+/// How long to wait for the catalog before the cluster is described without it.
+const CATALOG_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The state of the cluster, as one node sees it.
+pub(crate) struct ClusterState {
+    /// All nodes, including removed ones, ordered by id.
+    pub(crate) nodes: Vec<NodeRecord>,
+    /// The catalog's own table.
+    pub(crate) catalog: TableRecord,
+    /// The rest of the catalog's content, or the reason why it could not be read.
+    pub(crate) records: Result<CatalogRecords>,
+    /// The reports of the nodes that answered. Their groups are sorted.
+    pub(crate) reports: BTreeMap<NodeId, wire::ReplicaStatusResponse>,
+    /// When the nodes were asked, by this node's monotonic clock.
+    pub(crate) asked_ns: u64,
+}
+
+/// The tables and settings in the catalog.
+pub(crate) struct CatalogRecords {
+    /// The tables and their global indexes, by name.
+    pub(crate) tables: BTreeMap<String, TableRecord>,
+    /// The cluster's number of copies.
+    pub(crate) copies: u8,
+}
+
+impl ClusterState {
+    /// Reads the catalog, and asks all nodes. Without the catalog, the state has only the nodes that this node knows, and no tables.
+    pub(crate) async fn read(membership: &Membership, cx: &CallContext) -> Self {
+        let service = &membership.service;
+        let client =
+            service.records(&cx.for_at_most(CATALOG_TIMEOUT, service.clock.monotonic_ns()));
+        let read = async {
+            let nodes = client.all_nodes().await?;
+            let tables = client.tables().await?.into_iter().map(|it| (it.name.clone(), it));
+            let copies = client.copies().await?.unwrap_or(COPIES_DEFAULT);
+            Ok::<_, Error>((nodes, CatalogRecords { tables: tables.collect(), copies }))
+        };
+        let (nodes, records) = match read.await {
+            Ok((nodes, records)) => (nodes, Ok(records)),
+            Err(error) => (known_nodes(membership), Err(error)),
+        };
+        // Read the clock before calling the nodes, so that waiting for a slow node does not make the others seem silent.
+        let asked_ns = service.clock.monotonic_ns();
+        let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
+        let members: Vec<NodeId> = members.map(|node| node.id).collect();
+        let mut reports = membership.status.reports_on(members.into_iter(), &[]).await;
+        for report in reports.values_mut() {
+            report.groups.sort_by_key(|status| status.group);
+        }
+        if let Some(own) = reports.get_mut(&service.own) {
+            own.newest_format = service.config.newest_format;
+        }
+        let catalog = service.catalog_table().record.clone();
+        Self { nodes, catalog, records, reports, asked_ns }
+    }
+
+    /// The catalog's own table, and all tables and global indexes that are not being deleted.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &TableRecord> {
+        let tables = self.records.iter().flat_map(|records| records.tables.values());
+        let tables = tables.filter(|table| table.status != TableStatus::Deleting);
+        std::iter::once(&self.catalog).chain(tables)
+    }
+
+    /// The state of a node. A founder that has not stored its record yet is active.
+    pub(crate) fn state_of(&self, node: NodeId) -> NodeState {
+        let at = self.nodes.binary_search_by_key(&node, |record| record.id);
+        at.map_or(NodeState::Active, |at| self.nodes[at].state)
+    }
+
+    /// The nodes that can get replicas.
+    pub(crate) fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(|node| node.state == NodeState::Active).map(|node| node.id)
+    }
+
+    pub(crate) fn answers(&self, node: NodeId) -> bool {
+        self.reports.contains_key(&node)
+    }
+
+    /// The number of copies that is set for a table, or for the table of a global index. `None` without the catalog.
+    pub(crate) fn copies_setting(&self, table: &TableRecord) -> Option<u8> {
+        let records = self.records.as_ref().ok()?;
+        let base = table.name.split_once(':').and_then(|(name, _)| records.tables.get(name));
+        Some(base.unwrap_or(table).copies.unwrap_or(records.copies))
+    }
+}
+
+/// The nodes that are known without the catalog.
+fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
+    let record = |id, address, state| {
+        let (zone, version) = (String::new(), String::new());
+        NodeRecord { id, address, zone, version, incarnation: 0, state }
+    };
+    let others = membership.peers.iter().flat_map(|peers| peers.nodes());
+    let ids: BTreeSet<NodeId> = others.chain([membership.record.id]).collect();
+    let members = ids
+        .into_iter()
+        .filter_map(|id| Some(record(id, membership.address_of(id)?, NodeState::Active)));
+    let removed = membership.roster().nodes.into_iter().filter(|node| node.removed);
+    let removed = removed.map(|it| record(NodeId(it.node_id), it.address, NodeState::Removed));
+    let nodes: BTreeMap<_, _> = members.chain(removed).map(|node| (node.id, node)).collect();
+    nodes.into_values().collect()
+}
