@@ -150,6 +150,12 @@ pub struct PartialConfig {
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub rebuild_engine: Option<bool>,
 
+    /// Start from a data directory that was refused as an old copy, and accept the loss of later writes
+    ///
+    /// The error of the refused node names the code. A code is valid for that one refusal.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "CODE"))]
+    pub accept_data_loss: Option<String>,
+
     /// Write the log to standard error in this format: text or json [default: text]
     #[cfg_attr(feature = "cli", arg(long, value_name = "FORMAT", value_parser = parse::<LogFormat>))]
     pub log_format: Option<LogFormat>,
@@ -218,7 +224,7 @@ macro_rules! settings {
 settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     min_free snapshot_rate scrub_rate stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
-    max_in_flight_requests
+    max_in_flight_requests accept_data_loss
     table_partitions query_threads
 }
 
@@ -324,6 +330,7 @@ impl PartialConfig {
             reads: self.reads.unwrap_or(defaults.reads),
             insecure: self.insecure.unwrap_or(defaults.insecure),
             rebuild_engine: self.rebuild_engine.unwrap_or(defaults.rebuild_engine),
+            accept_data_loss: self.accept_data_loss,
             log_format: self.log_format.unwrap_or(defaults.log_format),
             log_filter: self.log_filter.unwrap_or(defaults.log_filter),
             slow_request: self.slow_request.unwrap_or(defaults.slow_request),

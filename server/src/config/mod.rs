@@ -102,6 +102,8 @@ pub struct NodeConfig {
     pub insecure: bool,
     /// Whether to rebuild the engine from the other nodes.
     pub rebuild_engine: bool,
+    /// The code of the refusal to overrule, if the data directory was refused as an old copy.
+    pub accept_data_loss: Option<String>,
     /// The format of log messages on standard error.
     pub log_format: LogFormat,
     /// Which messages are logged: directives of `tracing-subscriber`.
@@ -155,6 +157,7 @@ impl Default for NodeConfig {
             reads: ReadMode::Lease,
             insecure: false,
             rebuild_engine: false,
+            accept_data_loss: None,
             log_format: LogFormat::Text,
             log_filter: "info".into(),
             slow_request: Duration::from_millis(500),

@@ -60,6 +60,7 @@ fn a_file_sets_everything() {
         reads = "read-index"
         insecure = true
         rebuild_engine = true
+        accept_data_loss = "c0de"
         log_format = "json"
         log_filter = "info,stator_server=debug"
         slow_request = "1s"
@@ -98,6 +99,7 @@ fn a_file_sets_everything() {
         reads: ReadMode::ReadIndex,
         insecure: true,
         rebuild_engine: true,
+        accept_data_loss: Some("c0de".into()),
         log_format: LogFormat::Json,
         log_filter: "info,stator_server=debug".into(),
         slow_request: Duration::from_secs(1),
