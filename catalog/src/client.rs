@@ -155,6 +155,18 @@ impl<T: CatalogTransport> Records for CatalogClient<T> {
         Self::change(self, from, to).await
     }
 
+    async fn set_partitions(&self, table: &TableRecord, to: &[PartitionRecord]) -> Result<bool> {
+        held(self.0.update(requests::set_partitions(table, to)).await)
+    }
+
+    async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
+        Self::all_nodes(self).await
+    }
+
+    async fn copies(&self) -> Result<Option<u8>> {
+        Self::copies(self).await
+    }
+
     async fn note_dropped(&self, table: &TableRecord) -> Result<()> {
         self.put(&dropped_to_item(table)).await
     }

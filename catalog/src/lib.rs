@@ -6,11 +6,13 @@
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
 //! - [`reconcile`]: one pass of the controller, which makes the cluster match the records.
+//! - [`moves`]: one pass of the part of the controller that replaces, adds and moves replicas.
 
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
 pub mod client;
 pub mod indexes;
+pub mod moves;
 pub mod nodes;
 pub mod placement;
 pub mod reconcile;

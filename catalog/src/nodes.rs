@@ -110,6 +110,21 @@ pub fn copies_wanted(setting: u8, active_nodes: usize, voters: usize) -> usize {
     usize::from(setting).min(active_nodes.max(voters))
 }
 
+/// The setting for a table's number of copies, given the `cluster`'s. A global index follows its table, which `by_id` finds.
+pub fn table_copies<'a>(
+    table: &'a TableRecord,
+    by_id: impl FnOnce(u32) -> Option<&'a TableRecord>,
+    cluster: u8,
+) -> u8 {
+    let base = table.settings.index_of.and_then(|of| by_id(of.table_id));
+    base.unwrap_or(table).copies.unwrap_or(cluster)
+}
+
+/// The setting for the catalog's number of copies, given the `cluster`'s. Every table depends on the catalog, so it has at least three if it can.
+pub fn catalog_copies(cluster: u8, active_nodes: usize) -> u8 {
+    if active_nodes >= usize::from(COPIES_DEFAULT) { cluster.max(COPIES_DEFAULT) } else { cluster }
+}
+
 /// The partitions that have a voter on `node`, and no quorum without it. `is_up` says which of the other nodes count.
 pub fn without_quorum<'a>(
     tables: impl Iterator<Item = &'a TableRecord>,

@@ -1,7 +1,7 @@
 //! Chooses the nodes for the replicas of a new table. Does no IO.
 //!
 //! The replicas of a partition are on distinct nodes, and in distinct zones if there are enough. Nodes with the fewest replicas come first. A node
-//! that does not answer is chosen only if there are too few others, because replicas are not moved to other nodes later. The first replica in the
+//! that does not answer is chosen only if there are too few others. The first replica in the
 //! list is the most likely leader, so it goes to the node that has the fewest first replicas.
 
 use std::collections::{BTreeMap, BTreeSet};

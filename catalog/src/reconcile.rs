@@ -16,6 +16,7 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 
+use crate::nodes::{NodeRecord, NodeState};
 use crate::records::{PartitionRecord, TableRecord};
 
 /// Maximum number of replicas in one create or remove request. The replicas of a request share one flush of the node's
@@ -38,6 +39,16 @@ pub trait Records {
         from: &TableRecord,
         to: &TableRecord,
     ) -> impl Future<Output = Result<bool>> + Send;
+    /// Replaces a table's partitions. Returns false and changes nothing if the stored ones differ from those of `table`, or the table is not active.
+    fn set_partitions(
+        &self,
+        table: &TableRecord,
+        to: &[PartitionRecord],
+    ) -> impl Future<Output = Result<bool>> + Send;
+    /// The records of all nodes, including removed ones.
+    fn all_nodes(&self) -> impl Future<Output = Result<Vec<NodeRecord>>> + Send;
+    /// The cluster's setting for the number of copies, if it has been stored.
+    fn copies(&self) -> impl Future<Output = Result<Option<u8>>> + Send;
     /// Records a table as dropped.
     fn note_dropped(&self, table: &TableRecord) -> impl Future<Output = Result<()>> + Send;
     /// Deletes a table's record.
@@ -143,7 +154,7 @@ async fn settle(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
 
 /// Creates a table's replicas on a node. If the node cannot be reached, the next pass tries again; the node also looks for missing replicas when it
 /// starts.
-async fn ensure(
+pub(crate) async fn ensure(
     cluster: &impl Cluster,
     to: NodeId,
     table: &TableRecord,
@@ -186,9 +197,9 @@ async fn all_configured(cluster: &impl Cluster, table: &TableRecord) -> bool {
 /// could send a request for a new table with this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     cluster.records().note_dropped(table).await?;
-    let gone = remove_replicas(cluster, &table.partitions).await;
+    let Removal { gone, is_confirmed } = remove_replicas(cluster, &table.partitions).await?;
     if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
-        if by_node(&table.partitions).keys().any(|at| !gone.contains(at)) {
+        if !is_confirmed {
             cluster.outlast_leases().await;
         }
         cluster.records().free_name(table).await?;
@@ -196,16 +207,15 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     Ok(false)
 }
 
-/// Whether too few replicas are left for a quorum.
+/// Whether too few replicas are left for a quorum. The group may be one change ahead of its record, so learners count, too.
 fn has_lost_its_quorum(partition: &PartitionRecord, gone: &BTreeSet<NodeId>) -> bool {
-    let members = &partition.members;
-    let left = members.iter().filter(|member| !gone.contains(&member.node)).count();
-    left < members.len() / 2 + 1
+    let left = partition.replicas().filter(|member| !gone.contains(&member.node)).count();
+    left <= partition.fewest_voters() / 2
 }
 
 /// Removes the remaining replicas of a dropped table, and then its record.
 async fn finish(cluster: &impl Cluster, id: u32, partitions: &[PartitionRecord]) -> Result<bool> {
-    let gone = remove_replicas(cluster, partitions).await;
+    let Removal { gone, .. } = remove_replicas(cluster, partitions).await?;
     let all = by_node(partitions).keys().all(|at| gone.contains(at));
     if all {
         cluster.records().forget_dropped(id).await?;
@@ -213,22 +223,45 @@ async fn finish(cluster: &impl Cluster, id: u32, partitions: &[PartitionRecord])
     Ok(all)
 }
 
-/// Removes the replicas of these partitions. Returns the nodes that have none left.
+/// The result of removing the replicas of a table.
+struct Removal {
+    /// The nodes that have no replica left, or have been removed from the cluster.
+    gone: BTreeSet<NodeId>,
+    /// Whether every node has confirmed that it has no replica left.
+    is_confirmed: bool,
+}
+
+/// Removes the replicas of these partitions.
 async fn remove_replicas(
     cluster: &impl Cluster,
     partitions: &[PartitionRecord],
-) -> BTreeSet<NodeId> {
+) -> Result<Removal> {
     let nodes = by_node(partitions);
-    let removed = nodes.iter().map(|(at, partitions)| async move {
-        for some in partitions.chunks(REPLICAS_AT_ONCE) {
-            if let Err(why) = cluster.remove(*at, some).await {
-                tracing::debug!(node = at.0, why, "cannot remove some replicas yet");
-                return None;
-            }
+    let removed = nodes.iter().map(|(at, partitions)| remove(cluster, *at, partitions));
+    let removed = nodes.keys().zip(join_all(removed).await);
+    let mut gone: BTreeSet<_> =
+        removed.filter_map(|(at, is_done)| is_done.then_some(*at)).collect();
+    let is_confirmed = gone.len() == nodes.len();
+    if !is_confirmed {
+        let nodes = cluster.records().all_nodes().await?;
+        gone.extend(nodes.iter().filter(|it| it.state == NodeState::Removed).map(|it| it.id));
+    }
+    Ok(Removal { gone, is_confirmed })
+}
+
+/// Removes a node's replicas of these partitions. Returns whether it has none left.
+pub(crate) async fn remove(
+    cluster: &impl Cluster,
+    at: NodeId,
+    partitions: &[&PartitionRecord],
+) -> bool {
+    for some in partitions.chunks(REPLICAS_AT_ONCE) {
+        if let Err(why) = cluster.remove(at, some).await {
+            tracing::debug!(node = at.0, why, "cannot remove some replicas yet");
+            return false;
         }
-        Some(*at)
-    });
-    join_all(removed).await.into_iter().flatten().collect()
+    }
+    true
 }
 
 /// Groups partitions by the nodes that have a replica.

@@ -64,6 +64,8 @@ pub struct PartitionRecord {
     /// The index of the configuration entry that `members` and `learners` are a copy of; 0 for the founding members. The group's log
     /// may be further (R26).
     pub version: u64,
+    /// The lowest number of voters that a controller may have requested for the next configuration, if that is fewer than `members`.
+    pub shrinks_to: Option<u8>,
 }
 
 /// The catalog's record of a table.
@@ -100,6 +102,7 @@ impl PartitionRecord {
             members,
             learners: Vec::new(),
             version: 0,
+            shrinks_to: None,
         }
     }
 
@@ -120,8 +123,14 @@ impl PartitionRecord {
             self.members = configuration.voters().collect();
             self.learners = configuration.non_voters().collect();
             self.version = configuration.index;
+            self.shrinks_to = None;
         }
         is_newer
+    }
+
+    /// The lowest number of voters that the group can have, although it may be one change ahead of this record.
+    pub fn fewest_voters(&self) -> usize {
+        self.shrinks_to.map_or(usize::MAX, usize::from).min(self.members.len())
     }
 
     /// Whether the replica that entry `added_at` added on `node` has left the group. An outdated record never gives a false yes.
@@ -166,8 +175,9 @@ impl TableRecord {
         // Another hash function would place the items elsewhere, so the record names the one that was used.
         item.insert("hash".into(), stator_model::key::HASH_NAME.into());
         item.insert("created_ms".into(), number(self.created_ms));
-        let partitions = self.partitions.iter().map(partition_to_value).collect();
-        item.insert("partitions".into(), AttributeValue::L(partitions));
+        item.insert("partitions".into(), partitions_to_value(&self.partitions));
+        let layout = Some(layout_of(&self.partitions)).filter(|layout| *layout > 0);
+        item.extend(layout.map(|layout| ("layout".to_owned(), number(layout))));
         item
     }
 
@@ -249,8 +259,7 @@ impl TableRecord {
 /// Creates the record of a dropped table. It contains only the partitions, whose replicas have to be removed.
 pub fn dropped_to_item(table: &TableRecord) -> Item {
     let mut item = record_key("dropped", &table.id.to_string());
-    let partitions = table.partitions.iter().map(partition_to_value).collect();
-    item.insert("partitions".into(), AttributeValue::L(partitions));
+    item.insert("partitions".into(), partitions_to_value(&table.partitions));
     item
 }
 
@@ -261,7 +270,20 @@ pub fn dropped_from_item(item: &Item) -> Result<(u32, Vec<PartitionRecord>)> {
     Ok((id, partitions_from(&fields)?))
 }
 
-pub(crate) fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
+/// A number that grows with each change of a table's partitions, and is 0 for a new table. Conditional writes compare it instead of the whole list.
+pub(crate) fn layout_of(partitions: &[PartitionRecord]) -> u64 {
+    let changes = partitions.iter().map(|partition| {
+        let shrunk = partition.shrinks_to.map_or(0, |voters| u8::MAX - voters);
+        partition.version << u8::BITS | u64::from(shrunk)
+    });
+    changes.fold(0, u64::wrapping_add)
+}
+
+pub(crate) fn partitions_to_value(partitions: &[PartitionRecord]) -> AttributeValue {
+    AttributeValue::L(partitions.iter().map(partition_to_value).collect())
+}
+
+fn partition_to_value(partition: &PartitionRecord) -> AttributeValue {
     let mut fields = BTreeMap::from([
         ("group".to_owned(), number(partition.group.0)),
         ("generation".to_owned(), number(partition.generation)),
@@ -273,6 +295,7 @@ pub(crate) fn partition_to_value(partition: &PartitionRecord) -> AttributeValue 
         fields.insert("learners".to_owned(), members_to_value(&partition.learners));
         fields.insert("version".to_owned(), number(partition.version));
     }
+    fields.extend(partition.shrinks_to.map(|it| ("shrinks_to".to_owned(), number(it.into()))));
     AttributeValue::M(fields)
 }
 
@@ -305,6 +328,7 @@ fn partition_from_value(value: &AttributeValue) -> Result<PartitionRecord> {
         members: fields.members("members")?,
         learners: fields.optional("learners", Fields::members)?.unwrap_or_default(),
         version: fields.optional("version", Fields::number)?.unwrap_or(0),
+        shrinks_to: fields.optional("shrinks_to", Fields::copies)?,
     })
 }
 

@@ -2,11 +2,14 @@
 
 use stator_consensus::NodeId;
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, ReturnValues, UpdateItem, Values};
+use stator_model::schema::TableStatus;
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, Result};
 
 use crate::indexes::kind_of;
 use crate::nodes::NodeState;
-use crate::records::{CATALOG_NAME, TableRecord, number, record_key};
+use crate::records::{
+    CATALOG_NAME, PartitionRecord, TableRecord, layout_of, number, partitions_to_value, record_key,
+};
 
 fn name() -> String {
     CATALOG_NAME.to_owned()
@@ -84,6 +87,32 @@ pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
             .into_iter()
             .chain([(":id".to_owned(), table.id_value())])
             .collect(),
+        ..UpdateItem::default()
+    }
+}
+
+/// Replaces a table's partitions. The condition fails if they differ from those of `table`, so a record never goes back. It also fails if the table is
+/// not active, so a deletion sees all replicas.
+pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> UpdateItem {
+    let values = [
+        (":id", table.id_value()),
+        (":active", TableStatus::Active.name().into()),
+        (":old_layout", number(layout_of(&table.partitions))),
+        (":layout", number(layout_of(partitions))),
+        (":partitions", partitions_to_value(partitions)),
+    ];
+    let names = ["status", "layout", "partitions"].map(|it| (format!("#{it}"), it.to_owned()));
+    UpdateItem {
+        table_name: name(),
+        key: record_key(kind_of(&table.name), &table.name),
+        update_expression: Some("SET #partitions = :partitions, #layout = :layout".into()),
+        condition_expression: Some(
+            "table_id = :id AND #status = :active AND \
+             (#layout = :old_layout OR attribute_not_exists(#layout))"
+                .into(),
+        ),
+        expression_attribute_names: names.into(),
+        expression_attribute_values: values.map(|(name, value)| (name.to_owned(), value)).into(),
         ..UpdateItem::default()
     }
 }

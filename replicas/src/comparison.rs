@@ -3,23 +3,43 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use stator_consensus::{Configuration, Member, ReplicaId};
+
 /// The result of comparing the checksums of a group's replicas.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
     /// The index of the entry at which the replicas were compared.
     pub index: u64,
     /// Whether any replicas differ.
     pub differs: bool,
-    /// A bit mask of the replicas whose data differs from the majority or from their own records. Bit 0 is the first
-    /// member.
-    pub suspects: u64,
+    /// The replicas whose data differs from the majority or from their own records.
+    pub suspects: Vec<ReplicaId>,
 }
 
 impl Comparison {
-    /// Whether the member with this rank is a suspect.
-    pub const fn suspects(&self, rank: usize) -> bool {
-        rank < 64 && self.suspects >> rank & 1 == 1
+    /// Whether a replica is a suspect.
+    #[must_use]
+    pub fn suspects(&self, replica: ReplicaId) -> bool {
+        self.suspects.contains(&replica)
     }
+
+    /// Returns a bit for each of `members`, from the lowest, that is set for the suspects.
+    pub fn mask(&self, members: impl Iterator<Item = Member>) -> u64 {
+        let suspects = (0..u64::BITS).zip(members).filter(|(_, it)| self.suspects(it.replica));
+        suspects.fold(0, |mask, (rank, _)| mask | 1 << rank)
+    }
+
+    /// The suspects as a mask of ranks, for nodes of version 0.1.0. Ranks are the same on all nodes only in the founding configuration.
+    #[must_use]
+    pub fn founders_mask(&self, configuration: &Configuration) -> u64 {
+        if configuration.index == 0 { self.mask(configuration.voters()) } else { 0 }
+    }
+}
+
+/// The members whose bits are set in a result of [`Comparison::mask`].
+pub fn masked(mask: u64, members: impl Iterator<Item = Member>) -> Vec<ReplicaId> {
+    let set = (0..u64::BITS).zip(members).filter(|(rank, _)| mask >> rank & 1 == 1);
+    set.map(|(_, member)| member.replica).collect()
 }
 
 /// The last comparison that is known for a replica's group.
@@ -32,7 +52,7 @@ pub struct Compared {
 
 impl Compared {
     pub fn last(&self) -> Comparison {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether the local replica failed the last comparison. If so, it serves no requests, so that bad data does not
@@ -41,14 +61,14 @@ impl Compared {
         self.is_suspect.load(Ordering::Relaxed)
     }
 
-    /// Records a comparison, unless a later one is known. `rank` is the rank of the local replica. Returns the previous
+    /// Records a comparison, unless a later one is known. `own` is the local replica. Returns the previous
     /// comparison if the result has changed.
-    pub fn note(&self, new: Comparison, rank: Option<usize>) -> Option<Comparison> {
+    pub fn note(&self, new: Comparison, own: ReplicaId) -> Option<Comparison> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if new.index < last.index || *last == new {
             return None;
         }
-        self.is_suspect.store(rank.is_some_and(|rank| new.suspects(rank)), Ordering::Relaxed);
+        self.is_suspect.store(new.suspects(own), Ordering::Relaxed);
         Some(std::mem::replace(&mut last, new))
     }
 }

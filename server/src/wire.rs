@@ -10,6 +10,7 @@ use stator_proto::convert::{replica_status, stream_view};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_proto::v1::StreamView;
+use stator_replicas::comparison::masked;
 use stator_replicas::lifecycle::MemberChange;
 use stator_storage::item::Region;
 use stator_storage::partition::regions::OTHERS_MAX;
@@ -76,6 +77,7 @@ pub(crate) fn from_replica_spec(
         members,
         learners,
         version: spec.version,
+        shrinks_to: None,
     };
     let table = TableRecord {
         name: spec.table_name,
@@ -136,6 +138,18 @@ pub(crate) fn from_configurations(
         .iter()
         .map(|(group, it)| Some((GroupId(*group), Configuration::decode(it)?.into())));
     decoded.flatten().collect()
+}
+
+/// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for each of the founding `members`.
+pub(crate) fn from_suspects(
+    replicas: &[u64],
+    mask: u64,
+    members: impl Iterator<Item = Member>,
+) -> Vec<ReplicaId> {
+    match replicas {
+        [] => masked(mask, members),
+        _ => replicas.iter().take(MEMBERS_MAX).copied().map(ReplicaId).collect(),
+    }
 }
 
 /// Encodes the settings that a table's partitions must apply.

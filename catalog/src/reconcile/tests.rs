@@ -17,6 +17,8 @@ struct FaultyCluster {
     dropped: Vec<(u32, Vec<PartitionRecord>)>,
     broken: u32,
     away: Option<NodeId>,
+    /// Whether the node that does not answer has been removed.
+    is_removed: bool,
     activated: Mutex<BTreeSet<u32>>,
     freed: Mutex<BTreeSet<u32>>,
     forgotten: Mutex<BTreeSet<u32>>,
@@ -50,6 +52,26 @@ impl Records for &FaultyCluster {
     async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
         assert_eq!((to.status, to.settings.is_pending()), (TableStatus::Active, false));
         self.write(from.id, &self.activated).map(|()| true)
+    }
+
+    async fn set_partitions(&self, _: &TableRecord, _: &[PartitionRecord]) -> Result<bool> {
+        Ok(false)
+    }
+
+    async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
+        let node = |id| NodeRecord {
+            id,
+            address: String::new(),
+            zone: String::new(),
+            version: String::new(),
+            incarnation: 1,
+            state: if self.is_removed { NodeState::Removed } else { NodeState::Active },
+        };
+        Ok(self.away.map(node).into_iter().collect())
+    }
+
+    async fn copies(&self) -> Result<Option<u8>> {
+        Ok(None)
     }
 
     async fn note_dropped(&self, _: &TableRecord) -> Result<()> {
@@ -117,6 +139,7 @@ fn partition(group: u64) -> PartitionRecord {
         members: members.to_vec(),
         learners: Vec::new(),
         version: 0,
+        shrinks_to: None,
     }
 }
 
@@ -176,6 +199,36 @@ fn a_name_is_kept_while_the_old_table_could_take_a_write() {
     partition.members.truncate(1);
     assert!(!lost(&partition, &[2]));
     assert!(lost(&partition, &[1]));
+}
+
+#[test]
+fn a_name_is_kept_while_the_next_configuration_could_take_a_write() {
+    let gone = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect();
+    let learners = vec![Member { replica: ReplicaId(4), node: NodeId(4) }];
+    let replacing = PartitionRecord { learners, ..partition(1) };
+    assert!(!has_lost_its_quorum(&replacing, &gone(&[1, 3])), "nodes 2 and 4 may be voters");
+    assert!(has_lost_its_quorum(&replacing, &gone(&[1, 3, 4])));
+    let shrinking = PartitionRecord { shrinks_to: Some(1), ..partition(1) };
+    assert!(!has_lost_its_quorum(&shrinking, &gone(&[1, 3])), "node 2 may be the only voter");
+    assert!(has_lost_its_quorum(&shrinking, &gone(&[1, 2, 3])));
+}
+
+#[test]
+fn a_deletion_does_not_wait_for_a_removed_node() {
+    let mut deleted = table(1, TableStatus::Deleting);
+    deleted.partitions[0].shrinks_to = Some(1);
+    let cluster = FaultyCluster {
+        dropped: vec![(2, deleted.partitions.clone())],
+        tables: vec![deleted],
+        away: Some(NodeId(3)),
+        is_removed: true,
+        asked: AtomicUsize::new(6),
+        ..FaultyCluster::default()
+    };
+    let finished = pin!(reconcile(&cluster)).poll(&mut Context::from_waker(Waker::noop()));
+    assert!(finished.is_ready());
+    assert_eq!(*cluster.freed.lock().expect("no panic"), BTreeSet::from([1]));
+    assert_eq!(*cluster.forgotten.lock().expect("no panic"), BTreeSet::from([2]));
 }
 
 #[test]

@@ -20,6 +20,7 @@ fn table() -> TableRecord {
             members: vec![Member { replica: ReplicaId(1), node: NodeId(3) }],
             learners: Vec::new(),
             version: 0,
+            shrinks_to: None,
         }],
         settings: SettingsRecord::default(),
         options: None,
@@ -49,6 +50,7 @@ fn the_largest_table_fits_into_its_record() {
         members: vec![member; 3],
         learners: Vec::new(),
         version: 0,
+        shrinks_to: None,
     };
     let partitions = vec![partition; TABLE_PARTITIONS_MAX as usize];
     // Tags of the maximum length, with three bytes per character, and the capacities of 20 indexes.

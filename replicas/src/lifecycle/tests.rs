@@ -123,6 +123,7 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
         members: vec![Member { replica: ReplicaId(1), node: NodeId(1) }],
         learners: Vec::new(),
         version: 0,
+        shrinks_to: None,
     };
     lifecycle.create_replica(&table, &partition, true).await
 }

@@ -2,11 +2,13 @@
 //!
 //! The records are items of an internal table with one partition. [`client`] reads and writes them, [`lookup`] finds the table for a request, and
 //! [`operations`] serves CreateTable and the other operations on tables. The node that leads the catalog runs the tasks of [`reconcile_loop`], such as
-//! [`replicas`]. The crate `stator-catalog` contains the records and decides what these tasks do.
+//! [`replicas`] and [`moves`]. The crate `stator-catalog` contains the records and decides what these tasks do.
 
 mod client;
+mod comparisons;
 pub(crate) mod format;
 mod lookup;
+pub(crate) mod moves;
 pub(crate) mod node_operations;
 pub(crate) mod operations;
 pub(crate) mod reconcile_loop;

@@ -86,7 +86,7 @@ impl ReplicaTask {
     }
 
     /// Probes the skipped nodes, and stops skipping those that answer.
-    async fn retry_skipped(&self) {
+    pub(super) async fn retry_skipped(&self) {
         let skipped = self.skipped().clone();
         let answers = join_all(skipped.iter().map(|node| async {
             let groups = [CATALOG_GROUP.0];

@@ -11,7 +11,7 @@ use super::value::Value;
 use super::value::parse;
 use super::{
     AccessKeys, AdminListen, ByteSize, ConfigError, EngineKind, LogFormat, NodeConfig, PeerAddress,
-    ReadMode,
+    ReadMode, ReplaceAfter,
 };
 use crate::text;
 
@@ -121,6 +121,12 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub scrub_rate: Option<ByteSize>,
 
+    /// Replace the replicas of a node that has been down for this long; off leaves it to `stator node remove` [default: 10m]
+    ///
+    /// Give all nodes the same value: the node that leads the catalog decides.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<ReplaceAfter>))]
+    pub replace_after: Option<ReplaceAfter>,
+
     /// Keep the changes in streams for this long [default: 24h]
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<Duration>))]
     pub stream_retention: Option<Duration>,
@@ -223,7 +229,7 @@ macro_rules! settings {
 
 settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
-    min_free snapshot_rate scrub_rate stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
+    min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
     max_in_flight_requests accept_data_loss
     table_partitions query_threads
 }
@@ -325,6 +331,7 @@ impl PartialConfig {
             min_free: self.min_free.unwrap_or(defaults.min_free),
             snapshot_rate: self.snapshot_rate.unwrap_or(defaults.snapshot_rate),
             scrub_rate: self.scrub_rate.unwrap_or(defaults.scrub_rate),
+            replace_after: self.replace_after.map_or(defaults.replace_after, |it| it.0),
             stream_retention: self.stream_retention.unwrap_or(defaults.stream_retention),
             change_log_budget: self.change_log_budget.unwrap_or(defaults.change_log_budget),
             reads: self.reads.unwrap_or(defaults.reads),

@@ -22,7 +22,9 @@ pub use self::layers::{PartialConfig, load};
 pub use self::memory::MemoryPlan;
 pub use self::names::check_variables;
 pub(crate) use self::validate::{is_address, is_name};
-pub use self::value::{AdminListen, ByteSize, LogFormat, PeerAddress, ReadMode, engine_name};
+pub use self::value::{
+    AdminListen, ByteSize, LogFormat, PeerAddress, ReadMode, ReplaceAfter, engine_name,
+};
 pub use stator_storage::engine::EngineKind;
 
 mod access_keys;
@@ -92,6 +94,8 @@ pub struct NodeConfig {
     pub snapshot_rate: ByteSize,
     /// The rate at which replicas and the log are checked, per second; 0 disables it.
     pub scrub_rate: ByteSize,
+    /// How long a node may be missing before its replicas are replaced. `None` if only commands replace replicas.
+    pub replace_after: Option<Duration>,
     /// How long streams keep changes.
     pub stream_retention: Duration,
     /// The limit for the disk space of the changes of one partition.
@@ -152,6 +156,7 @@ impl Default for NodeConfig {
             min_free: ByteSize::mib(256),
             snapshot_rate: ByteSize::mib(64),
             scrub_rate: ByteSize::mib(1),
+            replace_after: Some(Duration::from_secs(600)),
             stream_retention: Duration::from_millis(stator_model::limits::STREAM_RETENTION_MS),
             change_log_budget: ByteSize::mib(8 * 1024),
             reads: ReadMode::Lease,

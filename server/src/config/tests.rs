@@ -55,6 +55,7 @@ fn a_file_sets_everything() {
         min_free = "1 gib"
         snapshot_rate = "32MiB"
         scrub_rate = 0
+        replace_after = "off"
         stream_retention = "1h"
         change_log_budget = "1GiB"
         reads = "read-index"
@@ -94,6 +95,7 @@ fn a_file_sets_everything() {
         min_free: ByteSize::mib(1024),
         snapshot_rate: ByteSize::mib(32),
         scrub_rate: ByteSize::new(0),
+        replace_after: None,
         stream_retention: Duration::from_secs(3600),
         change_log_budget: ByteSize::mib(1024),
         reads: ReadMode::ReadIndex,

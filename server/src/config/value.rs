@@ -224,6 +224,21 @@ impl Value for AdminListen {
     }
 }
 
+/// How long a node may be missing before its replicas are replaced. `None` is written as `off`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplaceAfter(pub Option<Duration>);
+
+impl Value for ReplaceAfter {
+    fn parse(text: &str) -> Result<Self, String> {
+        match Duration::parse(text) {
+            _ if text == "off" => Ok(Self(None)),
+            // Nodes send each other a message once per second.
+            Ok(time) if time >= Duration::from_secs(1) => Ok(Self(Some(time))),
+            _ => Err("expected a time of at least 1s, as in 30s or 10m, or off".into()),
+        }
+    }
+}
+
 impl Value for SocketAddr {
     fn parse(text: &str) -> Result<Self, String> {
         text.parse().map_err(|_| {

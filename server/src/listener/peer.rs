@@ -32,7 +32,9 @@ use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 use crate::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
-use crate::wire::{from_member_change, from_replica_spec, from_table_settings, to_configurations};
+use crate::wire::{
+    from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
+};
 
 /// How long creating or removing some replicas, or adding a node, may take.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -293,11 +295,13 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::TellComparisonRequest>,
     ) -> Result<Response<wire::TellComparisonResponse>, Status> {
-        let wire::TellComparisonRequest { group, compared_at, differs, suspects, .. } =
+        let wire::TellComparisonRequest { group, compared_at, differs, suspects, suspect_replicas } =
             request.into_inner();
         if let Some(replica) = self.node.resources.replicas.get(GroupId(group)) {
+            let suspects =
+                from_suspects(&suspect_replicas, suspects, replica.configuration().voters());
             let comparison = Comparison { index: compared_at, differs, suspects };
-            self.node.verify.record_comparison(&replica, comparison);
+            self.node.verify.record_comparison(&replica, &comparison);
         }
         Ok(Response::new(wire::TellComparisonResponse {}))
     }

@@ -11,6 +11,7 @@ use stator_replicas::upkeep::changes::ChangeRetention;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{Inner, Node};
+use crate::catalog::moves::MoveTask;
 use crate::catalog::replicas::ReplicaTask;
 use crate::catalog::{format, reconcile_loop};
 use crate::feeds::FeedRoutes;
@@ -77,7 +78,7 @@ impl Node {
             lifecycle: service.lifecycle.clone(),
             resources: resources.clone(),
         };
-        let replicas = ReplicaTask {
+        let replicas = || ReplicaTask {
             skipped: Default::default(),
             peers: peers.clone(),
             status: status.clone(),
@@ -101,7 +102,7 @@ impl Node {
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
             // These run on the node that leads the catalog.
-            ("the control of replicas", reconcile_loop::run(service.clone(), replicas).boxed()),
+            ("the control of replicas", reconcile_loop::run(service.clone(), replicas()).boxed()),
             ("the control of indexes", reconcile_loop::run(service.clone(), indexes).boxed()),
         ];
         tasks.extend(upkeep.tasks(Arc::new(FeedRoutes { service: service.clone() })));
@@ -118,6 +119,11 @@ impl Node {
                     },
                 )
                 .boxed(),
+            ));
+            let moves = MoveTask::new(replicas(), node.verify.clone());
+            tasks.push((
+                "the moves of replicas",
+                reconcile_loop::run(service.clone(), moves).boxed(),
             ));
             tasks.push(("the balance of leaders", node.balancer().run().boxed()));
             let disk_pace = DiskWatch {

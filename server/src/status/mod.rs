@@ -155,8 +155,8 @@ impl StatusReader {
             region_lags: if leads { self.region_lags(spec.group) } else { Vec::new() },
             compared_at: compared.index,
             differs: compared.differs,
-            suspects: compared.suspects,
-            suspect_replicas: Vec::new(),
+            suspects: compared.founders_mask(&configuration),
+            suspect_replicas: compared.suspects.iter().map(|replica| replica.0).collect(),
             // A replica that has not received its first snapshot only guesses the members.
             configuration: match spec.added_at() <= configuration.index {
                 true => configuration.encode(),

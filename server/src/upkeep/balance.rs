@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use stator_consensus::{Event, NodeId, ReplicaId};
+use stator_consensus::{Event, NodeId, ReplicaId, Role};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
 use stator_replicas::{Replica, Resources};
 
@@ -72,10 +72,11 @@ impl Balancer {
 
     /// Returns the first-ranked replica of a partition that this node leads, if it is on another node.
     fn first_ranked(&self, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
-        let first = replica.spec.members.first()?;
-        let is_sound = !replica.compared.last().suspects(0);
-        let strays = replica.view.serves() && first.node != self.resources.own.0 && is_sound;
-        strays.then_some((NodeId(first.node), ReplicaId(first.replica)))
+        let configuration = replica.view.serves().then(|| replica.configuration())?;
+        let first = configuration.voters().next().filter(|it| it.node != self.resources.own)?;
+        let may_lead =
+            !configuration.is_joint() && !replica.compared.last().suspects(first.replica);
+        may_lead.then_some((first.node, first.replica))
     }
 }
 
@@ -137,9 +138,9 @@ impl Pass<'_> {
             }
             let group = replica.spec.group;
             let compared = replica.compared.last();
-            let members = (0..).zip(&replica.spec.members);
-            let healthy = members.filter(|(rank, _)| !compared.suspects(*rank));
-            let healthy = healthy.map(|(_, member)| NodeId(member.node));
+            let configuration = replica.configuration();
+            let voters = configuration.with_role(Role::is_new_voter);
+            let healthy = voters.filter(|it| !compared.suspects(it.replica)).map(|it| it.node);
             let own = self.balancer.resources.own;
             // Read the commit index before polling the followers. Otherwise writes committed in between would always
             // make them seem to lag.

@@ -14,7 +14,6 @@ use stator_storage::partition::AppliedRecord;
 
 use super::Verify;
 use super::schedule::{LastComparison, Schedule};
-use super::verdict::Verdict;
 use crate::routing::Attempt;
 use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
@@ -128,7 +127,7 @@ impl Verify {
                 return false;
             }
             let cx = self.service.background_context(PIECE_TIMEOUT);
-            let found = match self.compare_replicas(replica, &piece, true, &cx).await {
+            let mut found = match self.compare_replicas(replica, &piece, true, &cx).await {
                 Attempt::Done(Ok(found)) => found,
                 // Continue with the other pieces.
                 Attempt::Done(Err(error)) => {
@@ -140,19 +139,21 @@ impl Verify {
                 // Another node leads the partition now, and compares it.
                 _ => return false,
             };
-            if found.verdict.is_equal(replica.spec.members.len()) {
+            if found.is_equal() {
                 last = Some(found);
                 continue;
             }
             is_equal = false;
             found.log_missing(replica);
             // Report a difference at once. A comparison of one piece cannot clear a suspect.
-            let intact = if count == 1 { found.verdict.intact } else { 0 };
-            self.record_result(replica, found.index, Verdict { intact, ..found.verdict }).await;
+            if count > 1 {
+                found.verdict.intact = 0;
+            }
+            self.record_result(replica, &found).await;
         }
         // All pieces were equal, so the result of the last one holds for the whole partition.
         if let Some(found) = last.filter(|_| is_equal) {
-            self.record_result(replica, found.index, found.verdict).await;
+            self.record_result(replica, &found).await;
         }
         is_equal
     }

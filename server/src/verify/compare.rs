@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_consensus::{GroupId, NodeId};
+use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
@@ -17,6 +17,7 @@ use crate::admission::Limit;
 use crate::context::CallContext;
 use crate::routing::{Attempt, unavailable};
 use stator_replicas::Replica;
+use stator_replicas::comparison::masked;
 
 /// The cluster format from which all nodes support entries that request checksums.
 const FORMAT_WITH_SUMS: u32 = 2;
@@ -24,6 +25,8 @@ const FORMAT_WITH_SUMS: u32 = 2;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two attempts to find the leader.
 const LEADER_PAUSE: Duration = Duration::from_millis(100);
+/// How often to check that a node which computes a checksum is still reachable.
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const ALL_HASHES: RangeInclusive<u64> = 0..=u64::MAX;
 
@@ -31,7 +34,9 @@ pub(super) const ALL_HASHES: RangeInclusive<u64> = 0..=u64::MAX;
 pub(super) struct ComparedReplicas {
     /// The index of the entry at which the replicas were compared.
     pub(super) index: u64,
-    /// The checksum of each replica, in the order of the members.
+    /// The voters that were compared. The masks of the verdict have a bit for each.
+    pub(super) members: Vec<Member>,
+    /// The checksum of each replica, in the order of `members`.
     sums: Vec<ChecksumResult>,
     pub(super) verdict: Verdict,
 }
@@ -46,7 +51,7 @@ impl Verify {
         slowly: bool,
         cx: &CallContext,
     ) -> Attempt<ComparedReplicas> {
-        let members = &replica.spec.members;
+        let members: Vec<Member> = replica.configuration().voters().collect();
         let mut request = wire::SumReplicaRequest {
             group: replica.spec.group.0,
             index: 0,
@@ -67,7 +72,7 @@ impl Verify {
                 Attempt::StaleRoute => return Attempt::StaleRoute,
             };
             let left = cx.left(self.resources.runtime.clock.monotonic_ns());
-            let nodes = members.iter().map(|member| NodeId(member.node));
+            let nodes = members.iter().map(|member| member.node);
             join_all(nodes.map(|at| self.checksum_on(at, &request, left))).await
         };
         let (first, last) = (replica.spec.hash_start, replica.spec.hash_end);
@@ -75,7 +80,7 @@ impl Verify {
         let verdict = judge(&sums, is_whole);
         let index = sums.iter().filter_map(ChecksumResult::sum).map(|sum| sum.index).max();
         let index = index.unwrap_or_else(|| request.index.max(replica.view.applied()));
-        Attempt::Done(Ok(ComparedReplicas { index, sums, verdict }))
+        Attempt::Done(Ok(ComparedReplicas { index, members, sums, verdict }))
     }
 
     /// Writes an entry that requests checksums, and returns its index once it is applied here.
@@ -108,9 +113,24 @@ impl Verify {
         let Some(peers) = &self.peers else {
             return ChecksumResult::Unknown("this node has no connection to it".into());
         };
-        match peers.sum_replica(at, *request, timeout).await {
-            Ok(reported) => from_wire(reported, request.index),
-            Err(failure) => ChecksumResult::Unknown(failure.to_string()),
+        tokio::select! {
+            biased;
+            answer = peers.sum_replica(at, *request, timeout) => match answer {
+                Ok(reported) => from_wire(reported, request.index),
+                Err(failure) => ChecksumResult::Unknown(failure.to_string()),
+            },
+            () = self.until_unreachable(at) => ChecksumResult::Unknown("its node does not answer".into()),
+        }
+    }
+
+    /// Resolves when a node has been silent for too long. A checksum may take minutes, so its timeout cannot detect that.
+    async fn until_unreachable(&self, node: NodeId) {
+        let clock = &self.resources.runtime.clock;
+        loop {
+            tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
+            if self.status.liveness.is_unreachable(node, clock.monotonic_ns()) {
+                return;
+            }
         }
     }
 
@@ -150,23 +170,22 @@ impl Verify {
             }
             _ => return None,
         };
-        self.record_result(&replica, found.index, found.verdict).await;
+        self.record_result(&replica, &found).await;
         answer.index = found.index;
-        let members = &replica.spec.members;
         if found.verdict.differs {
             answer.verdict = v1::Verdict::Different.into();
-        } else if found.verdict.is_equal(members.len()) {
+        } else if found.is_equal() {
             answer.verdict = v1::Verdict::Equal.into();
         }
         let last = replica.compared.last();
-        let reported = (0..).zip(members).zip(found.sums).map(|((rank, member), summed)| {
+        let reported = found.members.iter().zip(found.sums).map(|(member, summed)| {
             let counted = summed.sum().map(|sum| sum.counted).unwrap_or_default();
             v1::ReplicaSum {
-                node_id: member.node,
+                node_id: member.node.0,
                 sum: summed.sum().map(|sum| sum.sum),
                 item_count: counted.item_count,
                 size_bytes: counted.size_bytes,
-                suspect: last.suspects(rank),
+                suspect: last.suspects(member.replica),
                 why_not: summed.reason().unwrap_or_default(),
             }
         });
@@ -232,15 +251,17 @@ impl Verify {
 
     /// Records the result of a comparison on all nodes with a replica. There is no result if some replicas could not be
     /// compared and the others are equal.
-    pub(super) async fn record_result(&self, replica: &Replica, index: u64, verdict: Verdict) {
-        let replicas = replica.spec.members.len();
-        if !verdict.differs && !verdict.is_equal(replicas) {
+    pub(super) async fn record_result(&self, replica: &Replica, found: &ComparedReplicas) {
+        let ComparedReplicas { index, members, verdict, .. } = found;
+        if !verdict.differs && !found.is_equal() {
             return;
         }
-        let suspects = verdict.suspects_after(replicas, replica.compared.last().suspects);
-        let comparison = Comparison { index, differs: verdict.differs, suspects };
+        let before = replica.compared.last().mask(members.iter().copied());
+        let suspects =
+            masked(verdict.suspects_after(members.len(), before), members.iter().copied());
+        let comparison = Comparison { index: *index, differs: verdict.differs, suspects };
         self.service.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
-        self.record_comparison(replica, comparison);
+        self.record_comparison(replica, &comparison);
         // Send the result even if all replicas are equal: another node may still record a difference that this node has
         // forgotten.
         self.send_comparison(replica).await;
@@ -249,15 +270,15 @@ impl Verify {
     /// Sends the last result that is known here to the nodes of the other replicas.
     pub(super) async fn send_comparison(&self, replica: &Replica) {
         let Some(peers) = &self.peers else { return };
-        let Comparison { index, differs, suspects } = replica.compared.last();
+        let (last, configuration) = (replica.compared.last(), replica.configuration());
         let reported = wire::TellComparisonRequest {
             group: replica.spec.group.0,
-            compared_at: index,
-            differs,
-            suspects,
-            suspect_replicas: Vec::new(),
+            compared_at: last.index,
+            differs: last.differs,
+            suspects: last.founders_mask(&configuration),
+            suspect_replicas: last.suspects.iter().map(|replica| replica.0).collect(),
         };
-        let others = replica.spec.members.iter().map(|member| NodeId(member.node));
+        let others = configuration.all().map(|member| member.node);
         let others = others.filter(|other| *other != self.resources.own);
         // Ignore errors: a result with a difference is resent periodically.
         join_all(others.map(|other| peers.tell_comparison(other, reported.clone(), SEND_TIMEOUT)))
@@ -265,10 +286,12 @@ impl Verify {
     }
 
     /// Records the result of a comparison by any node, and logs it if it is new.
-    pub(crate) fn record_comparison(&self, replica: &Replica, comparison: Comparison) {
+    pub(crate) fn record_comparison(&self, replica: &Replica, comparison: &Comparison) {
         let spec = &replica.spec;
-        let rank = spec.members.iter().position(|member| member.node == self.resources.own.0);
-        let Some(before) = replica.compared.note(comparison, rank) else { return };
+        let Some(before) = replica.compared.note(comparison.clone(), ReplicaId(spec.replica))
+        else {
+            return;
+        };
         let (group, table, index) = (spec.group.0, &*spec.table_name, comparison.index);
         if !comparison.differs {
             if before.differs {
@@ -276,12 +299,12 @@ impl Verify {
             }
             return;
         }
-        if (before.differs, before.suspects) == (true, comparison.suspects) {
+        if before.differs && before.suspects == comparison.suspects {
             return;
         }
-        let ranked = (0..).zip(&spec.members);
-        let suspects = ranked.filter(|(rank, _)| comparison.suspects(*rank));
-        let suspects: Vec<u64> = suspects.map(|(_, member)| member.node).collect();
+        let configuration = replica.configuration();
+        let suspects = configuration.all().filter(|member| comparison.suspects(member.replica));
+        let suspects: Vec<u64> = suspects.map(|member| member.node.0).collect();
         if suspects.is_empty() {
             tracing::error!(
                 group,
@@ -302,12 +325,17 @@ impl Verify {
 }
 
 impl ComparedReplicas {
+    /// Whether all replicas were compared, and are equal.
+    pub(super) const fn is_equal(&self) -> bool {
+        self.verdict.is_equal(self.members.len())
+    }
+
     /// Logs why some replicas could not be compared.
     pub(super) fn log_missing(&self, replica: &Replica) {
         let group = replica.spec.group.0;
-        for (member, summed) in replica.spec.members.iter().zip(&self.sums) {
+        for (member, summed) in self.members.iter().zip(&self.sums) {
             if let ChecksumResult::Unknown(why_not) = summed {
-                tracing::info!(group, node = member.node, why_not, "cannot compare a replica");
+                tracing::info!(group, node = member.node.0, why_not, "cannot compare a replica");
             }
         }
     }

@@ -39,6 +39,7 @@ pub(super) fn record(options: Option<&Options>) -> TableRecord {
             members: Vec::new(),
             learners: Vec::new(),
             version: 0,
+            shrinks_to: None,
         }],
         copies: None,
     }

@@ -1,0 +1,124 @@
+//! Decides from the reports which nodes are lost, and which can take replicas (R32).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use stator_consensus::{GroupId, NodeId};
+
+use super::report::{NodeReport, ReplicaReport};
+use crate::nodes::{NodeRecord, NodeState};
+
+/// A learner is given up when a majority has missed its node for this long.
+const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// The nodes of the cluster, as one pass sees them.
+pub(super) struct Health<'a> {
+    records: BTreeMap<NodeId, &'a NodeRecord>,
+    reports: &'a BTreeMap<NodeId, NodeReport>,
+    /// The nodes whose replicas are replaced without a command.
+    pub(super) lost: BTreeSet<NodeId>,
+    /// Whether replicas are replaced without a command.
+    pub(super) heals: bool,
+}
+
+impl<'a> Health<'a> {
+    /// `reports` has an entry for each node that answered.
+    pub(super) fn new(
+        nodes: &'a [NodeRecord],
+        reports: &'a BTreeMap<NodeId, NodeReport>,
+        replace_after: Option<Duration>,
+    ) -> Self {
+        let records = nodes.iter().map(|node| (node.id, node)).collect();
+        let heals = replace_after.is_some();
+        let mut health = Self { records, reports, lost: BTreeSet::new(), heals };
+        // If half of the nodes are missing, a network fault is likelier than their loss.
+        if let Some(time) = replace_after
+            && 2 * health.missing().count() < health.members().count()
+        {
+            let is_lost = |node: &NodeId| {
+                health.is_missed_for(*node, time) && !health.is_in_missing_zone(*node)
+            };
+            health.lost = health.missing().filter(is_lost).collect();
+        }
+        health
+    }
+
+    /// The nodes that have not been removed.
+    fn members(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.records.keys().copied().filter(|node| self.state(*node) != NodeState::Removed)
+    }
+
+    /// The members that did not answer.
+    pub(super) fn missing(&self) -> impl Iterator<Item = NodeId> {
+        self.members().filter(|node| !self.answers(*node))
+    }
+
+    /// The nodes that should have a share of the replicas, whether they answer or not.
+    pub(super) fn active(&self) -> impl Iterator<Item = NodeId> {
+        self.members().filter(|node| self.state(*node) == NodeState::Active)
+    }
+
+    /// Whether a majority of the other members have not heard from `node` for `time`.
+    fn is_missed_for(&self, node: NodeId, time: Duration) -> bool {
+        let others = self.members().filter(|other| *other != node);
+        let silences = others.clone().filter_map(|it| self.reports.get(&it)?.silences.get(&node));
+        2 * silences.filter(|silence| **silence >= time).count() > others.count()
+    }
+
+    /// Whether the node's zone has several nodes, and none answers. Such a zone is probably cut off.
+    fn is_in_missing_zone(&self, node: NodeId) -> bool {
+        let mut zone = self.members().filter(|other| self.share_zone(node, *other));
+        zone.clone().count() > 1 && zone.all(|node| !self.answers(node))
+    }
+
+    /// The state of a node. A founder may not have stored its record yet.
+    pub(super) fn state(&self, node: NodeId) -> NodeState {
+        self.records.get(&node).map(|record| record.state).unwrap_or_default()
+    }
+
+    pub(super) fn answers(&self, node: NodeId) -> bool {
+        self.reports.contains_key(&node)
+    }
+
+    /// The node's report about its replica of a group.
+    pub(super) fn replica(&self, node: NodeId, group: GroupId) -> Option<&'a ReplicaReport> {
+        self.reports.get(&node)?.replicas.get(&group)
+    }
+
+    /// The reports of all nodes about their replicas of a group.
+    pub(super) fn replicas(&self, group: GroupId) -> impl Iterator<Item = &'a ReplicaReport> {
+        self.reports.values().filter_map(move |report| report.replicas.get(&group))
+    }
+
+    /// Whether a node answers and accepts log entries.
+    pub(super) fn accepts_entries(&self, node: NodeId) -> bool {
+        self.reports.get(&node).is_some_and(|report| !report.refuses_entries)
+    }
+
+    /// Whether a node can take replicas with so many bytes. It needs space for their snapshots and their items together.
+    pub(super) fn can_take(&self, node: NodeId, bytes: u64) -> bool {
+        let free = self.reports.get(&node).and_then(|report| report.free_bytes);
+        self.state(node) == NodeState::Active
+            && self.accepts_entries(node)
+            && free.is_none_or(|free| free / 2 >= bytes)
+    }
+
+    /// Whether a learner on this node can still become a voter. A short silence does not end a long copy.
+    pub(super) fn keeps_learners(&self, node: NodeId) -> bool {
+        let may_return =
+            || !self.lost.contains(&node) && !self.is_missed_for(node, LEARNER_SILENCE_MAX);
+        self.state(node) == NodeState::Active
+            && if self.answers(node) { self.accepts_entries(node) } else { may_return() }
+    }
+
+    /// Whether two nodes are in the same zone. A node without a zone is a zone of its own.
+    pub(super) fn share_zone(&self, one: NodeId, other: NodeId) -> bool {
+        let zone = |node| self.records.get(&node).map(|it| &it.zone).filter(|it| !it.is_empty());
+        one == other || zone(one).is_some_and(|own| zone(other) == Some(own))
+    }
+
+    /// Whether the zone of `node` contains one of `nodes`, apart from the node `except`.
+    pub(super) fn is_zone_taken(&self, node: NodeId, nodes: &[NodeId], except: NodeId) -> bool {
+        nodes.iter().any(|other| *other != except && self.share_zone(node, *other))
+    }
+}

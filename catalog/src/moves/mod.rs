@@ -1,0 +1,289 @@
+//! Gives every partition, and the catalog itself, the replicas that it should have (R26, R27, R32).
+//!
+//! A pass reads the records and one report per node. Then it takes the next step for each partition of an `ACTIVE` table:
+//!
+//! 1. It copies a newer configuration into the record, and removes the replicas that have left.
+//! 2. It creates the learners that the record lists.
+//! 3. It asks the leader for the next change, if the record is a copy of the leader's configuration. So a group is at most one change ahead of its record.
+//!
+//! Each step can be repeated, and two controllers may run at once. A new controller continues all repairs, and gives up the moves that only
+//! improve the balance.
+//!
+//! - `health`: which nodes are lost. `survey`: the state of each partition. `load`: its entries per second.
+//! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the nodes.
+
+mod balance;
+mod health;
+mod load;
+mod plan;
+mod report;
+mod shares;
+mod survey;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::{join, join_all, join3};
+use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, Role};
+use stator_model::Result;
+use stator_model::schema::TableStatus;
+
+use self::health::Health;
+use self::load::Loads;
+use self::plan::Plan;
+pub use self::report::{NodeReport, ReplicaReport, ReplicaState};
+use self::shares::Move;
+use self::survey::{Partition, newest_configuration, survey};
+use crate::nodes::{COPIES_DEFAULT, NodeState};
+use crate::reconcile::{Cluster, REPLICAS_AT_ONCE, Records as _};
+use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
+
+/// How many records of tables are written at the same time.
+const TABLES_AT_ONCE: usize = 16;
+
+/// The controller's interface to the Raft groups, in addition to [`Cluster`].
+#[allow(
+    async_fn_in_trait,
+    reason = "the callers know the concrete type, and with it whether its futures are `Send`"
+)]
+pub trait Groups {
+    /// The catalog's own table, with the newest members that this node knows.
+    fn catalog(&self) -> TableRecord;
+    /// The state of a node and all its replicas. `None` if it does not answer.
+    async fn report(&self, of: NodeId) -> Option<NodeReport>;
+    /// Asks the leaders on a node for steps, and waits a moment for them. Returns the configurations that these groups have then.
+    async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)>;
+    /// The result of a recent comparison of a group's replicas by this leader, in the configuration `version`. If there is none, starts
+    /// one in the background.
+    fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState;
+}
+
+/// A change of a group's members, and the configuration that it is meant for (R27).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    pub group: GroupId,
+    /// The index of the configuration.
+    pub expected: u64,
+    pub change: Change,
+}
+
+/// What a comparison says about the leader's replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ComparisonState {
+    Pending,
+    /// Nothing speaks against copying it.
+    Passed,
+    /// It may be damaged.
+    Failed,
+}
+
+/// The result of a pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// A step has succeeded, so the next one may be possible at once.
+    Advanced,
+    /// A change is in progress.
+    Waiting,
+    /// Nothing can be done until the records or the nodes change.
+    Settled,
+}
+
+/// Moves replicas. It may be replaced by a new one at any time.
+#[derive(Default)]
+pub struct Controller {
+    /// How long a majority must miss a node before its replicas are replaced. `None` if only commands replace replicas.
+    replace_after: Option<Duration>,
+    moves: BTreeMap<GroupId, Move>,
+    loads: Loads,
+    /// The lost nodes that have been logged.
+    lost: BTreeSet<NodeId>,
+    /// The tables and numbers of copies that have been logged, until the controller has nothing left to do.
+    raised: BTreeSet<(u32, usize)>,
+}
+
+impl Controller {
+    pub fn new(replace_after: Option<Duration>) -> Self {
+        Self { replace_after, ..Self::default() }
+    }
+
+    /// Takes the next step for each partition. `now` is the time on a monotonic clock.
+    ///
+    /// # Errors
+    /// The catalog cannot be read. A step that fails does not stop the others.
+    pub async fn pass(
+        &mut self,
+        cluster: &impl Cluster,
+        groups: &impl Groups,
+        now: Duration,
+    ) -> Result<Progress> {
+        let nodes = cluster.records().all_nodes().await?;
+        if nodes.len() < 2 {
+            return Ok(Progress::Settled);
+        }
+        let copies = cluster.records().copies().await?.unwrap_or(COPIES_DEFAULT);
+        let mut tables = cluster.records().tables().await?;
+        tables.insert(0, groups.catalog());
+        let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
+        let reports = members.map(|node| async { Some((node.id, groups.report(node.id).await?)) });
+        let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
+        self.loads.update(reports.values(), now);
+        let health = Health::new(&nodes, &reports, self.replace_after);
+
+        let outdated = tables.clone();
+        let has_recorded = update_records(cluster, &mut tables, |partition| {
+            if let Some(newest) = newest_configuration(&health, partition)
+                && !newest.is_joint()
+            {
+                partition.update(newest);
+            }
+        });
+        let has_recorded = has_recorded.await;
+        let partitions = survey(&health, &tables, copies, &self.loads);
+        let compare = |leader, group, version| groups.compare(leader, group, version);
+        let plan = plan::plan(&health, &partitions, &mut self.moves, &compare);
+        self.log(&health, &plan);
+
+        let replicas = join(
+            create_learners(cluster, &health, &partitions),
+            remove_departed(cluster, &health, &outdated, &tables),
+        );
+        let mut announced = if plan.shrinks.is_empty() { Vec::new() } else { tables.clone() };
+        let announce = update_records(cluster, &mut announced, |partition| {
+            partition.shrinks_to =
+                plan.shrinks.get(&partition.group).copied().or(partition.shrinks_to);
+        });
+        let (_, has_announced, has_changed) =
+            join3(replicas, announce, request(groups, &plan)).await;
+        Ok(match plan.is_busy {
+            _ if has_recorded || has_announced || has_changed => Progress::Advanced,
+            true => Progress::Waiting,
+            false => Progress::Settled,
+        })
+    }
+
+    /// Logs what has begun since the last pass.
+    fn log(&mut self, health: &Health<'_>, plan: &Plan) {
+        for node in health.lost.difference(&self.lost) {
+            tracing::warn!(
+                node = node.0,
+                "a node has not answered for replace_after: its replicas move to other nodes where possible"
+            );
+        }
+        self.lost.clone_from(&health.lost);
+        for (id, (table, copies)) in &plan.raised {
+            if self.raised.insert((*id, *copies)) {
+                tracing::info!(table, copies, "raising the number of copies of a table");
+            }
+        }
+        if !plan.is_busy {
+            self.raised.clear();
+        }
+    }
+}
+
+/// Applies `update` to the partitions of all active tables, and stores those that change. A table that cannot be stored stays as it was.
+/// Returns whether any was stored.
+async fn update_records(
+    cluster: &impl Cluster,
+    tables: &mut [TableRecord],
+    update: impl Fn(&mut PartitionRecord),
+) -> bool {
+    let mut has_stored = false;
+    for some in tables.chunks_mut(TABLES_AT_ONCE) {
+        let mut writes = Vec::new();
+        for table in some.iter_mut().filter(|table| table.status == TableStatus::Active) {
+            let mut partitions = table.partitions.clone();
+            partitions.iter_mut().for_each(&update);
+            if partitions != table.partitions {
+                writes.push(store(cluster, table, partitions));
+            }
+        }
+        has_stored |= join_all(writes).await.contains(&true);
+    }
+    has_stored
+}
+
+/// Replaces the partitions of a table. Returns whether they were stored. The catalog's own table has no record.
+async fn store(
+    cluster: &impl Cluster,
+    table: &mut TableRecord,
+    partitions: Vec<PartitionRecord>,
+) -> bool {
+    if table.id == CATALOG_TABLE {
+        table.partitions = partitions;
+        return false;
+    }
+    let stored = cluster.records().set_partitions(table, &partitions).await;
+    let is_stored = stored.unwrap_or_else(|error| {
+        tracing::warn!(table = table.name, %error, "cannot record the replicas of a table: will retry");
+        false
+    });
+    if is_stored {
+        table.partitions = partitions;
+    }
+    is_stored
+}
+
+/// Creates the learners that their nodes do not report.
+async fn create_learners(
+    cluster: &impl Cluster,
+    health: &Health<'_>,
+    partitions: &[Partition<'_>],
+) {
+    let mut missing: BTreeMap<(NodeId, u32), (&TableRecord, Vec<&PartitionRecord>)> =
+        BTreeMap::new();
+    for Partition { table, record, leader, .. } in partitions {
+        let Some(leader) = leader else { continue };
+        for Member { node, .. } in leader.configuration.with_role(|role| role == Role::Learner) {
+            if health.can_take(node, 0) && health.replica(node, record.group).is_none() {
+                missing.entry((node, table.id)).or_insert((table, Vec::new())).1.push(record);
+            }
+        }
+    }
+    let mut calls = Vec::new();
+    for ((node, _), (table, records)) in &missing {
+        calls.push(crate::reconcile::ensure(cluster, *node, table, records));
+    }
+    join_all(calls).await;
+}
+
+/// Removes the replicas that `outdated` lists and `tables` does not. A node that misses this removes them by itself, as it does a replica of the catalog.
+async fn remove_departed(
+    cluster: &impl Cluster,
+    health: &Health<'_>,
+    outdated: &[TableRecord],
+    tables: &[TableRecord],
+) {
+    let mut departed: BTreeMap<NodeId, Vec<&PartitionRecord>> = BTreeMap::new();
+    for (before, after) in outdated.iter().zip(tables).filter(|(it, _)| it.id != CATALOG_TABLE) {
+        for (before, after) in before.partitions.iter().zip(&after.partitions) {
+            for member in before.replicas().filter(|member| health.answers(member.node)) {
+                if after.has_removed(member.node, member.replica.added_at()) {
+                    departed.entry(member.node).or_default().push(before);
+                }
+            }
+        }
+    }
+    let mut calls = Vec::new();
+    for (node, records) in &departed {
+        calls.push(crate::reconcile::remove(cluster, *node, records));
+    }
+    join_all(calls).await;
+}
+
+/// Requests the planned steps. Returns whether any has taken effect.
+async fn request(groups: &impl Groups, plan: &Plan) -> bool {
+    let mut calls = Vec::new();
+    for (leader, steps) in &plan.steps {
+        // The next pass requests the rest.
+        let steps = &steps[..steps.len().min(REPLICAS_AT_ONCE)];
+        calls.push(async move {
+            tracing::debug!(leader = leader.0, ?steps, "changing the members of partitions");
+            let after = groups.change_members(*leader, steps).await;
+            after.iter().any(|(group, configuration)| {
+                steps.iter().any(|it| it.group == *group && it.expected < configuration.index)
+            })
+        });
+    }
+    join_all(calls).await.contains(&true)
+}

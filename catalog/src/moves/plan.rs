@@ -1,0 +1,343 @@
+//! Decides the next step of each partition. Does no IO.
+//!
+//! A partition's *goal* is the list of voters that it should have. Missing members of the goal are added as learners, and one joint change makes
+//! the goal the voters. A voter that should leave stays until another node can take its place.
+
+use std::collections::BTreeMap;
+
+use stator_consensus::{Change, GroupId, NodeId, Role};
+
+use super::health::Health;
+use super::shares::{Holding, Move, Shares};
+use super::survey::{Leader, Partition};
+use super::{ComparisonState, Step};
+use crate::nodes::{NodeState, copies_wanted};
+use crate::records::CATALOG_GROUP;
+
+/// How many small replicas a node may receive at a time.
+pub(super) const SLOTS_PER_NODE: usize = 8;
+/// How many small replicas the whole cluster may copy at a time.
+const SLOTS_MAX: usize = 32;
+/// A replica of this size takes two slots, because a node receives only four snapshots at a time.
+const LARGE_BYTES: u64 = 16 << 20;
+/// How many partitions are compared while they wait for a slot.
+const COMPARED_AHEAD: usize = 16;
+
+/// The decisions of a pass.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// The steps to request, by the node of their leader.
+    pub(super) steps: BTreeMap<NodeId, Vec<Step>>,
+    /// The groups that are about to get fewer voters, and how many. Their records must say so first.
+    pub(super) shrinks: BTreeMap<GroupId, u8>,
+    /// The tables that get more copies: their names and the new number, by id.
+    pub(super) raised: BTreeMap<u32, (String, usize)>,
+    /// Whether a change is in progress, so that another pass should follow soon.
+    pub(super) is_busy: bool,
+}
+
+/// Why a voter should leave. The most urgent reason is the last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Departure {
+    Balance,
+    Draining,
+    Faulty,
+    Lost,
+    Removed,
+}
+
+/// The copies in progress to a node.
+#[derive(Clone, Copy, Default)]
+struct Incoming {
+    slots: usize,
+    bytes: u64,
+}
+
+/// Makes the plan of one pass.
+pub(super) struct Planner<'a> {
+    pub(super) health: &'a Health<'a>,
+    pub(super) partitions: &'a [Partition<'a>],
+    /// The moves in progress that only improve the balance. All other goals follow from the records and reports.
+    pub(super) moves: &'a mut BTreeMap<GroupId, Move>,
+    /// The replicas that each node has when all goals are reached.
+    pub(super) shares: Shares,
+    /// Whether a partition is being repaired, or gets another number of copies.
+    pub(super) is_repairing: bool,
+    pub(super) plan: Plan,
+    compare: &'a dyn Fn(NodeId, GroupId, u64) -> ComparisonState,
+    incoming: BTreeMap<NodeId, Incoming>,
+    /// How many partitions wait for their comparison or for a slot.
+    waiting: usize,
+}
+
+/// Plans the next steps. `compare` is [`Groups::compare`](super::Groups::compare).
+pub(super) fn plan<'a>(
+    health: &'a Health<'a>,
+    partitions: &'a [Partition<'a>],
+    moves: &'a mut BTreeMap<GroupId, Move>,
+    compare: &'a dyn Fn(NodeId, GroupId, u64) -> ComparisonState,
+) -> Plan {
+    let holdings = partitions.iter().map(|partition| Holding {
+        table: partition.table.id,
+        // The placement of new tables does not count the catalog either.
+        nodes: if partition.group() == CATALOG_GROUP { vec![] } else { partition.voters.clone() },
+        weight: partition.burden(),
+    });
+    let nodes = health.active().filter(|node| health.answers(*node));
+    let mut planner = Planner {
+        health,
+        partitions,
+        moves,
+        shares: Shares::new(nodes, holdings.collect()),
+        is_repairing: false,
+        plan: Plan::default(),
+        compare,
+        incoming: BTreeMap::new(),
+        waiting: 0,
+    };
+    planner.count_changes_in_progress();
+    // Changes in progress come first, and then the partitions with the fewest voters left.
+    let mut order: Vec<usize> = (0..partitions.len()).collect();
+    order.sort_by_cached_key(|at| {
+        let Partition { record, voters, .. } = &partitions[*at];
+        (record.learners.is_empty(), voters.iter().filter(|node| health.answers(**node)).count())
+    });
+    for at in order {
+        if let Some(leader) = partitions[at].leader {
+            planner.plan_partition(at, leader);
+        }
+    }
+    planner.balance();
+    planner.plan
+}
+
+impl<'a> Planner<'a> {
+    /// Counts the copies in progress, and forgets the moves that are over.
+    fn count_changes_in_progress(&mut self) {
+        let mut moves = std::mem::take(self.moves);
+        for (at, partition) in self.partitions.iter().enumerate() {
+            let group = partition.group();
+            let may_go_on = partition.is_changing || partition.leader.is_some();
+            let pending = moves.remove(&group).filter(|Move { from, to }| {
+                may_go_on && partition.voters.contains(from) && !partition.voters.contains(to)
+            });
+            if let Some(pending) = pending {
+                self.shares.apply(at, pending);
+                self.moves.insert(group, pending);
+            }
+            self.plan.is_busy |= partition.is_changing;
+            self.is_repairing |= partition.is_changing && pending.is_none();
+            for node in self.learners(partition) {
+                if !partition.is_ready(self.health, node) {
+                    self.reserve(node, partition);
+                }
+            }
+        }
+    }
+
+    /// The nodes of the learners that can still become voters.
+    fn learners(&self, partition: &Partition<'a>) -> Vec<NodeId> {
+        let learners = partition.leader.into_iter();
+        let learners = learners.flat_map(|it| it.configuration.with_role(|it| it == Role::Learner));
+        let is_usable = |node: &NodeId| {
+            self.health.keeps_learners(*node) && !partition.is_faulty(self.health, *node)
+        };
+        learners.map(|learner| learner.node).filter(is_usable).collect()
+    }
+
+    fn plan_partition(&mut self, at: usize, leader: Leader<'a>) {
+        let partition = &self.partitions[at];
+        let goal = self.goal(partition);
+        if partition.group() != CATALOG_GROUP {
+            self.shares.assign(at, goal.clone());
+        }
+        let new = goal.iter().copied().filter(|node| !partition.voters.contains(node));
+        let usable = self.learners(partition);
+        let (kept, added): (Vec<_>, Vec<_>) = new.partition(|node| usable.contains(node));
+        let is_in_progress = if kept.len() < partition.record.learners.len() {
+            self.request(partition, Change::SetLearners(kept));
+            return;
+        } else if !added.is_empty() {
+            self.add_learners(partition, leader, kept, &added)
+        } else {
+            goal != partition.voters && self.set_voters(partition, leader, goal, &kept)
+        };
+        if is_in_progress {
+            self.plan.is_busy = true;
+            self.is_repairing |= !self.moves.contains_key(&partition.group());
+        } else {
+            self.moves.remove(&partition.group());
+        }
+    }
+
+    /// Why the voter on a node should leave, apart from the balance.
+    fn departure(&self, partition: &Partition<'a>, node: NodeId) -> Option<Departure> {
+        match self.health.state(node) {
+            NodeState::Removed => Some(Departure::Removed),
+            _ if self.health.lost.contains(&node) => Some(Departure::Lost),
+            _ if self.health.heals && partition.is_faulty(self.health, node) => {
+                Some(Departure::Faulty)
+            }
+            NodeState::Draining => Some(Departure::Draining),
+            NodeState::Active => None,
+        }
+    }
+
+    /// The voters that a partition should have, ordered by rank.
+    fn goal(&mut self, partition: &Partition<'a>) -> Vec<NodeId> {
+        let voters = &partition.voters;
+        let wanted = copies_wanted(partition.copies, self.health.active().count(), voters.len());
+        let mut leaving: Vec<_> =
+            voters.iter().filter_map(|it| Some((self.departure(partition, *it)?, *it))).collect();
+        let mut learners = self.learners(partition);
+        if let Some(Move { from, to }) = self.moves.get(&partition.group()).copied() {
+            let is_possible = learners.contains(&to) || self.can_take(to, partition);
+            if is_possible && leaving.is_empty() && voters.len() == wanted {
+                (leaving, learners) = (vec![(Departure::Balance, from)], vec![to]);
+            } else {
+                self.moves.remove(&partition.group());
+            }
+        }
+        let mut chosen = voters.clone();
+        chosen.retain(|voter| leaving.iter().all(|(_, node)| node != voter));
+        while chosen.len() > wanted {
+            let surplus = self.most_expendable(partition, &chosen);
+            chosen.retain(|node| Some(*node) != surplus);
+        }
+        chosen.extend(learners.into_iter().take(wanted - chosen.len()));
+        while chosen.len() < wanted {
+            let Some(target) = self.best_target(partition, &chosen) else { break };
+            chosen.push(target);
+        }
+        leaving.sort_unstable();
+        let unreplaced = wanted.min(voters.len()).saturating_sub(chosen.len());
+        chosen.extend(leaving.iter().take(unreplaced).map(|(_, node)| *node));
+        // A new voter takes the rank of the one that it replaces.
+        let mut new = chosen.iter().filter(|node| !voters.contains(node));
+        let ranked =
+            voters.iter().filter_map(|it| chosen.contains(it).then_some(it).or_else(|| new.next()));
+        let mut goal: Vec<NodeId> = ranked.copied().collect();
+        goal.extend(new);
+        goal
+    }
+
+    /// The voter to drop from a partition with too many.
+    fn most_expendable(&self, partition: &Partition<'a>, voters: &[NodeId]) -> Option<NodeId> {
+        voters.iter().copied().max_by_key(|node| {
+            (
+                partition.is_faulty(self.health, *node),
+                !partition.is_ready(self.health, *node),
+                self.health.is_zone_taken(*node, voters, *node),
+                self.shares.of(*node).count,
+            )
+        })
+    }
+
+    /// The best node for another replica beside those on `chosen`.
+    fn best_target(&self, partition: &Partition<'a>, chosen: &[NodeId]) -> Option<NodeId> {
+        let is_free = |node: &NodeId| {
+            !chosen.contains(node)
+                && !partition.voters.contains(node)
+                && self.can_take(*node, partition)
+        };
+        let targets = self.health.active().filter(is_free);
+        targets.min_by_key(|it| (self.health.is_zone_taken(*it, chosen, *it), self.shares.of(*it)))
+    }
+
+    /// Whether a node can take a replica of a partition, beside those that it is receiving.
+    pub(super) fn can_take(&self, node: NodeId, partition: &Partition<'a>) -> bool {
+        let incoming = self.incoming.get(&node).map_or(0, |incoming| incoming.bytes);
+        self.health.can_take(node, incoming.saturating_add(partition.bytes))
+    }
+
+    fn reserve(&mut self, node: NodeId, partition: &Partition<'a>) {
+        let incoming = self.incoming.entry(node).or_default();
+        incoming.slots += if partition.bytes >= LARGE_BYTES { 2 } else { 1 };
+        incoming.bytes = incoming.bytes.saturating_add(partition.bytes);
+    }
+
+    /// Adds learners, once the partition is compared and their nodes have free slots. Returns false if the partition must not be copied.
+    fn add_learners(
+        &mut self,
+        partition: &Partition<'a>,
+        leader: Leader<'a>,
+        kept: Vec<NodeId>,
+        added: &[NodeId],
+    ) -> bool {
+        // A node must first remove its previous replica of the group (R30).
+        let can_begin = |node: &NodeId| {
+            self.incoming.get(node).is_none_or(|incoming| incoming.slots < SLOTS_PER_NODE)
+                && self.health.replica(*node, partition.group()).is_none()
+        };
+        let has_slots = added.iter().all(can_begin)
+            && self.incoming.values().map(|incoming| incoming.slots).sum::<usize>() < SLOTS_MAX;
+        if !has_slots && self.waiting >= COMPARED_AHEAD {
+            return true;
+        }
+        match self.comparison(partition, leader) {
+            ComparisonState::Failed => return false,
+            ComparisonState::Passed if has_slots => {
+                added.iter().for_each(|node| self.reserve(*node, partition));
+                let learners = [&kept, added].concat();
+                let copies = partition.voters.len() + learners.len();
+                if partition.voters.len() < usize::from(partition.copies) {
+                    let copies = copies.min(partition.copies.into());
+                    let table = partition.table;
+                    self.plan.raised.insert(table.id, (table.name.clone(), copies));
+                }
+                self.request(partition, Change::SetLearners(learners));
+            }
+            _ => self.waiting += 1,
+        }
+        true
+    }
+
+    /// Makes `goal` the voters, once it can work without the others. Returns false if it cannot be expected to.
+    fn set_voters(
+        &mut self,
+        partition: &Partition<'a>,
+        leader: Leader<'a>,
+        goal: Vec<NodeId>,
+        learners: &[NodeId],
+    ) -> bool {
+        let is_ready = |node: &NodeId| partition.is_ready(self.health, *node);
+        if !learners.iter().all(is_ready) {
+            return true;
+        }
+        if 2 * goal.iter().filter(|node| is_ready(node)).count() <= goal.len() {
+            return false;
+        }
+        if goal.len() < partition.voters.len() {
+            // The replicas that remain must not be the damaged ones.
+            match self.comparison(partition, leader) {
+                ComparisonState::Passed => {}
+                state => return state == ComparisonState::Pending,
+            }
+            let group = partition.group();
+            if group != CATALOG_GROUP && partition.record.fewest_voters() > goal.len() {
+                self.plan.shrinks.insert(group, u8::try_from(goal.len()).unwrap_or(1));
+                return true;
+            }
+        }
+        self.request(partition, Change::SetVoters(goal));
+        true
+    }
+
+    /// Whether the leader's replica may be copied: copies of a damaged replica would outvote the healthy ones (R32).
+    fn comparison(&self, partition: &Partition<'a>, leader: Leader<'a>) -> ComparisonState {
+        match partition.voters.len() {
+            1 => ComparisonState::Passed,
+            // A suspect hands over its leadership by itself.
+            _ if partition.is_faulty(self.health, leader.node) => ComparisonState::Pending,
+            _ => (self.compare)(leader.node, partition.group(), partition.record.version),
+        }
+    }
+
+    /// Adds a step for the partition's leader.
+    pub(super) fn request(&mut self, partition: &Partition<'a>, change: Change) {
+        let Some(leader) = partition.leader else { return };
+        let step = Step { group: partition.group(), expected: partition.record.version, change };
+        self.plan.steps.entry(leader.node).or_default().push(step);
+        self.plan.is_busy = true;
+    }
+}

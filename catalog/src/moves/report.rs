@@ -1,0 +1,50 @@
+//! What a node reports to the controller about itself and its replicas.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+
+/// The state of a node.
+#[derive(Clone, Debug, Default)]
+pub struct NodeReport {
+    /// All replicas on the node.
+    pub replicas: BTreeMap<GroupId, ReplicaReport>,
+    /// For how long the node has not heard from each other node.
+    pub silences: BTreeMap<NodeId, Duration>,
+    /// The free bytes on its disk, if it knows them.
+    pub free_bytes: Option<u64>,
+    /// Whether it refuses log entries, because its log or disk is almost full.
+    pub refuses_entries: bool,
+}
+
+/// The state of a replica.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaReport {
+    pub replica: ReplicaId,
+    pub state: ReplicaState,
+    pub term: u64,
+    /// The index of the last entry that it has applied.
+    pub applied: u64,
+    /// The size of its items.
+    pub bytes: u64,
+    /// The last configuration that it knows to be committed. `None` before its first snapshot.
+    pub configuration: Option<Configuration>,
+    /// Whether the group's replicas differed in the last comparison.
+    pub differs: bool,
+    /// The replicas that differed from the majority.
+    pub suspects: Vec<ReplicaId>,
+}
+
+/// What a replica does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReplicaState {
+    Leads,
+    /// A voter or learner with complete data.
+    Follows,
+    /// It waits for a snapshot, or installs one.
+    #[default]
+    LacksData,
+    /// It stopped after a fault.
+    Stopped,
+}

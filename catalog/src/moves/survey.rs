@@ -1,0 +1,139 @@
+//! Combines the record of each partition with the reports about its replicas.
+
+use std::collections::BTreeMap;
+
+use stator_consensus::{Configuration, GroupId, Member, NodeId};
+use stator_model::schema::TableStatus;
+
+use super::health::Health;
+use super::load::Loads;
+use super::report::{ReplicaReport, ReplicaState};
+use crate::nodes::{catalog_copies, table_copies};
+use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
+
+/// How many entries a replica may lag and count as caught up. The reports are from different moments, and the leader checks again.
+const LAG_MAX: u64 = 1000;
+/// One entry per second burdens a node as much as this many stored bytes.
+const BYTES_PER_LOAD: u64 = 1 << 20;
+
+/// A partition, as one pass sees it.
+pub(super) struct Partition<'a> {
+    pub(super) table: &'a TableRecord,
+    pub(super) record: &'a PartitionRecord,
+    /// The setting for its number of copies.
+    pub(super) copies: u8,
+    /// The nodes of its voters, ordered by rank.
+    pub(super) voters: Vec<NodeId>,
+    /// Its leader, if the table is active and the record is a copy of the leader's configuration. Only then may a step be requested.
+    pub(super) leader: Option<Leader<'a>>,
+    /// Whether a step has begun whose result is not in the record yet.
+    pub(super) is_changing: bool,
+    pub(super) bytes: u64,
+    /// Its entries per second.
+    pub(super) load: u64,
+}
+
+/// The leader of a partition.
+#[derive(Clone, Copy)]
+pub(super) struct Leader<'a> {
+    pub(super) node: NodeId,
+    pub(super) report: &'a ReplicaReport,
+    pub(super) configuration: &'a Configuration,
+}
+
+/// The reports about the replicas in a record.
+fn reports<'a>(
+    health: &Health<'a>,
+    record: &PartitionRecord,
+) -> impl Iterator<Item = (NodeId, &'a ReplicaReport)> + Clone {
+    record.replicas().filter_map(|it| Some((it.node, health.replica(it.node, record.group)?)))
+}
+
+/// The newest committed configuration that a replica reports. After a lost quorum, it may be on a node that the record does not list.
+pub(super) fn newest_configuration<'a>(
+    health: &Health<'a>,
+    record: &PartitionRecord,
+) -> Option<&'a Configuration> {
+    let known = health.replicas(record.group).filter_map(|report| report.configuration.as_ref());
+    known.max_by_key(|configuration| configuration.index)
+}
+
+/// Describes the partitions of all tables that are not being deleted. `copies` is the cluster's setting.
+pub(super) fn survey<'a>(
+    health: &Health<'a>,
+    tables: &'a [TableRecord],
+    copies: u8,
+    loads: &Loads,
+) -> Vec<Partition<'a>> {
+    let by_id: BTreeMap<u32, &TableRecord> = tables.iter().map(|it| (it.id, it)).collect();
+    let mut partitions = Vec::new();
+    for table in tables.iter().filter(|table| table.status != TableStatus::Deleting) {
+        let copies = match table.id {
+            CATALOG_TABLE => catalog_copies(copies, health.active().count()),
+            _ => table_copies(table, |id| by_id.get(&id).copied(), copies),
+        };
+        partitions.extend(table.partitions.iter().map(|record| {
+            let reports = reports(health, record);
+            let leaders = reports.clone().filter(|(_, it)| it.state == ReplicaState::Leads);
+            let leader = leaders.max_by_key(|(_, it)| it.term).and_then(|(node, report)| {
+                Some(Leader { node, report, configuration: report.configuration.as_ref()? })
+            });
+            let is_changing = newest_configuration(health, record)
+                .is_some_and(|newest| newest.index > record.version || newest.is_joint());
+            let may_step = |leader: &Leader<'_>| {
+                table.status == TableStatus::Active
+                    && !is_changing
+                    && leader.configuration.index == record.version
+            };
+            Partition {
+                table,
+                record,
+                copies,
+                voters: record.members.iter().map(|member| member.node).collect(),
+                leader: leader.filter(may_step),
+                is_changing,
+                bytes: reports.map(|(_, report)| report.bytes).max().unwrap_or(0),
+                load: loads.of(record.group),
+            }
+        }));
+    }
+    partitions
+}
+
+impl<'a> Partition<'a> {
+    pub(super) const fn group(&self) -> GroupId {
+        self.record.group
+    }
+
+    /// How much a replica burdens its node, in bytes.
+    pub(super) const fn burden(&self) -> u64 {
+        self.bytes.saturating_add(self.load.saturating_mul(BYTES_PER_LOAD))
+    }
+
+    /// The report about a member. `None` if its node does not answer, or does not run it.
+    pub(super) fn report(&self, health: &Health<'a>, member: Member) -> Option<&'a ReplicaReport> {
+        health.replica(member.node, self.group()).filter(|report| report.replica == member.replica)
+    }
+
+    /// Whether the replica on a node has stopped, or differs from the majority.
+    pub(super) fn is_faulty(&self, health: &Health<'a>, node: NodeId) -> bool {
+        let suspects = self.leader.map_or(&[][..], |leader| &leader.report.suspects);
+        self.record.on(node).is_some_and(|member| suspects.contains(&member.replica))
+            || health
+                .replica(node, self.group())
+                .is_some_and(|it| it.state == ReplicaState::Stopped)
+    }
+
+    /// Whether the replica on a node has complete data, is close to the leader, and accepts entries (R32).
+    pub(super) fn is_ready(&self, health: &Health<'a>, node: NodeId) -> bool {
+        let (Some(member), Some(leader)) = (self.record.on(node), self.leader) else {
+            return false;
+        };
+        let has_caught_up = |report: &ReplicaReport| {
+            matches!(report.state, ReplicaState::Leads | ReplicaState::Follows)
+                && report.applied >= member.replica.added_at()
+                && report.applied.saturating_add(LAG_MAX) >= leader.report.applied
+        };
+        health.accepts_entries(node) && self.report(health, member).is_some_and(has_caught_up)
+    }
+}

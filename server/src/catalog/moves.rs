@@ -1,0 +1,207 @@
+//! Replaces, adds and moves replicas until every partition has the copies that it should have. Runs on the node that leads the catalog.
+//!
+//! [`stator_catalog::moves`] decides the steps. A pass polls all replicas of all nodes, so this task runs one only when the catalog or the
+//! reachable nodes have changed, and then at growing intervals.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::moves::{
+    ComparisonState, Controller, Groups, NodeReport, Progress, ReplicaReport, ReplicaState, Step,
+};
+use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_model::Result;
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1::Liveness;
+use stator_replicas::lifecycle::MemberChange;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::comparisons::Comparisons;
+use super::format::WITH_MEMBER_CHANGES;
+use super::reconcile_loop::ReconcileTask;
+use super::records::{CATALOG_GROUP, TableRecord};
+use super::replicas::ReplicaTask;
+use crate::verify::Verify;
+use crate::wire::{from_configurations, to_member_change};
+
+/// How long a node may take to report its state or to request changes.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The shortest pause after a pass in which no step succeeded.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest pause while a change is in progress.
+const WAITING_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest pause while there is nothing to do. Faulty replicas, free space and load change without an event.
+const SETTLED_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// What this node can observe without a call. A change of it causes a pass.
+#[derive(Default, PartialEq, Eq)]
+struct Observation {
+    /// The catalog's applied index.
+    applied: u64,
+    /// The unreachable nodes, and whether each has been silent for `replace_after`.
+    unreachable: BTreeMap<NodeId, bool>,
+}
+
+/// Moves replicas.
+pub(crate) struct MoveTask {
+    nodes: Nodes,
+    controller: Controller,
+    observed: Observation,
+    /// When the observation last changed, or a step succeeded.
+    changed: Instant,
+    next_pass: Instant,
+}
+
+/// Calls the nodes of the cluster for the controller.
+struct Nodes {
+    replicas: ReplicaTask,
+    comparisons: Comparisons,
+}
+
+impl ReconcileTask for MoveTask {
+    const NAME: &'static str = "moves";
+    const INTERVAL: Duration = Duration::from_millis(500);
+    const RECHECK_INTERVAL: Duration = Duration::ZERO;
+
+    async fn step(&mut self) -> Result<bool> {
+        let service = self.nodes.replicas.service.clone();
+        while service.leads_catalog() && service.catalog.written_format() >= WITH_MEMBER_CHANGES {
+            let (observed, begun) = (self.observe(), Instant::now());
+            if observed != self.observed {
+                (self.observed, self.changed, self.next_pass) = (observed, begun, begun);
+            }
+            if begun < self.next_pass {
+                break;
+            }
+            self.nodes.replicas.retry_skipped().await;
+            let now = Duration::from_nanos(service.clock.monotonic_ns());
+            match self.controller.pass(&self.nodes.replicas, &self.nodes, now).await? {
+                Progress::Advanced => self.changed = Instant::now(),
+                Progress::Waiting => {
+                    let pause = (self.changed.elapsed() / 4).max(begun.elapsed());
+                    sleep(pause.clamp(PAUSE_MIN, WAITING_PAUSE_MAX)).await;
+                }
+                Progress::Settled => {
+                    self.next_pass = Instant::now() + self.changed.elapsed().min(SETTLED_PAUSE_MAX);
+                    break;
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn reset(&mut self) {
+        self.controller = Controller::new(self.nodes.replicas.service.config.replace_after);
+        self.observed = Observation::default();
+        self.nodes.comparisons.clear();
+    }
+}
+
+impl MoveTask {
+    pub(crate) fn new(replicas: ReplicaTask, verify: Arc<Verify>) -> Self {
+        let (service, now) = (replicas.service.clone(), Instant::now());
+        let executor = replicas.status.resources.runtime.executor.clone();
+        Self {
+            controller: Controller::new(service.config.replace_after),
+            nodes: Nodes { replicas, comparisons: Comparisons::new(verify, service, executor) },
+            observed: Observation::default(),
+            changed: now,
+            next_pass: now,
+        }
+    }
+
+    fn observe(&self) -> Observation {
+        let ReplicaTask { service, status, peers, .. } = &self.nodes.replicas;
+        let now_ns = service.clock.monotonic_ns();
+        let is_overdue = |node| {
+            let silence = Duration::from_millis(status.liveness.of(node, now_ns).1);
+            service.config.replace_after.is_some_and(|time| silence >= time)
+        };
+        let others = peers.iter().flat_map(|peers| peers.nodes());
+        let unreachable = others.filter(|node| status.liveness.is_unreachable(*node, now_ns));
+        Observation {
+            applied: service.replicas.get(CATALOG_GROUP).map_or(0, |it| it.view.applied()),
+            unreachable: unreachable.map(|node| (node, is_overdue(node))).collect(),
+        }
+    }
+}
+
+impl Groups for Nodes {
+    fn catalog(&self) -> TableRecord {
+        self.replicas.service.catalog_table().record.clone()
+    }
+
+    async fn report(&self, of: NodeId) -> Option<NodeReport> {
+        let ReplicaTask { service, status, peers, .. } = &self.replicas;
+        if of == service.own {
+            let report = status.report_here(&[], service.config.newest_format);
+            return timeout(CALL_TIMEOUT, report).await.ok().map(from_report);
+        }
+        // A call to a dead node would delay every pass. The node's own messages show when it is back.
+        let (liveness, now_ns) = (&status.liveness, service.clock.monotonic_ns());
+        let has_missed_call =
+            matches!(liveness.of(of, now_ns).0, Liveness::Suspect | Liveness::Dead);
+        if has_missed_call && liveness.is_unreachable(of, now_ns) {
+            return None;
+        }
+        let request = wire::ReplicaStatusRequest::default();
+        let report = peers.as_ref()?.replica_status(of, request, CALL_TIMEOUT).await.ok();
+        match report {
+            Some(_) => liveness.record_contact(of, service.clock.monotonic_ns()),
+            None => liveness.record_missed_call(of),
+        }
+        report.map(from_report)
+    }
+
+    async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
+        let ReplicaTask { service, lifecycle, peers, .. } = &self.replicas;
+        let changes = steps.iter().cloned();
+        let changes: Vec<_> = changes
+            .map(|Step { group, expected, change }| MemberChange { group, expected, change })
+            .collect();
+        let after = match peers {
+            Some(peers) if at != service.own => {
+                let changes = changes.iter().map(to_member_change).collect();
+                let request = wire::ChangeMembersRequest { changes };
+                let answer = peers.change_members(at, request, CALL_TIMEOUT).await;
+                from_configurations(&answer.unwrap_or_default())
+            }
+            _ => lifecycle.change_members(changes).await,
+        };
+        after.into_iter().map(|(group, it)| (group, Arc::unwrap_or_clone(it))).collect()
+    }
+
+    fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState {
+        self.comparisons.get_or_start(leader, group, version)
+    }
+}
+
+fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
+    let replicas = report.groups.into_iter().map(|status| {
+        let state = match status.role() {
+            wire::ReplicaRole::Leader => ReplicaState::Leads,
+            wire::ReplicaRole::Stopped => ReplicaState::Stopped,
+            wire::ReplicaRole::Lacking | wire::ReplicaRole::Unspecified => ReplicaState::LacksData,
+            _ => ReplicaState::Follows,
+        };
+        let replica = ReplicaReport {
+            replica: ReplicaId(status.replica_id),
+            state,
+            term: status.term,
+            applied: status.applied_index,
+            bytes: status.size_bytes,
+            configuration: Configuration::decode(&status.configuration),
+            differs: status.differs,
+            suspects: status.suspect_replicas.into_iter().map(ReplicaId).collect(),
+        };
+        (GroupId(status.group), replica)
+    });
+    let silences = report.silent_ms.into_iter();
+    NodeReport {
+        replicas: replicas.collect(),
+        silences: silences.map(|(node, ms)| (NodeId(node), Duration::from_millis(ms))).collect(),
+        free_bytes: report.free_bytes,
+        refuses_entries: report.refuses_entries,
+    }
+}
