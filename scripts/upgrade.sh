@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Moves a cluster from a released version to the checked-out one and back, node by node and under load: scripts/upgrade.sh [COMMIT]
+# Moves a cluster from a released version to the checked-out one, node by node and under load, and some nodes back: scripts/upgrade.sh [COMMIT]
 #
 # Builds the released version in a worktree below target/, which takes some minutes the first time; COMMIT is 497485c unless given.
 # Checks every acknowledged write, and that no node reports an error. Needs ports 7600 to 7620.

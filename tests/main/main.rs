@@ -28,6 +28,8 @@ mod joining;
 #[cfg(feature = "cli")]
 mod kills;
 #[cfg(feature = "cli")]
+mod lost_nodes;
+#[cfg(feature = "cli")]
 mod manual;
 mod regions;
 #[cfg(feature = "cli")]

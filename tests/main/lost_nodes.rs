@@ -1,0 +1,85 @@
+//! `stator node remove --lost`, where quorums are gone.
+
+use std::path::Path;
+
+use stator_test_support::process::{Database, Running, directory, eventually, serve};
+
+const ITEMS: usize = 12;
+
+fn endpoint(node: &Running) -> &str {
+    node.ready["endpoint"].as_str().expect("an endpoint")
+}
+
+fn start(dir: &Path, data: &str, member: Option<&Running>) -> Running {
+    let mut command = serve(dir, data);
+    let address = member.map(|member| endpoint(member).trim_start_matches("http://"));
+    command.args(address.into_iter().flat_map(|address| ["--join", address]));
+    Running::start(command)
+}
+
+fn put(database: &Database, table: &str, id: &str) -> bool {
+    let item = format!(r#"{{"id":"{id}"}}"#);
+    database.run(&["item", "put", table, "--item", &item]).code == Some(0)
+}
+
+fn count(database: &Database, table: &str) -> usize {
+    database.run(&["scan", table, "--output", "json"]).lines().len()
+}
+
+#[test]
+fn one_survivor_of_three_restores_the_cluster() {
+    let temporary = directory();
+    let dir = temporary.path();
+    let mut first = start(dir, "first", None);
+    let mut second = start(dir, "second", Some(&first));
+    let survivor = start(dir, "survivor", Some(&first));
+    let database = Database::at(endpoint(&survivor));
+    let create = |name, copies| {
+        let options = ["--key", "id:S", "--partitions", "3", "--stream", "KEYS_ONLY", "--wait"];
+        database.run(&[&["table", "create", name, "--copies", copies], &options[..]].concat()).ok();
+        assert!((0..ITEMS).all(|id| put(&database, name, &id.to_string())));
+    };
+    create("music", "3");
+    create("cache", "1");
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
+    let error = database.run(&["node", "remove", "1", "--lost", "--yes"]).refused(1);
+    assert!(error.contains("not lost"), "{error}");
+    // A write may be on the two other nodes only. This waits until the survivor has all of them.
+    database.run(&["admin", "verify"]).ok();
+
+    first.kill();
+    second.kill();
+    let error = database.run(&["node", "remove", "1", "--lost", "--yes"]).refused(1);
+    assert!(error.contains("node 2 does not answer"), "{error}");
+    let unconfirmed = database.run(&["node", "remove", "1", "2", "--lost"]);
+    let text = format!("{}{}", unconfirmed.out, unconfirmed.err);
+    assert!(
+        unconfirmed.code != Some(0) && text.contains("music") && text.contains("cache"),
+        "{text}"
+    );
+    database.run(&["node", "remove", "1", "2", "--lost", "--yes"]).ok();
+
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
+    assert_eq!(count(&database, "music"), ITEMS);
+    let kept = count(&database, "cache");
+    assert!(kept < ITEMS, "the partitions of the lost nodes are empty");
+    for table in ["music", "cache"] {
+        assert!((0..ITEMS).all(|id| eventually(|| put(&database, table, &format!("new-{id}")))));
+    }
+
+    // The restored groups survive a restart and get their copies again.
+    assert_eq!(survivor.terminate().0, Some(0));
+    let mut survivor = start(dir, "survivor", None);
+    let others = ["fourth", "fifth"].map(|data| start(dir, data, Some(&survivor)));
+    let database = Database::at(endpoint(&others[0]));
+    assert!(eventually(|| database.run(&["status", "--check"]).code == Some(0)));
+    assert_eq!(count(&database, "cache"), kept + ITEMS);
+    survivor.kill();
+    assert!(eventually(|| put(&database, "music", "last")));
+    assert!(eventually(|| database
+        .run(&["scan", "music", "--output", "json"])
+        .out
+        .lines()
+        .count()
+        == 2 * ITEMS + 1));
+}
