@@ -140,13 +140,12 @@ impl Membership {
         }
     }
 
-    /// Whether the catalog's last known configuration gives this node a replica.
+    /// Whether the catalog's last known configuration gives this node a replica that it has not removed yet.
     pub(super) fn holds_catalog(&self) -> bool {
-        let is_removed = self.service.replicas.was_removed(CATALOG_GROUP);
+        let replicas = &self.service.replicas;
+        let first_usable = replicas.added_at(CATALOG_GROUP) + u64::from(replicas.was_removed(CATALOG_GROUP));
         let own = self.service.catalog_configuration().on(self.record.id);
-        own.is_some_and(|(own, _)| {
-            !is_removed || own.replica.added_at() > self.service.replicas.added_at(CATALOG_GROUP)
-        })
+        own.is_some_and(|(own, _)| own.replica.added_at() >= first_usable)
     }
 }
 
