@@ -237,7 +237,12 @@ fn start() -> (RunningNode, PeerIdentity) {
             }
         }
     };
+    let timing = NodeConfig::default().timing;
+    let [election_us, lease_us] =
+        [timing.election_timeout(), timing.lease_length()].map(|it| it.as_micros() as u64);
     let join = wire::JoinRequest {
+        election_us,
+        lease_us,
         address: "127.0.0.1:1".into(),
         version: "1".into(),
         incarnation: INCARNATION,

@@ -46,7 +46,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Periodically reads the cluster's format version, and raises it when possible, until the node stops.
 pub(crate) async fn run(service: Arc<Service>, state: Arc<NodeState>) {
     loop {
-        let is_raised = service.catalog.written_format() >= service.config.newest_format;
+        let is_raised = service.router.peers.is_none()
+            || service.catalog.written_format() >= service.config.newest_format;
         tokio::time::sleep(if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED }).await;
         if service.catalog.written_format() > 0
             && let Err(error) =
@@ -63,7 +64,9 @@ pub(crate) async fn step(service: &Service, state: &NodeState, cx: &CallContext)
     let cluster = cluster.unwrap_or_default();
     let written = check(service, state, &cluster)?;
     let next = written + 1;
+    // An embedded database has no use for the newer formats, so older programs can still open it.
     if next > service.config.newest_format
+        || service.router.peers.is_none()
         || !service.leads_catalog()
         || !all_know(service, next, &cluster, cx).await?
     {

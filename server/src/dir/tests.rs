@@ -202,7 +202,7 @@ fn a_damaged_identity_is_refused_and_not_recreated() {
         (valid.replace("format = 1", "format = 1\nodd = 1"), "unknown field `odd`"),
         (valid.replace("mode = \"cluster\"", "mode = 1"), "invalid type"),
         (valid.replace("incarnation = \"", "incarnation = \"+"), "16 hexadecimal digits"),
-        (format!("{valid}#{}", "x".repeat(1 << 20)), "longer than"),
+        (format!("{valid}#{}", "x".repeat(2 << 20)), "longer than"),
     ] {
         fs::write(&file, text).expect("written");
         assert_refused(dir.path(), Fjall, Mode::Cluster, expected);

@@ -189,15 +189,16 @@ impl Peer for PeerService {
             return Err(Status::invalid_argument("the catalog cannot be removed"));
         }
         let is_another = |name: &wire::ReplicaName| {
+            if let Some(node) = ReplicaId(name.replica_id).node() {
+                return node != self.node.id();
+            }
             let own = self
                 .node
                 .resources
                 .replicas
                 .get(GroupId(name.group))
                 .map(|it| ReplicaId(it.spec.replica));
-            own.is_some_and(|own| {
-                own.0 != name.replica_id && own.added_at() == ReplicaId(name.replica_id).added_at()
-            })
+            own.is_some_and(|own| own.0 != name.replica_id && own.added_at() == 0)
         };
         if named.iter().any(is_another) {
             return Err(Status::failed_precondition(

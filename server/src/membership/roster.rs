@@ -143,7 +143,8 @@ impl Membership {
     /// Whether the catalog's last known configuration gives this node a replica that it has not removed yet.
     pub(super) fn holds_catalog(&self) -> bool {
         let replicas = &self.service.replicas;
-        let first_usable = replicas.added_at(CATALOG_GROUP) + u64::from(replicas.was_removed(CATALOG_GROUP));
+        let first_usable =
+            replicas.added_at(CATALOG_GROUP) + u64::from(replicas.was_removed(CATALOG_GROUP));
         let own = self.service.catalog_configuration().on(self.record.id);
         own.is_some_and(|(own, _)| own.replica.added_at() >= first_usable)
     }

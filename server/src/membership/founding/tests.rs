@@ -262,14 +262,14 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     let key = record_key("cluster", "cluster");
     let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
     let description = describe_cluster(&node.inner.membership, &cx).await;
-    assert_eq!(description.format_version, format::NEWEST);
-    record.insert("format_version".into(), AttributeValue::from(5));
+    assert_eq!(description.format_version, format::FIRST);
+    record.insert("format_version".into(), AttributeValue::from(format::NEWEST + 1));
     node.inner.service.records(&cx).put(&record).await.expect("written");
     node.shutdown().await;
 
     let node = Node::embedded(config, false).await.expect("opened");
     let why = tokio::time::timeout(PATIENCE, node.failed()).await.expect("in time");
-    assert!(why.contains("format 5") && why.contains("up to 4"), "{why}");
+    assert!(why.contains("format 6") && why.contains("up to 5"), "{why}");
     assert_eq!(why.lines().count(), 1);
     assert!(!node.unready().is_empty());
     node.shutdown().await;

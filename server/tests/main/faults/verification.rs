@@ -109,7 +109,7 @@ async fn an_altered_replica_is_identified_and_its_data_does_not_spread() {
     // Alter the preferred leader. It leads again after its restart, so reads and writes would use the wrong data.
     let mut client = client(&cluster, 0).await;
     let group = groups(&mut client).await[0];
-    let preferred = partition(&mut client, group).await.leader_node_id.expect("a leader");
+    let preferred = partition(&mut client, group).await.replicas[0].node_id;
     let at = usize::try_from(preferred).expect("small") - 1;
     cluster.crash(at).await;
     // The altered item has a valid checksum, so only a comparison can detect it.

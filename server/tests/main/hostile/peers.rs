@@ -101,7 +101,7 @@ async fn invalid_raft_messages_stop_no_replica() {
     cluster.create_table("music").await;
     put(&cluster.node(0), "music", "song", "kept").await;
     let node = cluster.node(1);
-    let baseline = Baseline::of(&node);
+    let baseline = Baseline::of_connected(&cluster, &node).await;
     let from = Sender::of(&cluster, 0);
     let hello = from.hello();
     let statuses = statuses(&node, &from).await;
@@ -191,7 +191,7 @@ async fn invalid_peer_calls_change_nothing() {
     cluster.create_table("music").await;
     put(&cluster.node(0), "music", "song", "kept").await;
     let node = cluster.node(1);
-    let baseline = Baseline::of(&node);
+    let baseline = Baseline::of_connected(&cluster, &node).await;
     let from = Sender::of(&cluster, 0);
     let replicas = statuses(&node, &from).await;
     let mut rng = Rng(9);

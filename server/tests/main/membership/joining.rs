@@ -60,29 +60,36 @@ pub(crate) async fn describe_cluster(cluster: &Cluster, number: usize) -> Descri
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_gone_gets_no_new_replicas_and_keeps_its_address() {
+async fn a_node_that_is_gone_gets_no_new_replicas_and_only_then_gives_up_its_address() {
     let directory = tempfile::tempdir().expect("a directory");
     let cluster = Cluster::start(3, |config| config.table_partitions = 4).await;
     let mut config = joiner(&cluster, &directory.path().join("first"));
     let joined = start(config.clone()).await.expect("joins");
     joined.wait_ready(crate::support::cluster::TEST_TIMEOUT).await.expect("ready");
     assert_eq!(joined.id(), 4);
-    config.listen = joined.listening().expect("it listens");
+    let address = joined.listening().expect("it listens");
+    let twin = NodeConfig {
+        advertise: Some(address.to_string()),
+        ..joiner(&cluster, &directory.path().join("twin"))
+    };
+    let refused = start(twin).await.err().expect("refused");
+    assert!(refused.contains("belongs to node 4, which still runs"), "{refused}");
     tokio::task::spawn_blocking(move || drop(joined)).await.expect("dropped");
 
     // Three other nodes are alive, so the stopped node gets no replicas of a new table.
     cluster.create_table("after").await;
     let seen = describe_cluster(&cluster, 1).await;
     assert_eq!(seen.nodes.len(), 4);
-    for partition in seen.partitions {
+    for partition in seen.partitions.iter().filter(|it| it.table_name == "after") {
         assert!(partition.replicas.iter().all(|replica| replica.node_id != 4), "{partition:?}");
     }
 
-    // A new data directory makes a new node, which must not reuse the address of node 4.
-    config.data_dir = directory.path().join("second");
-    let refused = start(config).await.err().expect("refused");
-    assert!(refused.contains("belongs to node 4"), "{refused}");
-    assert_eq!(describe_cluster(&cluster, 1).await.nodes.len(), 4);
+    // A new data directory makes a new node, which replaces node 4.
+    (config.listen, config.data_dir) = (address, directory.path().join("second"));
+    let _replacement = start(config).await.expect("joins");
+    let ids: Vec<u64> =
+        describe_cluster(&cluster, 1).await.nodes.iter().map(|it| it.node_id).collect();
+    assert_eq!(ids, [1, 2, 3, 5]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -107,7 +114,8 @@ async fn a_node_without_a_quorum_still_describes_the_cluster() {
         others.iter().all(|(_, liveness)| *liveness != alive),
         "a crashed node is shown as alive: {reported:?}"
     );
-    assert_eq!((seen.nodes[0].silent_ms, seen.format_version), (0, 4));
+    assert_eq!(seen.nodes[0].silent_ms, 0);
+    assert!(seen.format_version >= 4, "{seen:?}");
     // `silent_ms` of the crashed nodes grows until they are declared dead.
     let silent = |seen: &DescribeClusterResponse| seen.nodes[1].silent_ms;
     let deadline = Instant::now() + crate::support::cluster::TEST_TIMEOUT;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use stator_server::Node;
 use tokio::time::{Instant, sleep};
 
-use crate::support::cluster::TEST_TIMEOUT;
+use crate::support::cluster::{Cluster, TEST_TIMEOUT};
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
@@ -56,6 +56,17 @@ impl Baseline {
         count_panics();
         let panics = PANICS.load(Ordering::Relaxed);
         Self { panics, tasks: tasks(), gauges: gauges(node) }
+    }
+
+    /// Like [`Baseline::of`] for a node of three, once all have opened their connections to each other: a stream, a lane and one for calls.
+    pub(crate) async fn of_connected(cluster: &Cluster, node: &Node) -> Self {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        let connections = || [0, 1, 2].map(|number| metric(&cluster.node(number), GAUGES[0]));
+        while connections().iter().any(|count| *count < 2 * 3) {
+            assert!(Instant::now() < deadline, "connections: {:?}", connections());
+            sleep(Duration::from_millis(20)).await;
+        }
+        Self::of(node)
     }
 
     /// Waits until usage is back at the baseline. Asserts that nothing panicked and that the node is ready.
