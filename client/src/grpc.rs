@@ -1,16 +1,18 @@
 //! The transport over gRPC. It sends a request to the node that leads the item's partition, or to any other node if necessary.
 //!
 //! Every node accepts every request, so routes only save a hop. The transport requests the routes of a table in the background after the
-//! first answer from that table. It updates them when an answer says that it was forwarded, when an error contains a newer route, and when a
-//! table does not exist.
+//! first answer from that table. It updates them when an answer says that it was forwarded, when an error contains a newer route, when a
+//! node or the table is missing, and every 30 seconds while they are in use.
 //!
 //! Small requests for one item use a [lane](stator_proto::lane), a plain connection to the same node, if there is one.
 //!
 //! # Which node receives a request
 //! First the leader of the item's partition (for an eventually consistent read, any of its replicas), then the partition's other replicas,
-//! then the other nodes in turn. Nodes that were recently unreachable come last. The next node is tried only if the request **certainly**
+//! then the configured nodes in turn, then all other nodes that the routes name. So a client outlives the nodes that it started with.
+//! Nodes that were recently unreachable come last. The next node is tried only if the request **certainly**
 //! did not reach the previous one, because no connection was made. For all other errors the [retry policy](crate::retry) decides.
 
+mod builder;
 mod cluster;
 mod lane;
 mod nodes;
@@ -33,10 +35,10 @@ use stator_proto::status::{Received, from_status, never_served};
 use stator_proto::v1;
 use tokio::time::{Instant, timeout_at};
 
-use self::nodes::{Connections, Node, Nodes};
+pub use self::builder::GrpcTransportBuilder;
+use self::nodes::{Node, Nodes};
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
-use crate::endpoints::parse_endpoints;
 use crate::error::UNREACHABLE_PREFIX;
 use crate::transport::{CallOptions, Transport};
 
@@ -54,17 +56,6 @@ struct Shared {
 }
 
 impl GrpcTransport {
-    /// Starts to build a transport, which needs at least one endpoint.
-    pub fn builder() -> GrpcTransportBuilder {
-        GrpcTransportBuilder {
-            endpoints: Vec::new(),
-            channels_per_node: 1,
-            connect_timeout: Duration::from_secs(1),
-            direct: true,
-            lanes: true,
-        }
-    }
-
     /// Loads the routes of a table before its first request.
     ///
     /// # Errors
@@ -167,7 +158,7 @@ impl Shared {
         // Try each candidate in order. If none is reached, try the last node that did not answer on its lane once more
         // over gRPC, which waits until the deadline.
         let candidates = self.nodes.candidates(preference.endpoints());
-        let mut candidates = candidates.into_iter().map(|node| (node, true));
+        let mut candidates = candidates.map(|node| (node, true));
         while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
             if deadline <= Instant::now() {
                 return Err(deadline_passed(&reasons));
@@ -178,6 +169,11 @@ impl Shared {
                 Ok(Err(Unreachable { reason, is_silent })) => {
                     node.report_failure();
                     reasons.push(format!("{}: {reason}", node.endpoint()));
+                    // The node may have left the cluster.
+                    let is_routed = preference.endpoints().iter().any(|it| it == node.endpoint());
+                    if let Some(table_name) = preference.table_name().filter(|_| is_routed) {
+                        self.refresh(table_name);
+                    }
                     if is_silent {
                         silent = Some((node, false));
                     }
@@ -258,7 +254,7 @@ impl Shared {
 
     async fn load_routes(&self, table_name: &str) -> Result<()> {
         match self.request_routes(table_name, Duration::from_secs(1)).await {
-            Ok(response) => self.routes.install(table_name, response),
+            Ok(response) => self.install_routes(table_name, response),
             Err(error) => {
                 if error.kind() == ErrorKind::ResourceNotFound {
                     self.routes.forget(table_name);
@@ -266,6 +262,12 @@ impl Shared {
                 Err(error)
             }
         }
+    }
+
+    fn install_routes(&self, table_name: &str, routes: v1::DescribeRoutesResponse) -> Result<()> {
+        self.routes.install(table_name, routes)?;
+        self.nodes.set_discovered(&self.routes.endpoints());
+        Ok(())
     }
 
     async fn request_routes(
@@ -358,74 +360,6 @@ fn deadline_passed(reasons: &[String]) -> Error {
         format!("{UNREACHABLE_PREFIX} before the deadline: {}", reasons.join("; "))
     };
     Error::new(ErrorKind::DeadlineExceeded, text)
-}
-
-/// Builds a [`GrpcTransport`].
-#[derive(Clone, Debug)]
-#[must_use]
-pub struct GrpcTransportBuilder {
-    endpoints: Vec<String>,
-    channels_per_node: usize,
-    connect_timeout: Duration,
-    direct: bool,
-    lanes: bool,
-}
-
-impl GrpcTransportBuilder {
-    /// Adds the endpoint of a node, such as `http://127.0.0.1:7400` or `127.0.0.1:7400`, or several with commas between them. The transport
-    /// learns the other nodes of the cluster from the first one that answers.
-    pub fn endpoint(mut self, endpoint: impl Into<String>) -> Self {
-        self.endpoints.push(endpoint.into());
-        self
-    }
-
-    /// Adds the endpoints of several nodes, in the forms that [`endpoint`](Self::endpoint) accepts.
-    pub fn endpoints<T: Into<String>>(mut self, endpoints: impl IntoIterator<Item = T>) -> Self {
-        self.endpoints.extend(endpoints.into_iter().map(Into::into));
-        self
-    }
-
-    /// Sets the number of connections to each node. The default is 1. A node serves each connection with one core.
-    pub fn channels_per_node(mut self, channels: usize) -> Self {
-        self.channels_per_node = channels.max(1);
-        self
-    }
-
-    /// Sets how long it may take to connect. The default is 1 s.
-    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
-        self
-    }
-
-    /// Sets whether to send requests directly to leaders. The default is true. If false, only the given endpoints are used, which is
-    /// necessary when they are proxies.
-    pub fn direct(mut self, direct: bool) -> Self {
-        self.direct = direct;
-        self
-    }
-
-    /// Sets whether requests for single items can use [lanes](stator_proto::lane) instead of gRPC. The default is true.
-    pub fn lanes(mut self, lanes: bool) -> Self {
-        self.lanes = lanes;
-        self
-    }
-
-    /// Builds the transport. It connects on first use.
-    ///
-    /// # Errors
-    /// `ValidationException` if there is no endpoint, or one is invalid.
-    pub fn build(self) -> Result<GrpcTransport> {
-        let endpoints: Vec<_> =
-            self.endpoints.iter().flat_map(|given| parse_endpoints(given)).collect();
-        let connections = Connections {
-            channels: self.channels_per_node,
-            lanes: if self.lanes { self.channels_per_node } else { 0 },
-            timeout: self.connect_timeout,
-        };
-        let nodes = Nodes::new(&endpoints, connections)?;
-        let routes = RouteCache::default();
-        Ok(GrpcTransport { shared: Arc::new(Shared { nodes, routes, direct: self.direct }) })
-    }
 }
 
 /// The error for an answer that cannot be decoded. The request may have been applied.

@@ -1,4 +1,4 @@
-//! `stator admin`: consistency checks of replicas and indexes.
+//! `stator admin`: consistency checks of replicas and indexes, and the cluster's number of copies.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use serde_json::json;
 use stator_client::{GrpcTransport, IndexStatus};
 use stator_proto::v1::{ReplicaSum, Verdict, VerifyPartitionResponse};
 
+use super::copies::ClusterSetting;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, print};
 use super::verify_index::VerifyIndex;
@@ -18,7 +19,7 @@ const CONCURRENCY: usize = 4;
 /// The timeout for verifying one partition. It is long, because each replica reads all of its items.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Check that replicas and indexes are correct
+/// Check that replicas and indexes are correct, or set the number of copies
 #[derive(Debug, clap::Args)]
 pub(crate) struct Admin {
     #[command(subcommand)]
@@ -29,6 +30,7 @@ pub(crate) struct Admin {
 enum Command {
     Verify(Verify),
     VerifyIndex(VerifyIndex),
+    Copies(ClusterSetting),
 }
 
 /// Compare the replicas of all partitions, item by item
@@ -50,6 +52,7 @@ pub(crate) async fn run(admin: Admin) -> Result<(), Failure> {
     match admin.command {
         Command::Verify(verify) => verify.run().await,
         Command::VerifyIndex(verify) => verify.run().await,
+        Command::Copies(copies) => copies.run().await,
     }
 }
 
@@ -60,13 +63,12 @@ impl Verify {
             Some(table) => connection.about(table),
             None => connection,
         };
-        let transport = GrpcTransport::builder().endpoints(connection.endpoints.clone()).build();
-        let transport = transport.map_err(|error| connection.failure(error))?;
-        let groups = self.groups(&connection, &transport).await?;
+        let transport = &connection.transport;
+        let groups = self.groups(&connection, transport).await?;
         let is_json = self.output.json(Format::Text);
         let count = groups.len();
         let mut compared =
-            stream::iter(groups).map(|group| verify(&transport, group)).buffered(CONCURRENCY);
+            stream::iter(groups).map(|group| verify(transport, group)).buffered(CONCURRENCY);
         let (mut different, mut incomplete) = (0, 0);
         while let Some(partition) = compared.next().await {
             match partition.verdict() {

@@ -1,16 +1,19 @@
 //! Prints how many copies (replicas) each table has, as counted by the server, and how to restore missing ones.
 
-use std::collections::BTreeSet;
+mod advice;
+mod setting;
 
 use serde_json::{Value, json};
-use stator_client::GrpcTransport;
 use stator_proto::v1::{ClusterCopies, TableCopies};
 
+pub(super) use self::advice::{ADD_NODE, advice, list_nodes, solution, upgrade_advice};
+pub(super) use self::setting::{ClusterSetting, TableSetting, count, table_setting};
 use super::endpoints::Connection;
 use super::output::{Failure, note, print, print_columns};
 
 /// The JSON field names for a table's replica counts.
-pub(super) const FIELDS: [&str; 3] = ["copies", "copies_wanted", "losses_survived"];
+pub(super) const FIELDS: [&str; 5] =
+    ["copies", "copies_wanted", "losses_survived", "copies_setting", "replicas_being_copied"];
 
 const OLD_NODE: &str = "the number of copies is unknown: the answering node runs an older version. Upgrade it, or name an upgraded node in --endpoints";
 const NO_TABLES: &str =
@@ -18,9 +21,13 @@ const NO_TABLES: &str =
 
 /// Adds a table's replica counts to a JSON object. They are null if `table` is `None`.
 pub(super) fn with_numbers(mut object: Value, table: Option<&TableCopies>) -> Value {
-    let numbers = table.map(|it| [it.copies, it.copies_wanted, it.losses_survived]);
-    for (position, name) in FIELDS.into_iter().enumerate() {
-        object[name] = json!(numbers.map(|numbers| numbers[position]));
+    let numbers = table.map(|it| {
+        let [copies, wanted, losses, learners] =
+            [it.copies, it.copies_wanted, it.losses_survived, it.learners].map(Some);
+        [copies, wanted, losses, it.copies_setting, learners]
+    });
+    for (name, number) in FIELDS.into_iter().zip(numbers.unwrap_or_default()) {
+        object[name] = json!(number);
     }
     object
 }
@@ -34,9 +41,7 @@ pub(super) fn to_json(table: &TableCopies) -> Value {
 
 /// Fetches a table's replica counts. If the cluster cannot report them, prints the reason and returns `None`.
 pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<TableCopies> {
-    let transport =
-        GrpcTransport::builder().endpoints(connection.endpoints.clone()).build().ok()?;
-    let cluster = transport.describe_cluster().await;
+    let cluster = connection.transport.describe_cluster().await;
     let cluster = cluster
         .map_err(|error| note(format_args!("the number of copies is unknown: {error}")))
         .ok()?;
@@ -52,6 +57,11 @@ pub(super) fn require_complete(copies: Option<&ClusterCopies>) -> Result<&Cluste
 
 const fn is_under_replicated(table: &TableCopies) -> bool {
     table.copies < table.copies_wanted && !table.in_transition
+}
+
+/// Whether a table has as many replicas as it should, and none is being copied.
+pub(super) const fn is_settled(table: &TableCopies) -> bool {
+    !table.too_few_replicas && !table.too_many_replicas && table.learners == 0
 }
 
 /// Succeeds only if the catalog and all tables are known to have all their copies.
@@ -72,13 +82,18 @@ pub(super) fn check(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
 pub(super) fn print_all(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     let Some(copies) = copies else { return print(OLD_NODE) };
     let row = |name: &str, table: &TableCopies| {
-        let state = match is_under_replicated(table) {
+        let mut state = match is_under_replicated(table) {
             true => "under-replicated",
             false if table.in_transition => "being created or deleted",
+            false if table.too_many_replicas => "ok, being lowered",
             false => "ok",
-        };
+        }
+        .to_owned();
+        if table.learners > 0 {
+            state += &format!(", {} replicas being copied", table.learners);
+        }
         let count = format!("{} of {}", table.copies, table.copies_wanted);
-        [name.to_owned(), count, table.losses_survived.to_string(), state.to_owned()]
+        [name.to_owned(), count, table.losses_survived.to_string(), state]
     };
     let mut rows = vec![["TABLE", "COPIES", "LOSSES SURVIVED", "STATE"].map(str::to_owned)];
     rows.extend(copies.catalog.iter().map(|catalog| row("(catalog)", catalog)));
@@ -86,41 +101,6 @@ pub(super) fn print_all(copies: Option<&ClusterCopies>) -> Result<(), Failure> {
     print_columns(&rows)?;
     advice(copies.catalog.iter().chain(&copies.tables)).into_iter().try_for_each(print)?;
     if copies.tables_known { Ok(()) } else { print(NO_TABLES) }
-}
-
-/// Returns one line for each cause of missing copies, with its solution.
-pub(super) fn advice<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> Vec<String> {
-    let tables: Vec<_> = tables.into_iter().filter(|table| is_under_replicated(table)).collect();
-    let nodes = |of: fn(&TableCopies) -> &[u64]| {
-        tables.iter().flat_map(|table| of(table)).collect::<BTreeSet<_>>()
-    };
-    let mut lines = Vec::new();
-    for node in nodes(|table| &table.silent_node_ids) {
-        lines.push(format!(
-            "WARNING: the copies on node {node} cannot be reached: start node {node}. If its disk is lost, see \"A node is lost for good\" in \
-             docs/operations/recovery.md"
-        ));
-    }
-    for node in nodes(|table| &table.damaged_node_ids) {
-        lines.push(format!(
-            "WARNING: node {node} has stopped or suspect replicas: restart it once with --rebuild-engine. This needs a majority of the copies on \
-             other nodes: see \"A node's data is damaged\" in docs/operations/recovery.md"
-        ));
-    }
-    for node in nodes(|table| &table.lacking_node_ids) {
-        lines.push(format!("WARNING: node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"));
-    }
-    if tables.iter().any(|table| table.replicas_differ) {
-        lines.push("WARNING: some replicas are damaged or differ, and no majority agrees: `stator admin verify` names them".to_owned());
-    }
-    if tables.iter().any(|table| table.too_few_replicas) {
-        lines.push(
-            "WARNING: fewer than three nodes founded this cluster, and nodes that join add no copies: start a new cluster with three \
-             --initial-nodes, and copy the tables with `stator dump` and `stator load`. See \"Number of copies\" in docs/operations/deploy.md"
-                .to_owned(),
-        );
-    }
-    lines
 }
 
 #[cfg(test)]
@@ -148,22 +128,5 @@ mod tests {
         assert_eq!(code(table(3), table(2), true), Err(5));
         assert_eq!(code(table(3), table(3), false), Err(3));
         assert_eq!(check(None).map_err(|failure| failure.code()), Err(1), "an older node");
-    }
-
-    #[test]
-    fn each_cause_is_reported_once_with_its_solution() {
-        let table = TableCopies {
-            silent_node_ids: vec![1],
-            damaged_node_ids: vec![2],
-            lacking_node_ids: vec![3],
-            replicas_differ: true,
-            too_few_replicas: true,
-            ..table(0)
-        };
-        let lines = advice([&table, &table]);
-        let solutions = ["start node 1", "--rebuild-engine", "wait", "admin verify", "stator dump"];
-        assert_eq!(lines.len(), solutions.len());
-        assert!(lines.iter().zip(solutions).all(|(line, it)| line.contains(it)), "{lines:?}");
-        assert!(advice([&TableCopies { in_transition: true, ..table }]).is_empty());
     }
 }

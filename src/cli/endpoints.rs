@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use stator_client::{Client, ErrorCode, GrpcTransport, RetryPolicy};
+use stator_client::{Client, ErrorCode, ErrorKind, GrpcTransport, ModelError, RetryPolicy};
+use stator_proto::v1::DescribeClusterResponse;
 
 use super::cluster::Record;
 use super::number;
@@ -57,6 +58,8 @@ pub(crate) fn known(given: &[String]) -> Result<(Vec<String>, &'static str), Fai
 /// A client, with context for error messages.
 pub(crate) struct Connection {
     pub(crate) client: Client,
+    /// The client's transport, for requests about the cluster.
+    pub(crate) transport: GrpcTransport,
     pub(crate) endpoints: Vec<String>,
     source: &'static str,
     /// The table that the command is about, if it is about one.
@@ -72,16 +75,38 @@ impl Endpoints {
     /// Creates a client with the given retry policy.
     pub(crate) fn connect_with(&self, retry: RetryPolicy) -> Result<Connection, Failure> {
         let (endpoints, source) = known(&self.endpoints)?;
-        let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build();
-        let transport = transport
-            .map_err(|error| Failure::usage(format!("{} (from {source})", error.message())))?;
-        let timeout = Duration::from_secs(self.timeout.into());
-        let client = Client::builder(transport).retry(retry).timeout(timeout).build();
-        Ok(Connection { client, endpoints, source, table: None })
+        Connection::new(endpoints, source, retry, Duration::from_secs(self.timeout.into()))
     }
 }
 
 impl Connection {
+    /// Creates a client for `endpoints`. `source` says where they come from, for error messages.
+    pub(crate) fn new(
+        endpoints: Vec<String>,
+        source: &'static str,
+        retry: RetryPolicy,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build();
+        let transport = transport
+            .map_err(|error| Failure::usage(format!("{} (from {source})", error.message())))?;
+        let client = Client::builder(transport.clone()).retry(retry).timeout(timeout).build();
+        Ok(Self { client, transport, endpoints, source, table: None })
+    }
+
+    /// Describes the cluster, as one of its nodes knows it.
+    pub(crate) async fn describe_cluster(&self) -> Result<DescribeClusterResponse, Failure> {
+        self.transport.describe_cluster().await.map_err(|error| self.failure(error))
+    }
+
+    /// Converts the error of a request about nodes or copies to a [`Failure`]. The server's refusals contain their own advice.
+    pub(crate) fn cluster_failure(&self, error: ModelError) -> Failure {
+        match error.kind() {
+            ErrorKind::Validation | ErrorKind::ResourceInUse => Failure::refused(error.message()),
+            _ => self.failure_with_advice(error.into(), "The command can be repeated."),
+        }
+    }
+
     /// Sets the table name to use in error messages.
     pub(crate) fn about(self, table: &str) -> Self {
         Self { table: Some(table.to_owned()), ..self }
@@ -151,6 +176,10 @@ impl Connection {
                  below it.",
                 tried_endpoints()
             ));
+        }
+        if error.kind() == ErrorKind::UnknownOperation {
+            let advice = "The node runs an older version. Upgrade it, or name an upgraded node in --endpoints.";
+            return Failure::refused(format!("{error}\n{advice}"));
         }
         if error.is_throttled() {
             let advice = "Nothing was changed. Try again in a moment.";

@@ -3,7 +3,7 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS
 //!   CLI.
-//! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`admin`]: the commands that use a database.
+//! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`node`], [`admin`]: the commands that use a database.
 //! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line. [`key_advice`]: errors about keys.
 //!   [`number`]: numbers on the command line. [`copies`]: the copies of tables.
 //! - [`output`]: everything that is printed, and how failures become exit codes.
@@ -11,7 +11,7 @@
 //! # Exit codes
 //! 0 success · 1 the database or the machine refused · 2 the command or a setting is invalid · 3 no node can be reached, or none can
 //! serve · 4 a write may have been applied or not · 5 `status --check` found too few copies ·
-//! 130 or 143 a dump or a load was stopped by Ctrl-C or SIGTERM.
+//! 130 or 143 a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM.
 
 mod admin;
 mod aws;
@@ -23,6 +23,7 @@ pub(crate) mod endpoints;
 mod item;
 mod json_argument;
 mod key_advice;
+mod node;
 pub(crate) mod number;
 pub(crate) mod output;
 mod query;
@@ -90,6 +91,7 @@ enum Command {
     Dump(dump::Dump),
     Load(dump::Load),
     Status(status::Status),
+    Node(node::Node),
     Admin(admin::Admin),
     Completions(Completions),
 }
@@ -149,6 +151,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Dump(dump) => dump::dump(dump).await,
             Command::Load(load) => dump::load(load).await,
             Command::Status(status) => status::run(status).await,
+            Command::Node(node) => node::run(node).await,
             Command::Admin(admin) => admin::run(admin).await,
             Command::Completions(completions) => completions.run(),
         }

@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
+use super::stop::StopSource;
+
 /// Why a command failed, and its exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
@@ -37,6 +39,11 @@ impl Failure {
     /// The catalog or a table has fewer copies than it should.
     pub(crate) fn under_replicated(text: impl fmt::Display) -> Self {
         Self { code: 5, text: text.to_string() }
+    }
+
+    /// A signal has stopped the command.
+    pub(crate) fn stopped(source: StopSource, text: impl fmt::Display) -> Self {
+        Self { code: u8::try_from(source.exit_code()).unwrap_or(1), text: text.to_string() }
     }
 
     /// The exit code.

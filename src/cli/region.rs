@@ -1,7 +1,7 @@
 //! `stator region`: the other clusters that this one can replicate tables to.
 
 use serde_json::json;
-use stator_client::{ErrorCode, GrpcTransport};
+use stator_client::ErrorCode;
 
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, Question, print, print_columns};
@@ -67,17 +67,12 @@ struct Remove {
     endpoints: Endpoints,
 }
 
-fn transport(connection: &Connection) -> Result<GrpcTransport, Failure> {
-    let transport = GrpcTransport::builder().endpoints(connection.endpoints.clone()).build();
-    transport.map_err(|error| connection.failure(error))
-}
-
 pub(crate) async fn run(region: Region) -> Result<(), Failure> {
     match region.command {
         Command::Add(Add { region, nodes, endpoints }) => {
             let connection = endpoints.connect()?;
             let nodes: Vec<String> = nodes.iter().map(|node| url(node)).collect();
-            let added = transport(&connection)?.add_region(&region, &nodes).await;
+            let added = connection.transport.add_region(&region, &nodes).await;
             let added = added.map_err(|error| {
                 if error.code() == Some(ErrorCode::RegionUnreachable) {
                     let hint = "Give an address that the nodes of this cluster can reach: they connect to it, not this command.";
@@ -96,7 +91,7 @@ pub(crate) async fn run(region: Region) -> Result<(), Failure> {
                     question(&region, &shared).ask()?;
                 }
             }
-            let removed = transport(&connection)?.remove_region(&region, lost).await;
+            let removed = connection.transport.remove_region(&region, lost).await;
             removed.map_err(|error| connection.failure(error))
         }
     }
@@ -142,7 +137,7 @@ fn url(node: &str) -> String {
 impl List {
     async fn run(self) -> Result<(), Failure> {
         let connection = self.endpoints.connect()?;
-        let regions = transport(&connection)?.regions().await;
+        let regions = connection.transport.regions().await;
         let regions = regions.map_err(|error| connection.failure(error))?;
         if self.output.json(Format::Text) {
             let regions = regions.iter().map(|region| {

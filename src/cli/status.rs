@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use serde_json::json;
 use stator_client::GrpcTransport;
-use stator_proto::v1::{DescribeClusterResponse, Liveness, PartitionDescription};
+use stator_proto::v1::{DescribeClusterResponse, NodeDescription, NodeState, PartitionDescription};
 
 use super::copies;
 use super::endpoints::Endpoints;
+use super::node::{liveness, state};
 use super::output::{Failure, Format, Output, note, print, print_columns};
 
 /// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal, because followers learn of
@@ -112,15 +113,6 @@ async fn poll_endpoint(endpoint: String) -> EndpointAnswer {
     EndpointAnswer { endpoint, answer: answer.map_err(Into::into) }
 }
 
-const fn liveness(liveness: Liveness) -> &'static str {
-    match liveness {
-        Liveness::Unspecified => "unknown",
-        Liveness::Alive => "alive",
-        Liveness::Suspect => "suspect",
-        Liveness::Dead => "dead",
-    }
-}
-
 fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Result<(), Failure> {
     let nodes = cluster.nodes.iter().map(|node| {
         json!({
@@ -128,6 +120,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "endpoint": node.endpoint,
             "zone": (!node.zone.is_empty()).then_some(&node.zone),
             "version": node.version,
+            "state": state(node.state()),
             "liveness": liveness(node.liveness()),
             "silent_ms": node.silent_ms,
             "partitions_led": node.partitions_led,
@@ -146,6 +139,9 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "catalog_leader": cluster.catalog_leader_node_id,
         "format_version": cluster.format_version,
         "nodes": nodes.collect::<Vec<_>>(),
+        "removed_nodes": cluster.removed_nodes.iter().map(|node| node.node_id).collect::<Vec<_>>(),
+        "upgrade_waits_for": cluster.upgrade.as_ref().map(|it| [&it.outdated_node_ids[..], &it.silent_node_ids].concat()),
+        "copies_setting": counted.map(|counted| counted.copies_setting).filter(|copies| *copies > 0),
         "clocks_disagree": cluster.clocks_disagree,
         "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
@@ -170,6 +166,7 @@ fn partition(partition: &PartitionDescription) -> serde_json::Value {
         "leader": partition.leader_node_id,
         "differs_at": (partition.differs_at > 0).then_some(partition.differs_at),
         "replicas": replicas.collect::<Vec<_>>(),
+        "being_copied_to": partition.learners.iter().map(|learner| learner.node_id).collect::<Vec<_>>(),
         "regions_behind_ms": partition
             .region_lags
             .iter()
@@ -268,6 +265,29 @@ fn clocks(cluster: &DescribeClusterResponse) -> Vec<String> {
     lines
 }
 
+/// Describes a node's liveness, and what is unusual about it.
+fn condition(node: &NodeDescription) -> String {
+    let draining = if node.state() == NodeState::Draining { ", draining" } else { "" };
+    let slow_disk = if node.slow_disk { ", slow disk" } else { "" };
+    format!("{}{draining}{slow_disk}", liveness(node.liveness()))
+}
+
+/// Returns a line with the progress of each draining node.
+fn drains(cluster: &DescribeClusterResponse) -> impl Iterator<Item = String> {
+    cluster.nodes.iter().filter_map(|node| {
+        let (id, evacuation) = (node.node_id, node.evacuation.as_ref()?);
+        let blocked = evacuation.blocked.first();
+        Some(match (evacuation.replicas_left, blocked) {
+            (0, _) => format!("node {id} is drained: `stator node remove {id}` removes it"),
+            (left, None) => format!("node {id} is draining: {left} replicas left"),
+            (_, Some(blocked)) => format!(
+                "WARNING: the drain of node {id} is blocked: {}",
+                copies::solution(blocked.obstacle())
+            ),
+        })
+    })
+}
+
 fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     let leader = cluster.catalog_leader_node_id;
     let leader = leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}"));
@@ -280,20 +300,23 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
             node.endpoint.clone(),
             if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
             node.version.clone(),
-            liveness(node.liveness()).to_owned() + if node.slow_disk { ", slow disk" } else { "" },
+            condition(node),
             node.partitions_led.to_string(),
             node.replicas.to_string(),
         ]
     }));
     print_columns(&rows)?;
     copies::print_all(cluster.copies.as_ref())?;
+    copies::upgrade_advice(cluster).into_iter().try_for_each(|it| print(format!("NOTE: {it}")))?;
+    drains(cluster).try_for_each(print)?;
     clocks(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
     // Skip the partition summary: without a catalog leader, the answer lists no tables.
     if cluster.catalog_leader_node_id.is_none() {
         return Ok(());
     }
-    let silent = silent(&cluster.partitions);
+    let mut silent = silent(&cluster.partitions);
+    silent.retain(|node, _| cluster.removed_nodes.iter().all(|removed| removed.node_id != *node));
     for (node, replicas) in &silent {
         print(format_args!("node {node} does not answer; it has {replicas} replicas"))?;
     }

@@ -1,18 +1,18 @@
 //! `stator table`: creates, lists, describes, updates and deletes tables.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
-use stator_client::api::StreamSwitch;
-use stator_client::{GlobalIndex, IndexStatus, KeyType, StreamView, TableDescription, TableStatus};
+use stator_client::{GlobalIndex, KeyType, StreamView, TableDescription, TableStatus};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
 pub(crate) use self::arguments::key;
-use self::arguments::{LocalIndex, global_index, index, switch, view};
+use self::arguments::{LocalIndex, global_index, index, view};
 use self::delete::{Delete, is_deleting};
 use self::show::{show, show_with_copies};
 use self::ttl::Ttl;
+use self::update::Update;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, note, print};
 use super::{copies, number};
@@ -23,6 +23,7 @@ mod show;
 #[cfg(test)]
 mod tests;
 mod ttl;
+mod update;
 
 pub(crate) use self::delete::wait_until_deleted;
 
@@ -80,6 +81,10 @@ struct Create {
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=TABLE_PARTITIONS_MAX))]
     partitions: Option<u32>,
 
+    /// Keep this many copies of each partition: 1, 3 or 5 [default: the cluster's setting, see `stator admin copies`]
+    #[arg(long, value_name = "1|3|5", value_parser = copies::count)]
+    copies: Option<u32>,
+
     /// Protect the table against deletion
     #[arg(long)]
     deletion_protection: bool,
@@ -121,51 +126,6 @@ struct Describe {
     endpoints: Endpoints,
 }
 
-/// Change a table's settings
-#[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("settings").required(true).multiple(true))]
-struct Update {
-    /// Name of the table
-    table: String,
-
-    /// Protect the table against deletion, or allow it
-    #[arg(long, value_name = "true|false", group = "settings")]
-    deletion_protection: Option<bool>,
-
-    /// Enable a stream with this view (see `stator table create --help`), or disable the stream with `off`
-    ///
-    /// The changes of a disabled stream stay readable until they expire.
-    #[arg(long, value_name = "VIEW|off", value_parser = switch, group = "settings")]
-    stream: Option<StreamSwitch>,
-
-    /// Add a global index, written as in `stator table create --help`
-    ///
-    /// It can be read once it contains all items. A table can build one index at a time.
-    #[arg(long, value_name = "INDEX=KEY:TYPE[+KEY:TYPE…][,SORT:TYPE…][/WHAT]", value_parser = global_index, group = "settings")]
-    add_index: Option<GlobalIndex>,
-
-    /// Remove a global index
-    #[arg(long, value_name = "INDEX", group = "settings", conflicts_with = "add_index")]
-    remove_index: Option<String>,
-
-    /// Replicate the table to this region, one of those in `stator region list`
-    #[arg(long, value_name = "REGION", group = "settings", conflicts_with = "remove_region")]
-    add_region: Option<String>,
-
-    /// Stop replicating the table to this region, and delete it there
-    #[arg(long, value_name = "REGION", group = "settings")]
-    remove_region: Option<String>,
-
-    /// Wait until the change is complete: an index can be read or is removed, a region has all items or none
-    #[arg(long)]
-    wait: bool,
-
-    #[command(flatten)]
-    output: Output,
-    #[command(flatten)]
-    endpoints: Endpoints,
-}
-
 pub(crate) async fn run(table: Table) -> Result<(), Failure> {
     match table.command {
         Command::Create(create) => create.run().await,
@@ -198,6 +158,9 @@ impl Create {
         }
         if let Some(partitions) = self.partitions {
             request = request.partitions(partitions);
+        }
+        if let Some(copies) = self.copies {
+            request = request.copies(copies);
         }
         if let Some(view) = self.stream {
             request = request.stream(view);
@@ -244,59 +207,6 @@ impl Describe {
     }
 }
 
-impl Update {
-    async fn run(self) -> Result<(), Failure> {
-        let connection = self.endpoints.connect()?.about(&self.table);
-        let client = &connection.client;
-        let mut request = client.update_table().table_name(&self.table);
-        if let Some(protect) = self.deletion_protection {
-            request = request.deletion_protection(protect);
-        }
-        request = match self.stream {
-            Some(StreamSwitch::On(view)) => request.start_stream(view),
-            Some(StreamSwitch::Off) => request.stop_stream(),
-            None => request,
-        };
-        request = match (self.add_region, self.remove_region) {
-            (Some(region), _) => request.add_region(region),
-            (None, Some(region)) => request.remove_region(region),
-            (None, None) => request,
-        };
-        let removed = self.remove_index.clone();
-        request = match (self.add_index, self.remove_index) {
-            (Some(index), _) => request.add_global_index(index),
-            (None, Some(index)) => request.remove_global_index(index),
-            (None, None) => request,
-        };
-        let changed = match request.send().await {
-            Err(error) if error.is_resource_not_found() && removed.is_some() => {
-                describe(&connection, &self.table).await?;
-                return Err(Failure::refused(format!(
-                    "the table {} has no global index {}",
-                    self.table,
-                    removed.unwrap_or_default()
-                )));
-            }
-            changed => changed.map_err(|error| connection.table_failure(error, &self.table))?,
-        };
-        if !self.wait {
-            return show(&changed.table, self.output);
-        }
-        let (started, mut is_note_printed) = (Instant::now(), false);
-        loop {
-            let table = describe(&connection, &self.table).await?;
-            if is_settled(&table) {
-                return show(&table, self.output);
-            }
-            if !is_note_printed && started.elapsed() > NOTE_AFTER {
-                is_note_printed = true;
-                note_regions(&table);
-            }
-            tokio::time::sleep(POLL_EVERY).await;
-        }
-    }
-}
-
 /// Reads the names of all tables.
 pub(crate) async fn names(connection: &Connection) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
@@ -338,11 +248,4 @@ fn note_regions(table: &TableDescription) {
             regions.join(", ")
         ));
     }
-}
-
-/// Whether no change of a table is in progress.
-fn is_settled(table: &TableDescription) -> bool {
-    table.status == TableStatus::Active
-        && table.global_indexes.iter().all(|index| index.status == IndexStatus::Active)
-        && table.replicas.iter().all(|replica| replica.status == ReplicaStatus::Active)
 }

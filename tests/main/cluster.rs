@@ -19,46 +19,46 @@ fn cluster(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-struct Cluster {
-    supervisor: Running,
-    database: Database,
-    dir: TempDir,
+pub(crate) struct Cluster {
+    pub(crate) supervisor: Running,
+    pub(crate) database: Database,
+    pub(crate) dir: TempDir,
 }
 
 impl Cluster {
     #[track_caller]
-    fn start(arguments: &[&str]) -> Self {
+    pub(crate) fn start(arguments: &[&str]) -> Self {
         Self::start_in(directory(), arguments)
     }
 
     #[track_caller]
-    fn start_in(dir: TempDir, arguments: &[&str]) -> Self {
+    pub(crate) fn start_in(dir: TempDir, arguments: &[&str]) -> Self {
         let all_arguments = [&["--base-port", "0"], arguments].concat();
         let supervisor = Running::start(cluster(dir.path(), &all_arguments));
         let endpoints = texts(&supervisor.ready["endpoints"]).join(",");
         Self { supervisor, database: Database::at(endpoints), dir }
     }
 
-    fn pids(&self) -> Vec<u64> {
+    pub(crate) fn pids(&self) -> Vec<u64> {
         numbers(&self.supervisor.ready["pids"])
     }
 
-    fn data(&self) -> PathBuf {
+    pub(crate) fn data(&self) -> PathBuf {
         self.supervisor.ready["dir"].as_str().expect("a directory").into()
     }
 
     /// Reads `cluster.json`.
-    fn record(&self) -> Value {
+    pub(crate) fn record(&self) -> Value {
         let text = fs::read(self.data().join("cluster.json")).expect("cluster.json exists");
         serde_json::from_slice(&text).expect("valid JSON")
     }
 
-    fn create_table(&self) {
+    pub(crate) fn create_table(&self) {
         self.database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
     }
 
     /// Puts an item, and repeats it if the outcome is unknown, because the item stays the same.
-    fn put(&self, artist: &str) {
+    pub(crate) fn put(&self, artist: &str) {
         let item = json!({ "artist": artist, "n": 1 }).to_string();
         let mut last = None;
         let put = eventually(|| {
@@ -70,7 +70,7 @@ impl Cluster {
         assert!(put, "{last:?}");
     }
 
-    fn count(&self) -> Value {
+    pub(crate) fn count(&self) -> Value {
         self.database.run(&["scan", "music", "--count"]).json()["count"].clone()
     }
 }

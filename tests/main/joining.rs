@@ -65,7 +65,7 @@ fn join_is_refused_only_for_a_directory_of_another_cluster() {
 }
 
 #[test]
-fn a_cluster_of_one_founder_is_under_replicated_after_a_join() {
+fn a_cluster_of_one_founder_gets_more_copies_when_nodes_join() {
     let first = Node::start();
     let database = &first.database;
     database.run(&["table", "create", "music", "--key", "artist:S", "--wait"]).ok();
@@ -75,16 +75,20 @@ fn a_cluster_of_one_founder_is_under_replicated_after_a_join() {
     assert_eq!(numbers(&status["catalog"]), json!([1, 1, 0]));
 
     let dir = directory();
-    let _second = Running::start(join(dir.path(), "data", &address(&first.process, "endpoint")));
-    let error = database.run(&["status", "--check"]).refused(5);
-    assert!(error.contains("the catalog and 1 of 1 tables"), "{error}");
-    let text = database.run(&["status"]).ok();
-    assert!(text.contains("1 of 2") && text.contains("stator dump"), "{text}");
-    let table = database.run(&["table", "describe", "music", "--output", "json"]).json();
-    assert_eq!(numbers(&table), json!([1, 2, 0]));
+    let founder = address(&first.process, "endpoint");
+    let _second = Running::start(join(dir.path(), "second", &founder));
+    let mut third = Running::start(join(dir.path(), "third", &founder));
+    let check = || database.run(&["status", "--check", "--output", "json"]);
+    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+    let has_three = |table: &Value| numbers(table) == json!([3, 3, 1]);
+    let describe = || database.run(&["table", "describe", "music", "--output", "json"]).json();
+    assert!(eventually(|| has_three(&describe()) && has_three(&check().json()["catalog"])));
 
+    third.kill();
+    assert!(eventually(|| check().err.contains("the catalog and 1 of 1 tables")));
     let metrics = || http_get(&address(&first.process, "admin"), "/metrics");
-    assert!(eventually(|| metrics().contains("stator_table_copies_wanted{table=\"music\"} 2\n")));
+    assert!(eventually(|| metrics().contains("stator_table_copies{table=\"music\"} 2\n")));
+    assert!(metrics().contains("stator_table_copies_wanted{table=\"music\"} 3\n"));
     database.run(&["table", "delete", "music", "--yes"]).ok();
     assert!(eventually(|| !metrics().contains("music")));
 }

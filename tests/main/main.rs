@@ -31,6 +31,8 @@ mod kills;
 mod lost_nodes;
 #[cfg(feature = "cli")]
 mod manual;
+#[cfg(feature = "cli")]
+mod nodes;
 mod regions;
 #[cfg(feature = "cli")]
 mod released;

@@ -146,6 +146,8 @@ fn the_flags_in_the_text_exist() {
         "region add",
         "region remove",
         "admin verify-index",
+        "node drain",
+        "node remove",
     ];
     for command in inner {
         helps += &help(&command.split(' ').collect::<Vec<_>>());

@@ -1,6 +1,6 @@
 //! The known nodes: their connections, and whether they were reachable recently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,6 +34,7 @@ const NODES_MAX: usize = 4096;
 pub(super) struct Nodes {
     /// The nodes whose endpoints the user configured. They are tried after the nodes that the routes suggest.
     seeds: Vec<Arc<Node>>,
+    /// The other nodes that the cached routes name.
     discovered: Mutex<BTreeMap<String, Arc<Node>>>,
     turn: AtomicUsize,
     connections: Connections,
@@ -60,9 +61,9 @@ impl Nodes {
         Ok(Self { seeds, discovered: Mutex::default(), turn: AtomicUsize::new(0), connections })
     }
 
-    /// Returns the nodes to try, in order: the preferred ones, then the configured ones in rotation. Nodes to avoid
-    /// come last.
-    pub(super) fn candidates(&self, preferred: &[String]) -> Vec<Arc<Node>> {
+    /// Returns the nodes to try, in order: the preferred ones, the configured ones in rotation, and then all others that
+    /// are known. Nodes to avoid come last.
+    pub(super) fn candidates<'a>(&'a self, preferred: &'a [String]) -> Candidates<'a> {
         let mut nodes: Vec<_> = preferred.iter().filter_map(|name| self.node(name)).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.seeds.len();
         let (before, after) = self.seeds.split_at(turn);
@@ -72,8 +73,18 @@ impl Nodes {
             }
         }
         let now = Instant::now();
-        nodes.sort_by_key(|node| node.is_avoided(now));
-        nodes
+        let avoided = nodes.extract_if(.., |node| node.is_avoided(now)).collect();
+        Candidates { nodes: self, preferred, next: nodes.into_iter(), avoided: Some(avoided) }
+    }
+
+    /// Makes `endpoints` the discovered nodes, which closes the connections to nodes that have left.
+    pub(super) fn set_discovered(&self, endpoints: &BTreeSet<String>) {
+        self.discovered().retain(|endpoint, _| endpoints.contains(endpoint));
+        endpoints.iter().for_each(|endpoint| drop(self.node(endpoint)));
+    }
+
+    fn discovered(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Node>>> {
+        self.discovered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the node with this endpoint. `None` if the endpoint is invalid.
@@ -81,7 +92,7 @@ impl Nodes {
         if let Some(seed) = self.seeds.iter().find(|seed| seed.endpoint == endpoint) {
             return Some(Arc::clone(seed));
         }
-        let mut discovered = self.discovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut discovered = self.discovered();
         if let Some(node) = discovered.get(endpoint) {
             return Some(Arc::clone(node));
         }
@@ -92,6 +103,32 @@ impl Nodes {
         }
         discovered.insert(endpoint.to_owned(), Arc::clone(&node));
         Some(node)
+    }
+}
+
+/// The nodes to try for a request. Most requests need only the first, so the discovered nodes are listed on demand.
+pub(super) struct Candidates<'a> {
+    nodes: &'a Nodes,
+    preferred: &'a [String],
+    next: std::vec::IntoIter<Arc<Node>>,
+    /// The preferred and configured nodes to avoid. `None` once they are in `next`.
+    avoided: Option<Vec<Arc<Node>>>,
+}
+
+impl Iterator for Candidates<'_> {
+    type Item = Arc<Node>;
+
+    fn next(&mut self) -> Option<Arc<Node>> {
+        if let Some(node) = self.next.next() {
+            return Some(node);
+        }
+        let mut rest = self.avoided.take()?;
+        let is_other = |node: &&Arc<Node>| !self.preferred.contains(&node.endpoint);
+        rest.extend(self.nodes.discovered().values().filter(is_other).cloned());
+        let now = Instant::now();
+        rest.sort_by_cached_key(|node| node.is_avoided(now));
+        self.next = rest.into_iter();
+        self.next.next()
     }
 }
 

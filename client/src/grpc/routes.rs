@@ -1,6 +1,6 @@
 //! A cache of routes, which say which node leads which partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -20,6 +20,8 @@ mod tests;
 
 /// The minimum time between two requests for the routes of a table.
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
+/// Routes in use are requested again after this time. Followers can move without any sign to a client that calls only leaders.
+const REFRESH_AFTER: Duration = Duration::from_secs(30);
 
 /// The routes of all tables that the client has used.
 #[derive(Debug, Default)]
@@ -41,6 +43,9 @@ struct TableRoutes {
     table_id: u32,
     schema: KeySchema,
     generation: u64,
+    /// The endpoints of the nodes with replicas.
+    endpoints: Vec<String>,
+    received: Instant,
     /// The partitions, in the order of their ranges.
     partitions: Vec<Partition>,
 }
@@ -105,9 +110,17 @@ impl RouteCache {
         preference
     }
 
-    /// Whether the routes of a table are known.
+    /// Whether recent routes of a table are known.
     pub(super) fn knows(&self, table_name: &str) -> bool {
-        self.routes(table_name).is_some()
+        self.routes(table_name).is_some_and(|routes| routes.received.elapsed() < REFRESH_AFTER)
+    }
+
+    /// The endpoints in the routes of all tables.
+    pub(super) fn endpoints(&self) -> BTreeSet<String> {
+        let tables = self.tables.read().unwrap_or_else(PoisonError::into_inner);
+        let routes = tables.values().filter_map(|entry| entry.routes.as_ref());
+        let endpoints: BTreeSet<&String> = routes.flat_map(|routes| &routes.endpoints).collect();
+        endpoints.into_iter().cloned().collect()
     }
 
     /// Stores the routes of a table, unless newer ones are known.
@@ -234,6 +247,8 @@ impl TableRoutes {
             table_id: response.table_id,
             schema: schema.try_into()?,
             generation: response.generation,
+            endpoints: nodes.into_values().collect(),
+            received: Instant::now(),
             partitions,
         })
     }

@@ -2,6 +2,7 @@
 
 mod abandoned_calls;
 mod fake;
+mod moving_nodes;
 
 use std::time::Instant as StdInstant;
 
@@ -473,7 +474,8 @@ fn endpoints_are_checked() {
     }
     // An endpoint that is configured without `http://` must match the same endpoint in a route, which has the scheme.
     let transport = transport(&["127.0.0.1:7400", "http://127.0.0.1:7401/"]);
-    let nodes = transport.shared.nodes.candidates(&["http://127.0.0.1:7400".to_owned()]);
+    let preferred = ["http://127.0.0.1:7400".to_owned()];
+    let nodes: Vec<_> = transport.shared.nodes.candidates(&preferred).collect();
     let names: Vec<_> = nodes.iter().map(|node| node.endpoint()).collect();
     assert_eq!(names, ["http://127.0.0.1:7400", "http://127.0.0.1:7401"]);
 }

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use stator_catalog::nodes::{COPIES_DEFAULT, NodeState};
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, catalog_copies};
 use stator_consensus::NodeId;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 
-use crate::catalog::records::{NodeRecord, TableRecord};
+use crate::catalog::records::{CATALOG_TABLE, NodeRecord, TableRecord};
 use crate::context::CallContext;
 use crate::membership::Membership;
 
@@ -94,6 +94,9 @@ impl ClusterState {
     /// The number of copies that is set for a table, or for the table of a global index. `None` without the catalog.
     pub(crate) fn copies_setting(&self, table: &TableRecord) -> Option<u8> {
         let records = self.records.as_ref().ok()?;
+        if table.id == CATALOG_TABLE {
+            return Some(catalog_copies(records.copies, self.active_nodes().count()));
+        }
         let base = table.name.split_once(':').and_then(|(name, _)| records.tables.get(name));
         Some(base.unwrap_or(table).copies.unwrap_or(records.copies))
     }

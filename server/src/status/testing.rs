@@ -12,7 +12,7 @@ use crate::catalog::table::Table;
 /// A table with one partition on the first `members` nodes.
 pub(crate) fn table(name: &str, group: u64, members: u64) -> TableRecord {
     let mut table = Table::catalog(&(1..=members).map(NodeId).collect::<Vec<_>>()).record;
-    table.name = name.to_owned();
+    (table.name, table.id) = (name.to_owned(), u32::try_from(group).expect("a small number"));
     table.partitions[0].group = GroupId(group);
     table
 }

@@ -65,7 +65,7 @@ impl Child {
             .arg(&plan.data_dir)
             .arg(format!("--listen=127.0.0.1:{}", plan.port))
             .arg(format!("--admin-listen=127.0.0.1:{}", plan.port + 1))
-            .arg(format!("--initial-nodes={}", plan.founders.join(",")))
+            .args(&plan.cluster_flag)
             .arg(format!("--engine={}", plan.engine))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -86,7 +86,7 @@ impl Child {
             command.env(variable, value);
         }
         remove_variables(&mut command, &NOT_PASSED_ON);
-        if plan.index > 0 {
+        if !plan.is_first {
             remove_variables(&mut command, &SINGLE_NODE_VARIABLES);
         }
         let mut process = command.spawn()?;

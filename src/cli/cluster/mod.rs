@@ -3,6 +3,7 @@
 //! ```text
 //! D/cluster.json       what the cluster is, and where its nodes are now: see `Record`
 //! D/lock               held (flock) by the supervisor
+//! D/control            the supervisor's socket, for `add-node` and `remove-node`
 //! D/node-1/data/       the node's data directory
 //! D/node-1/node.log    the node's log
 //! ```
@@ -13,11 +14,14 @@
 //! - A new cluster starts with all of its nodes. An existing one starts with a majority: a node that cannot start is reported with its
 //!   reason, and the others serve.
 //! - After that, a node that dies or cannot start is started again, with growing pauses. Only a node with an invalid setting is not.
+//! - A node that was removed from the cluster is forgotten. Its directory stays, and its number is never used again.
 //! - A temporary directory is removed at the end: by the supervisor or, if that was killed, by the last of its nodes.
-//! - The number of nodes, the engine and the ports of a directory never change; options that differ are refused.
+//! - The engine and the ports of a directory never change, and its nodes only by command; options that differ are refused.
 //! - Nodes are in process groups of their own, so that Ctrl-C in a terminal reaches only the supervisor.
 
+mod change;
 mod child;
+mod control;
 mod local;
 mod node_log;
 mod plan;
@@ -25,6 +29,7 @@ mod ports;
 mod rebuild;
 mod record;
 mod regions;
+mod restart;
 mod start;
 mod supervise;
 
@@ -32,6 +37,7 @@ use std::path::PathBuf;
 
 use stator_server::config::{ByteSize, EngineKind, PartialConfig};
 
+use self::change::Change;
 pub(super) use self::local::check_data_dir;
 use self::plan::Plan;
 pub(super) use self::plan::remove_temporary;
@@ -48,9 +54,13 @@ use super::stop::Stop;
 /// The other settings of `stator serve` can be given as environment variables, as in STATOR_LOG_BUDGET=256MiB. The address in
 /// STATOR_HTTP_LISTEN is for the first node.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Cluster {
+    #[command(subcommand)]
+    change: Option<Change>,
+
     /// Run this many nodes [default: 3]
-    #[arg(long, value_name = "COUNT", value_parser = number::from(1..=15_u16))]
+    #[arg(long, value_name = "COUNT", value_parser = number::from(1..=plan::NODES_MAX))]
     nodes: Option<u16>,
 
     /// Keep the data in this directory, which is created if it does not exist [default: ./stator-data]
@@ -122,6 +132,9 @@ fn size(text: &str) -> Result<ByteSize, String> {
 
 /// Runs a cluster until it is asked to end.
 pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
+    if let Some(change) = cluster.change {
+        return change.run().await;
+    }
     // Validate the environment variables once before creating anything, instead of letting each node fail on them.
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;

@@ -12,6 +12,7 @@ use super::{Cluster, ports};
 use crate::cli::output::Failure;
 
 const NODES_DEFAULT: u16 = 3;
+pub(super) const NODES_MAX: u16 = 15;
 pub(super) const BASE_PORT_DEFAULT: u16 = 7400;
 const LOCK: &str = "lock";
 /// The file that every data directory of a node has.
@@ -34,13 +35,15 @@ pub(super) struct Plan {
 /// One node of a cluster.
 #[derive(Clone, Debug)]
 pub(super) struct NodePlan {
-    /// The node's zero-based index. Messages and directory names use `index + 1`.
-    pub(super) index: usize,
+    /// The node's number in messages and directory names, from 1.
+    pub(super) number: usize,
+    /// Whether it is the first of the cluster's nodes.
+    pub(super) is_first: bool,
     pub(super) data_dir: PathBuf,
     pub(super) log_file: PathBuf,
     pub(super) port: u16,
-    /// `host:port` of all nodes.
-    pub(super) founders: Vec<String>,
+    /// The flag by which the node finds its cluster: `--initial-nodes` or `--join`. The only node needs none.
+    pub(super) cluster_flag: Option<String>,
     pub(super) engine: EngineKind,
     pub(super) memory: Option<ByteSize>,
     /// The cluster's directory if it is temporary (`--temp`), otherwise `None`.
@@ -63,14 +66,14 @@ impl Plan {
         refuse_foreign(&dir)?;
         let found = Record::read(&dir).map_err(Failure::refused)?;
         // Ignore `cluster.json` if no node has data: it is left over from a failed first start.
-        let found = found.filter(|record| holds_data(&dir, record));
+        let found = found.filter(|record| record.numbers.iter().any(|it| has_data(&dir, *it)));
         let is_new = found.is_none();
         let record = match found {
             Some(record) => existing_record(options, &dir, record)?,
             None => new_record(options)?,
         };
         if let Some(target) = &options.rebuild_engine {
-            target.check(&dir, record.endpoints.len(), is_new)?;
+            target.check(&dir, &record.numbers, is_new)?;
         }
         let lock = lock(&dir)?;
         let (memory, temporary) = (options.memory, options.temp);
@@ -78,34 +81,55 @@ impl Plan {
         Ok(Self { dir, record, memory, is_new, rebuild, temporary, _lock: lock })
     }
 
-    /// Lists the nodes of the cluster.
-    pub(super) fn nodes(&self) -> Result<Vec<NodePlan>, Failure> {
-        let ports: Option<Vec<u16>> =
-            self.record.endpoints.iter().map(|endpoint| record::port(endpoint)).collect();
-        let file = self.dir.join(record::FILE);
-        let ports = ports.ok_or_else(|| {
-            Failure::refused(format!(
-                "{}: expected endpoints of the form http://127.0.0.1:PORT",
-                file.display()
-            ))
-        })?;
-        let founders: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let nodes = ports.into_iter().enumerate().map(|(index, port)| {
-            let dir = self.dir.join(format!("node-{}", index + 1));
+    /// Lists the nodes in a record of the cluster.
+    pub(super) fn nodes(&self, record: &Record) -> Result<Vec<NodePlan>, Failure> {
+        let ports_of = |endpoints: &[String]| {
+            let ports: Option<Vec<u16>> = endpoints.iter().map(|it| record::port(it)).collect();
+            ports.ok_or_else(|| {
+                Failure::refused(format!(
+                    "{}: expected endpoints of the form http://127.0.0.1:PORT",
+                    self.dir.join(record::FILE).display()
+                ))
+            })
+        };
+        let (ports, founders) = (ports_of(&record.endpoints)?, ports_of(&record.founders)?);
+        let flag = |name: &str, ports: &[u16]| {
+            let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+            (!ports.is_empty()).then(|| format!("--{name}={}", addresses.join(",")))
+        };
+        let nodes = record.numbers.iter().zip(&ports).map(|(&number, &port)| {
+            let dir = node_dir(&self.dir, number);
+            let others: Vec<u16> = ports.iter().copied().filter(|other| *other != port).collect();
+            // A single founder that has lost its data would found a second cluster.
+            let is_lost = founders.len() == 1 && !others.is_empty() && !has_data(&self.dir, number);
             NodePlan {
-                index,
+                number,
+                is_first: record.position(number) == Some(0),
                 data_dir: dir.join("data"),
                 log_file: dir.join("node.log"),
                 port,
-                founders: founders.clone(),
-                engine: self.record.engine,
+                cluster_flag: match number <= founders.len() && !is_lost {
+                    true => flag("initial-nodes", &founders),
+                    false => flag("join", &others),
+                },
+                engine: record.engine,
                 memory: self.memory,
                 temporary: self.temporary.then(|| self.dir.clone()),
-                rebuild: self.rebuild == Some(index + 1),
+                rebuild: self.rebuild == Some(number),
             }
         });
         Ok(nodes.collect())
     }
+}
+
+/// The directory with the data and the log of a node.
+pub(super) fn node_dir(dir: &Path, number: usize) -> PathBuf {
+    dir.join(format!("node-{number}"))
+}
+
+/// Whether a node has an initialized data directory.
+fn has_data(dir: &Path, number: usize) -> bool {
+    node_dir(dir, number).join("data").join(NODE_FILE).exists()
 }
 
 /// Creates the record of a new cluster.
@@ -130,7 +154,7 @@ fn new_record(options: &Cluster) -> Result<Record, Failure> {
 
 /// Returns the record of the existing cluster, if the options do not differ from it.
 fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Record, Failure> {
-    let nodes = record.endpoints.len();
+    let nodes = record.founders.len();
     let disagrees = |option: &str,
                      requested: &dyn std::fmt::Display,
                      existing: &dyn std::fmt::Display| {
@@ -140,10 +164,12 @@ fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Reco
             dir.display()
         ))
     };
+    // The command that created the cluster keeps working after nodes were added or removed.
     if let Some(requested) = options.nodes
-        && usize::from(requested) != nodes
+        && ![nodes, record.numbers.len()].contains(&requested.into())
     {
-        return Err(disagrees("--nodes", &requested, &nodes));
+        let advice = "`stator cluster add-node` and `stator cluster remove-node` change the nodes of a running cluster.";
+        return Err(disagrees("--nodes", &requested, &nodes).and(advice));
     }
     if let Some(requested) = options.engine
         && requested != record.engine
@@ -157,12 +183,6 @@ fn existing_record(options: &Cluster, dir: &Path, record: Record) -> Result<Reco
         Some(requested) => return Err(disagrees("--base-port", &requested, &record.base_port)),
     }
     Ok(record)
-}
-
-/// Whether any node has an initialized data directory. If so, the node count, engine and ports can no longer change.
-fn holds_data(dir: &Path, record: &Record) -> bool {
-    (1..=record.endpoints.len())
-        .any(|node| dir.join(format!("node-{node}")).join("data").join(NODE_FILE).exists())
 }
 
 /// Refuses a directory that holds files but no `cluster.json`, before anything is written to it.

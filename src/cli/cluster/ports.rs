@@ -10,6 +10,8 @@ const PORTS_OF_A_NODE: u16 = 3;
 /// The range to search for free ports. It is below the ephemeral range, so that no outgoing connection takes the port of a restarting node.
 const FREE: std::ops::Range<u16> = 10_000..30_000;
 const ATTEMPTS: usize = 200;
+/// How many nodes fit between the base ports of two regions.
+const SLOTS: usize = 20;
 
 /// Lists the first port of each node.
 ///
@@ -38,6 +40,15 @@ pub(super) fn free_base(nodes: u16) -> Result<u16, String> {
         .map(|offset| FREE.start + offset)
         .find(|base| from_base(*base, nodes).is_ok_and(|ports| ports.iter().all(is_free)))
         .ok_or_else(|| format!("no free ports were found in {ATTEMPTS} attempts"))
+}
+
+/// Picks the port for the added node `number`: the one that follows from the base, or else the next free one.
+pub(super) fn for_added(base: u16, number: usize, used: &[u16]) -> Option<u16> {
+    let slots = (0..SLOTS).filter_map(|skipped| {
+        u16::try_from((number.saturating_sub(1) % SLOTS + skipped) % SLOTS).ok()
+    });
+    let mut ports = slots.filter_map(|slot| from_base(base, slot + 1).ok()?.pop());
+    ports.find(|port| !used.contains(port) && is_free(port))
 }
 
 /// Returns the first node (from 1) whose ports are taken, and why.

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::{local, record};
+use crate::cli::copies::list_nodes;
 use crate::cli::output::Failure;
 
 /// The rebuild flag, which has the same name in `stator cluster` and `stator serve`.
@@ -35,7 +36,7 @@ pub(super) fn target(text: &str) -> Result<RebuildTarget, String> {
 
 impl RebuildTarget {
     /// Checks that the cluster has this node and can rebuild it.
-    pub(super) fn check(&self, dir: &Path, nodes: usize, is_new: bool) -> Result<(), Failure> {
+    pub(super) fn check(&self, dir: &Path, nodes: &[usize], is_new: bool) -> Result<(), Failure> {
         let (node, dir) = (self.node, dir.display());
         let refused = |why: String| Err(Failure::usage(format!("invalid {FLAG} {node}: {why}")));
         if let Some(region) = &self.region {
@@ -44,11 +45,15 @@ impl RebuildTarget {
         if is_new {
             return refused(format!("the cluster in {dir} is new"));
         }
-        if nodes == 1 {
+        if nodes.len() == 1 {
             return refused("the cluster has one node, and no other has its data".to_owned());
         }
-        if node > nodes {
-            return refused(format!("the cluster in {dir} has nodes 1 to {nodes}"));
+        if !nodes.contains(&node) {
+            let nodes = match nodes.iter().copied().eq(1..=nodes.len()) {
+                true => format!("nodes 1 to {}", nodes.len()),
+                false => list_nodes(nodes),
+            };
+            return refused(format!("the cluster in {dir} has {nodes}"));
         }
         Ok(())
     }

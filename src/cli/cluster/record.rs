@@ -14,7 +14,7 @@ const FORMAT: u32 = 1;
 /// The maximum size of `cluster.json`, far above that of any valid file.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The contents of `cluster.json`. Each list has one element per node, in node order.
+/// The contents of `cluster.json`. Each list but `founders` has one element per node, in node order.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Record {
     /// The format of this file.
@@ -24,6 +24,15 @@ pub(crate) struct Record {
     pub(crate) engine: EngineKind,
     /// The first node's port.
     pub(crate) base_port: u16,
+    /// The numbers of the nodes, which name their directories. Files of older versions have none, and count from 1.
+    #[serde(default)]
+    pub(crate) numbers: Vec<usize>,
+    /// The highest number that a node has ever had.
+    #[serde(default)]
+    pub(crate) last_number: usize,
+    /// The endpoints of the nodes that founded the cluster, including removed ones. They have the first numbers.
+    #[serde(default)]
+    pub(crate) founders: Vec<String>,
     /// The addresses for clients.
     pub(crate) endpoints: Vec<String>,
     /// The nodes' admin ports.
@@ -37,15 +46,51 @@ pub(crate) struct Record {
 impl Record {
     /// Creates the record of a cluster that is not running yet.
     pub(super) fn new(engine: EngineKind, base_port: u16, ports: &[u16]) -> Self {
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
-        Self {
+        let mut record = Self {
             format: FORMAT,
             engine,
             base_port,
-            endpoints: ports.iter().map(|port| url(*port)).collect(),
-            admin: ports.iter().map(|port| url(port + 1)).collect(),
-            pids: vec![None; ports.len()],
+            numbers: Vec::new(),
+            last_number: 0,
+            founders: Vec::new(),
+            endpoints: Vec::new(),
+            admin: Vec::new(),
+            pids: Vec::new(),
             supervisor: None,
+        };
+        ports.iter().for_each(|port| record.add(*port));
+        Self { founders: record.endpoints.clone(), ..record }
+    }
+
+    /// Adds a node with the next number.
+    pub(super) fn add(&mut self, port: u16) {
+        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        self.last_number = self.last_number.saturating_add(1);
+        self.numbers.push(self.last_number);
+        self.endpoints.push(url(port));
+        self.admin.push(url(port + 1));
+        self.pids.push(None);
+    }
+
+    /// Deletes a node, unless it is the only one.
+    pub(super) fn remove(&mut self, number: usize) {
+        if let Some(at) = self.position(number).filter(|_| self.numbers.len() > 1) {
+            self.numbers.remove(at);
+            self.endpoints.remove(at);
+            self.admin.remove(at);
+            self.pids.remove(at);
+        }
+    }
+
+    /// The position of a node in the lists.
+    pub(super) fn position(&self, number: usize) -> Option<usize> {
+        self.numbers.iter().position(|it| *it == number)
+    }
+
+    /// Records the process of a node, unless the node was removed.
+    pub(super) fn set_pid(&mut self, number: usize, pid: Option<u32>) {
+        if let Some(at) = self.position(number) {
+            self.pids[at] = pid;
         }
     }
 
@@ -68,7 +113,7 @@ impl Record {
             Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
         };
         let misread = |why: String| format!("invalid record {}: {why}", file.display());
-        let record: Self =
+        let mut record: Self =
             serde_json::from_str(&text).map_err(|error| misread(error.to_string()))?;
         if record.format != FORMAT {
             let why = format!(
@@ -78,7 +123,12 @@ impl Record {
             return Err(misread(why));
         }
         let count = record.endpoints.len();
-        if count == 0 || record.admin.len() != count || record.pids.len() != count {
+        if record.numbers.is_empty() {
+            (record.numbers, record.last_number) = ((1..=count).collect(), count);
+            record.founders = record.endpoints.clone();
+        }
+        if count == 0 || [record.admin.len(), record.pids.len(), record.numbers.len()] != [count; 3]
+        {
             return Err(misread("its lists have different lengths".to_owned()));
         }
         Ok(Some(record))

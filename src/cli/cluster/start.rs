@@ -1,55 +1,81 @@
 //! The start of a cluster: waits for its nodes, and decides whether enough of them are ready.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::plan::Plan;
-use super::supervise::{Event, Shared};
+use super::plan::{Plan, node_dir};
+use super::restart::Event;
+use super::supervise::Shared;
 use crate::cli::output::Failure;
 
 /// How long the nodes may take to be ready for the first time.
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long to wait for the remaining nodes once a majority is ready.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The state of a node while the cluster starts.
+#[derive(PartialEq, Eq)]
+enum State {
+    Starting,
+    Ready,
+    /// The node is not restarted, for this reason.
+    Ended(String),
+}
+
 /// The state of the nodes while the cluster starts.
 pub(super) struct Start {
-    ready: Vec<bool>,
-    /// The exit reasons of the nodes that are not restarted.
-    ended: Vec<Option<String>>,
-    /// How many nodes must be ready: all of a new cluster, a majority of an existing one.
-    needed: usize,
+    /// The nodes by number, without removed ones.
+    nodes: BTreeMap<usize, State>,
+    is_new: bool,
 }
 
 impl Start {
-    pub(super) fn new(plan: &Plan, count: usize) -> Self {
-        let needed = if plan.is_new { count } else { count / 2 + 1 };
-        Self { ready: vec![false; count], ended: vec![None; count], needed }
+    pub(super) fn new(plan: &Plan) -> Self {
+        let nodes = plan.record.numbers.iter().map(|number| (*number, State::Starting));
+        Self { nodes: nodes.collect(), is_new: plan.is_new }
     }
 
-    /// Waits until the cluster can serve, and returns how many of its nodes have ended for good.
+    /// How many nodes must be ready: all of a new cluster, a majority of an existing one.
+    fn needed(&self) -> usize {
+        if self.is_new { self.nodes.len() } else { self.nodes.len() / 2 + 1 }
+    }
+
+    fn in_state(&self, wanted: &State) -> impl Iterator<Item = usize> {
+        self.nodes.iter().filter(move |(_, state)| *state == wanted).map(|(number, _)| *number)
+    }
+
+    /// The nodes that have not ended for good.
+    fn running(&self) -> Vec<usize> {
+        self.in_state(&State::Ready).chain(self.in_state(&State::Starting)).collect()
+    }
+
+    /// Waits until the cluster can serve, and returns the nodes that have not ended for good.
     pub(super) async fn wait(
         mut self,
         shared: &Shared,
         events: &mut mpsc::UnboundedReceiver<Event>,
-    ) -> Result<usize, Failure> {
+    ) -> Result<Vec<usize>, Failure> {
         let mut until = tokio::time::Instant::now() + READY_TIMEOUT;
-        let ended = |start: &Self| start.ended.iter().flatten().count();
         loop {
-            let (ready, ended) = (self.count_ready(), ended(&self));
-            if self.ended.len() - ended < self.needed {
+            let (ready, running) = (self.in_state(&State::Ready).count(), self.running());
+            if running.len() < self.needed() {
                 return Err(self.too_few());
             }
-            if ready + ended == self.ready.len() {
-                return Ok(ended);
+            if ready == running.len() {
+                return Ok(running);
+            }
+            if ready >= self.needed() {
+                until = until.min(tokio::time::Instant::now() + OTHERS_TIMEOUT);
             }
             let event = match tokio::time::timeout_at(until, events.recv()).await {
                 Ok(Some(event)) => event,
                 // All tasks have ended.
-                Ok(None) => return Ok(ended),
-                Err(_) if ready >= self.needed => {
+                Ok(None) => return Ok(running),
+                Err(_) if ready >= self.needed() => {
                     self.report_unready(shared);
-                    return Ok(ended);
+                    return Ok(running);
                 }
                 Err(_) => {
                     return Err(Failure::refused(format!(
@@ -60,40 +86,33 @@ impl Start {
                 }
             };
             match event {
-                Event::Ready(index) => self.ready[index] = true,
-                Event::Ended(index, why) | Event::Refused(index, why) => {
-                    self.ready[index] = false;
-                    let left = self.ended.len() - ended - 1;
-                    if left >= self.needed {
-                        shared.report(&format!("node {} {why}", index + 1));
-                        shared.report(&advice(shared, index + 1, &why));
+                Event::Ready(number) => self.nodes.insert(number, State::Ready),
+                Event::Removed(number) => self.nodes.remove(&number),
+                Event::Ended(number, why) | Event::Refused(number, why) => {
+                    if running.len() > self.needed() {
+                        shared.report(&format!("node {number} {why}"));
+                        shared.report(&advice(shared, number, &why));
                     }
-                    self.ended[index] = Some(why);
+                    self.nodes.insert(number, State::Ended(why))
                 }
-            }
-            if self.count_ready() == self.needed {
-                until = until.min(tokio::time::Instant::now() + OTHERS_TIMEOUT);
-            }
+            };
         }
     }
 
-    fn count_ready(&self) -> usize {
-        self.ready.iter().filter(|ready| **ready).count()
-    }
-
     fn report_unready(&self, shared: &Shared) {
-        let nodes = (1..).zip(self.ready.iter().zip(&self.ended));
-        for (node, _) in nodes.filter(|(_, (ready, ended))| !**ready && ended.is_none()) {
+        for node in self.in_state(&State::Starting) {
             let log = log(shared, node);
             shared.report(&format!("node {node} is not ready yet. For the reason, see {log}"));
         }
     }
 
     fn too_few(&self) -> Failure {
-        let ended = (1..).zip(&self.ended);
-        let ended = ended.filter_map(|(node, why)| Some(format!("node {node} {}", why.as_ref()?)));
+        let ended = self.nodes.iter().filter_map(|(node, state)| match state {
+            State::Ended(why) => Some(format!("node {node} {why}")),
+            _ => None,
+        });
         let ended = ended.collect::<Vec<_>>().join("\n");
-        let (needed, count) = (self.needed, self.ready.len());
+        let (needed, count) = (self.needed(), self.nodes.len());
         Failure::refused(format!("{ended}\nthe cluster needs {needed} of {count} nodes to start"))
     }
 }
@@ -106,15 +125,15 @@ pub(super) fn advice(shared: &Shared, node: usize, why: &str) -> String {
             log(shared, node)
         );
     }
-    let data = shared.plan.dir.join(format!("node-{node}")).join("data");
+    let data = node_dir(&shared.plan.dir, node).join("data");
     format!(
         "The other nodes serve without node {node}. Its log is {}. Fix the cause, then stop the cluster and start it again. If the data \
-         in {} is lost, the other nodes still have all of it: `stator dump` and `stator load` copy the tables to a new cluster.",
+         in {} is lost, replace the node: run `stator cluster add-node`, and then `stator cluster remove-node {node}`.",
         log(shared, node),
         data.display()
     )
 }
 
 fn log(shared: &Shared, node: usize) -> String {
-    shared.plan.dir.join(format!("node-{node}")).join("node.log").display().to_string()
+    node_dir(&shared.plan.dir, node).join("node.log").display().to_string()
 }

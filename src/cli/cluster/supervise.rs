@@ -1,37 +1,27 @@
-//! The supervisor: starts the nodes, restarts those that die, and stops them.
+//! The supervisor: starts the nodes, adds and forgets nodes on request, and stops them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
 
-use super::Cluster;
-use super::child::Child;
-use super::node_log::with_last_line;
-use super::plan::{NodePlan, Plan};
+use super::control::{Caller, Control, Request};
+use super::plan::{NODES_MAX, NodePlan, Plan};
 use super::record::Record;
+use super::restart::{Event, keep_running};
 use super::start::{Start, advice};
+use super::{Cluster, ports};
 use crate::cli::endpoints::CLUSTER_DIR;
-use crate::cli::output::{Failure, note, print_error, print_status};
+use crate::cli::output::{Failure, note, print_status};
 use crate::cli::stop::Stop;
 use crate::cli::{aws, serve};
 
 /// How long the supervisor may take to stop, with its nodes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
-/// The initial pause before restarting a node. It doubles while the node keeps exiting.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The longest pause before restarting a node.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The restart backoff is reset if a node ran for this long.
-const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
-
-/// The exit code of a node with an invalid setting. It is not restarted, because that would fail again. After any other exit code a restart
-/// may succeed, for example once a port is free.
-const WRONG_SETTING: i32 = 2;
-
 /// The line that `--json` prints when the cluster is ready. All lists are in the order of the nodes.
 #[derive(Serialize)]
 struct ReadyLine<'a> {
@@ -42,33 +32,37 @@ struct ReadyLine<'a> {
     dir: &'a Path,
 }
 
-/// An event that the task of a node reports.
-pub(super) enum Event {
-    Ready(usize),
-    /// The node exited and is not restarted. Holds its index and the reason.
-    Ended(usize, String),
-    /// The node cannot start because of an invalid setting, and is not retried. Holds its index and the reason.
-    Refused(usize, String),
-}
-
 /// The state that the tasks of the nodes share.
 pub(super) struct Shared {
-    restart: bool,
+    pub(super) restart: bool,
     json: bool,
     pub(super) plan: Plan,
     record: Mutex<Record>,
-    events: mpsc::UnboundedSender<Event>,
-    stop: watch::Receiver<bool>,
+    pub(super) events: mpsc::UnboundedSender<Event>,
     /// Whether the cluster has started. From then on nodes are restarted.
-    started: watch::Receiver<bool>,
+    pub(super) started: watch::Receiver<bool>,
+}
+
+/// The task that keeps a node running.
+struct Task {
+    stop: watch::Sender<bool>,
+    handle: JoinHandle<()>,
+}
+
+struct Supervisor {
+    shared: Arc<Shared>,
+    /// The tasks by the numbers of their nodes.
+    tasks: BTreeMap<usize, Task>,
+    /// The nodes that have not ended for good.
+    running: BTreeSet<usize>,
+    /// The commands that wait for an added node.
+    waiting: BTreeMap<usize, Caller>,
 }
 
 /// Runs the nodes until the supervisor is asked to stop.
 pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result<(), Failure> {
-    let nodes = plan.nodes()?;
-    let count = nodes.len();
+    let nodes = plan.nodes(&plan.record)?;
     let (events, mut reported) = mpsc::unbounded_channel();
-    let (stopping, stopped) = watch::channel(false);
     let (begin, started) = watch::channel(false);
     let record = Record { supervisor: Some(std::process::id()), ..plan.record.clone() };
     let shared = Arc::new(Shared {
@@ -77,186 +71,132 @@ pub(super) async fn run(plan: Plan, options: &Cluster, mut stop: Stop) -> Result
         plan,
         record: Mutex::new(record),
         events,
-        stop: stopped,
         started,
     });
     shared.update(|_| {})?;
-    let tasks: Vec<_> =
-        nodes.into_iter().map(|node| tokio::spawn(keep_running(shared.clone(), node))).collect();
+    let mut control = Control::listen(&shared.plan.dir);
+    let (tasks, running, waiting) = Default::default();
+    let mut supervisor = Supervisor { shared: shared.clone(), tasks, running, waiting };
+    nodes.into_iter().for_each(|node| supervisor.start(node));
 
     let mut result = tokio::select! {
-        started = Start::new(&shared.plan, count).wait(&shared, &mut reported) => started.map(Some),
+        started = Start::new(&shared.plan).wait(&shared, &mut reported) => started.map(Some),
         _ = stop.requested() => Ok(None),
     };
-    if let Ok(Some(ended)) = result {
+    if let Ok(Some(running)) = &result {
+        supervisor.running.retain(|number| running.contains(number));
         begin.send_replace(true);
         shared.announce();
-        result = tokio::select! {
-            ended = wait_until_all_ended(&shared, &mut reported, count - ended) => Err(ended),
-            _ = stop.requested() => Ok(None),
+        result = loop {
+            tokio::select! {
+                Some(event) = reported.recv() => supervisor.handle_event(event).await,
+                Some((request, caller)) = control.next() => supervisor.handle_request(request, caller).await,
+                _ = stop.requested() => break Ok(None),
+            }
+            if supervisor.running.is_empty() {
+                break Err(Failure::refused("all nodes have ended"));
+            }
         };
     }
+    drop(control);
     stop.no_later_than(STOP_TIMEOUT);
-    stopping.send_replace(true);
-    for task in tasks {
-        // Ignore a panic of the task: it has closed the node's pipe, which stops the node.
-        let _ = task.await;
-    }
+    futures::future::join_all(supervisor.tasks.into_values().map(Task::stop)).await;
     shared.update(|record| record.supervisor = None)?;
     result.map(drop)
 }
 
-/// Waits until all nodes have ended for good.
-async fn wait_until_all_ended(
-    shared: &Shared,
-    events: &mut mpsc::UnboundedReceiver<Event>,
-    count: usize,
-) -> Failure {
-    let mut left = count;
-    while left > 0 {
-        match events.recv().await {
-            Some(Event::Ended(..)) => left -= 1,
-            Some(Event::Refused(index, why)) => {
-                left -= 1;
-                shared.report(&format!("node {} {why}", index + 1));
-                if left > 0 {
-                    shared.report(&advice(shared, index + 1, &why));
-                }
-            }
-            Some(Event::Ready(_)) => {}
-            None => break,
-        }
+impl Task {
+    /// Stops the node, and waits until it has ended.
+    async fn stop(self) {
+        self.stop.send_replace(true);
+        // Ignore a panic of the task: it has closed the node's pipe, which stops the node.
+        let _ = self.handle.await;
     }
-    Failure::refused("all nodes have ended")
 }
 
-/// Keeps one node running.
-async fn keep_running(shared: Arc<Shared>, node: NodePlan) {
-    let mut stop = shared.stop.clone();
-    let mut pause = None;
-    let mut first = true;
-    let mut rebuild = node.rebuild;
-    // The last reported start failure, to avoid printing the same message on every retry.
-    let mut reported = None;
-    while !*stop.borrow() {
-        let started = Instant::now();
-        let log_start = std::fs::metadata(&node.log_file).map_or(0, |found| found.len());
-        let explain = |why: String| with_last_line(why, &node, &shared.plan.dir, log_start);
-        let (why, refusal) = match Child::start(&node, rebuild) {
-            Ok(child) => match shared.watch(child, &node, first, &mut stop).await {
-                Some(end) => {
-                    // Once the node has been ready, its rebuild is complete, so later restarts omit `--rebuild-engine`.
-                    rebuild &= !end.was_ready;
-                    (describe(end.status), end.refusal())
+impl Supervisor {
+    fn start(&mut self, node: NodePlan) {
+        let (number, (stop, stopped)) = (node.number, watch::channel(false));
+        let handle = tokio::spawn(keep_running(self.shared.clone(), node, stopped));
+        self.tasks.insert(number, Task { stop, handle });
+        self.running.insert(number);
+    }
+
+    async fn handle_event(&mut self, event: Event) {
+        let (number, failure) = match event {
+            Event::Ready(number) => (number, None),
+            Event::Ended(number, why) => (number, Some(why)),
+            Event::Removed(number) => (number, Some("was removed".to_owned())),
+            Event::Refused(number, why) => {
+                self.shared.report(&format!("node {number} {why}"));
+                if self.running.len() > 1 {
+                    self.shared.report(&advice(&self.shared, number, &why));
                 }
-                None => return,
-            },
-            Err(error) => (format!("could not be started: {error}"), None),
+                (number, Some(why))
+            }
         };
-        let has_started = *shared.started.borrow();
-        // Give up on the node with `--no-restart`, or if the cluster is still starting. A rebuilding node is retried
-        // during startup too, because the peers that it needs may start later.
-        if !(has_started || rebuild) || !shared.restart {
-            if has_started {
-                shared.report(&format!("node {} {why}", node.index + 1));
+        if failure.is_some() {
+            self.running.remove(&number);
+            self.tasks.remove(&number);
+        }
+        if let Some(caller) = self.waiting.remove(&number) {
+            caller
+                .answer(failure.map_or(Ok(number), |why| Err(format!("node {number} {why}"))))
+                .await;
+        }
+    }
+
+    async fn handle_request(&mut self, request: Request, caller: Caller) {
+        match request {
+            Request::Add => match self.add_node() {
+                Ok(number) => drop(self.waiting.insert(number, caller)),
+                Err(failure) => caller.answer(Err(failure.to_string())).await,
+            },
+            Request::Forget(number) => {
+                if let Some(task) = self.tasks.remove(&number) {
+                    task.stop().await;
+                }
+                self.shared.forget(number);
+                self.handle_event(Event::Removed(number)).await;
+                caller.answer(Ok(number)).await;
             }
-            let _ = shared.events.send(Event::Ended(node.index, explain(why)));
-            return;
         }
-        if refusal == Some(WRONG_SETTING) {
-            let _ = shared.events.send(Event::Refused(node.index, explain(why)));
-            return;
-        }
-        let reason = refusal.map(|_| explain(why.clone()));
-        match &reason {
-            None => shared.report(&format!("node {} {why}; restarting it", node.index + 1)),
-            Some(_) if reason == reported => {}
-            Some(reason) => shared.report(&format!(
-                "node {} {reason}\nThe cluster keeps trying to start node {}.",
-                node.index + 1,
-                node.index + 1
-            )),
-        }
-        reported = reason;
-        let now = pause_after(pause, started.elapsed());
-        tokio::select! {
-            () = tokio::time::sleep(now) => {}
-            _ = stop.wait_for(|stop| *stop) => return,
-        }
-        pause = Some(now);
-        first = false;
     }
-}
 
-/// Returns the pause before a restart, given the pause before the last one and how long the node ran since then.
-fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
-    match former {
-        Some(former) if ran < BACKOFF_RESET_AFTER => (former * 2).min(PAUSE_MAX),
-        _ => PAUSE,
-    }
-}
-
-/// The exit of a node process that the supervisor did not stop.
-struct End {
-    status: ExitStatus,
-    was_ready: bool,
-}
-
-impl End {
-    /// Returns the exit code of a node that could not start and reported why. A crash has a signal or another code.
-    fn refusal(&self) -> Option<i32> {
-        let code = self.status.code().filter(|code| matches!(code, 1 | 2))?;
-        (!self.was_ready).then_some(code)
+    /// Records a new node and starts it. The record comes first, so that the next run starts a node that has joined.
+    fn add_node(&mut self) -> Result<usize, Failure> {
+        let (plan, record) = (&self.shared.plan, self.shared.record());
+        if record.numbers.len() >= NODES_MAX.into() {
+            return Err(Failure::refused(format!("a local cluster has at most {NODES_MAX} nodes")));
+        }
+        let used: Vec<u16> = plan.nodes(&record)?.iter().map(|node| node.port).collect();
+        let number = record.last_number.saturating_add(1);
+        let port = ports::for_added(record.base_port, number, &used).ok_or_else(|| {
+            Failure::refused(format!("no ports are free for a node after {}", record.base_port))
+        })?;
+        self.shared.update(|record| record.add(port))?;
+        let node = plan.nodes(&self.shared.record())?.pop();
+        node.into_iter().for_each(|node| self.start(node));
+        Ok(number)
     }
 }
 
 impl Shared {
-    /// Waits until a node's process exits, and returns how it ended. If `stop` is set first, stops the process and returns `None`.
-    async fn watch(
-        &self,
-        mut child: Child,
-        node: &NodePlan,
-        first: bool,
-        stop: &mut watch::Receiver<bool>,
-    ) -> Option<End> {
-        let (index, pid) = (node.index, child.pid);
-        self.try_update(|record| record.pids[index] = Some(pid));
-        if !first {
-            self.report(&format!("node {} is process {pid} now", index + 1));
+    fn record(&self) -> Record {
+        self.record.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Deletes a node from `cluster.json`, so that no later run starts it.
+    pub(super) fn forget(&self, number: usize) {
+        if self.record().position(number).is_some() {
+            self.try_update(|record| record.remove(number));
+            self.report(&format!("node {number} was removed from the cluster"));
         }
-        let ready = tokio::select! {
-            ready = child.ready() => Some(ready),
-            _ = stop.wait_for(|stop| *stop) => None,
-        };
-        if ready == Some(true) {
-            // Read `started` before sending the event, which may complete the cluster's start. Otherwise this node
-            // could be announced twice.
-            let started = *self.started.borrow();
-            let _ = self.events.send(Event::Ready(index));
-            if !first || started {
-                self.report(&format!("node {} is ready", index + 1));
-            }
-        }
-        let ended = tokio::select! {
-            ended = child.ended(), if ready.is_some() => Some(ended),
-            _ = stop.wait_for(|stop| *stop) => None,
-        };
-        let status = match ended {
-            Some(status) => status.ok(),
-            None => {
-                if let Err(error) = child.stop().await {
-                    print_error(&format!("cannot stop node {}: {error}", index + 1));
-                }
-                None
-            }
-        };
-        self.try_update(|record| record.pids[index] = None);
-        status.map(|status| End { status, was_ready: ready == Some(true) })
     }
 
     /// Prints that the cluster is ready, and its addresses.
     fn announce(&self) {
-        let record = self.record.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let record = self.record();
         if self.json {
             let line = ReadyLine {
                 ready: true,
@@ -270,7 +210,9 @@ impl Shared {
             return print_status(serde_json::to_string(&line).unwrap_or_default());
         }
         print_status("ready");
-        for (n, (endpoint, pid)) in (1..).zip(record.endpoints.iter().zip(&record.pids)) {
+        for (n, (endpoint, pid)) in
+            record.numbers.iter().zip(record.endpoints.iter().zip(&record.pids))
+        {
             match pid {
                 Some(pid) => print_status(format_args!("node {n}: {endpoint} (process {pid})")),
                 None => print_status(format_args!("node {n}: not running")),
@@ -315,37 +257,9 @@ impl Shared {
     }
 
     /// Updates `cluster.json`. A failed write is printed, and does not stop the cluster.
-    fn try_update(&self, change: impl FnOnce(&mut Record)) {
+    pub(super) fn try_update(&self, change: impl FnOnce(&mut Record)) {
         if let Err(failure) = self.update(change) {
             let _ = failure.report();
         }
-    }
-}
-
-/// Formats an exit status, to follow `node N` in a message.
-fn describe(status: ExitStatus) -> String {
-    format!("ended with {status}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_grow_for_a_node_that_keeps_dying() {
-        let next = |former: &Option<Duration>| Some(Some(pause_after(*former, Duration::ZERO)));
-        let pauses = std::iter::successors(Some(None), next).skip(1).take(9);
-        let pauses: Vec<_> = pauses.flatten().map(|pause| pause.as_millis()).collect();
-        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000]);
-    }
-
-    #[test]
-    fn the_pause_is_reset_after_a_node_ran_for_a_while() {
-        for former in [PAUSE, PAUSE_MAX] {
-            assert_eq!(pause_after(Some(former), Duration::from_secs(10)), PAUSE);
-            let doubled = (former * 2).min(PAUSE_MAX);
-            assert_eq!(pause_after(Some(former), Duration::from_millis(9_999)), doubled);
-        }
-        assert_eq!(pause_after(None, Duration::from_secs(3600)), PAUSE);
     }
 }

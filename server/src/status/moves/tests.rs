@@ -41,5 +41,10 @@ fn a_lower_setting_needs_no_other_node() {
         cluster.silence(4);
         cluster.records.as_mut().expect("records").copies = 1;
     });
+    assert_eq!(lowered, [(Obstacle::NoTarget, "catalog".to_owned())], "three active nodes");
+    let lowered = blocked(|cluster| {
+        cluster.set_state(4, NodeState::Removed);
+        cluster.records.as_mut().expect("records").copies = 1;
+    });
     assert_eq!(lowered, []);
 }

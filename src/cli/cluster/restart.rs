@@ -1,0 +1,195 @@
+//! Keeps one node running: starts its process, and restarts it when it dies.
+
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::child::Child;
+use super::node_log::{was_removed, with_last_line};
+use super::plan::NodePlan;
+use super::supervise::Shared;
+use crate::cli::output::print_error;
+
+/// The initial pause before restarting a node. It doubles while the node keeps exiting.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause before restarting a node.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The restart backoff is reset if a node ran for this long.
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
+
+/// The exit code of a node with an invalid setting. It is not restarted, because that would fail again. After any other exit code a restart
+/// may succeed, for example once a port is free.
+const WRONG_SETTING: i32 = 2;
+
+/// An event that the task of a node reports. Each holds the node's number.
+pub(super) enum Event {
+    Ready(usize),
+    /// The node exited and is not restarted, for this reason.
+    Ended(usize, String),
+    /// The node cannot start because of an invalid setting, and is not retried.
+    Refused(usize, String),
+    /// The node exited because its cluster has removed it. `cluster.json` does not list it any more.
+    Removed(usize),
+}
+
+/// Keeps one node running until `stop` is set.
+pub(super) async fn keep_running(
+    shared: Arc<Shared>,
+    node: NodePlan,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut pause = None;
+    let mut first = true;
+    let mut rebuild = node.rebuild;
+    // The last reported start failure, to avoid printing the same message on every retry.
+    let mut reported = None;
+    while !*stop.borrow() {
+        let started = Instant::now();
+        let log_start = std::fs::metadata(&node.log_file).map_or(0, |found| found.len());
+        let explain = |why: String| with_last_line(why, &node, &shared.plan.dir, log_start);
+        let (why, refusal) = match Child::start(&node, rebuild) {
+            Ok(child) => match shared.watch(child, &node, first, &mut stop).await {
+                Some(end) => {
+                    // Once the node has been ready, its rebuild is complete, so later restarts omit `--rebuild-engine`.
+                    rebuild &= !end.was_ready;
+                    (describe(end.status), end.refusal())
+                }
+                None => return,
+            },
+            Err(error) => (format!("could not be started: {error}"), None),
+        };
+        if was_removed(&node, log_start) {
+            shared.forget(node.number);
+            let _ = shared.events.send(Event::Removed(node.number));
+            return;
+        }
+        let has_started = *shared.started.borrow();
+        // Give up on the node with `--no-restart`, or if the cluster is still starting. A rebuilding node is retried
+        // during startup too, because the peers that it needs may start later.
+        if !(has_started || rebuild) || !shared.restart {
+            if has_started {
+                shared.report(&format!("node {} {why}", node.number));
+            }
+            let _ = shared.events.send(Event::Ended(node.number, explain(why)));
+            return;
+        }
+        if refusal == Some(WRONG_SETTING) {
+            let _ = shared.events.send(Event::Refused(node.number, explain(why)));
+            return;
+        }
+        let reason = refusal.map(|_| explain(why.clone()));
+        match &reason {
+            None => shared.report(&format!("node {} {why}; restarting it", node.number)),
+            Some(_) if reason == reported => {}
+            Some(reason) => shared.report(&format!(
+                "node {} {reason}\nThe cluster keeps trying to start node {}.",
+                node.number, node.number
+            )),
+        }
+        reported = reason;
+        let now = pause_after(pause, started.elapsed());
+        tokio::select! {
+            () = tokio::time::sleep(now) => {}
+            _ = stop.wait_for(|stop| *stop) => return,
+        }
+        pause = Some(now);
+        first = false;
+    }
+}
+
+/// Returns the pause before a restart, given the pause before the last one and how long the node ran since then.
+fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
+    match former {
+        Some(former) if ran < BACKOFF_RESET_AFTER => (former * 2).min(PAUSE_MAX),
+        _ => PAUSE,
+    }
+}
+
+/// The exit of a node process that the supervisor did not stop.
+struct End {
+    status: ExitStatus,
+    was_ready: bool,
+}
+
+impl End {
+    /// Returns the exit code of a node that could not start and reported why. A crash has a signal or another code.
+    fn refusal(&self) -> Option<i32> {
+        let code = self.status.code().filter(|code| matches!(code, 1 | 2))?;
+        (!self.was_ready).then_some(code)
+    }
+}
+
+impl Shared {
+    /// Waits until a node's process exits, and returns how it ended. If `stop` is set first, stops the process and returns `None`.
+    async fn watch(
+        &self,
+        mut child: Child,
+        node: &NodePlan,
+        first: bool,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Option<End> {
+        let (number, pid) = (node.number, child.pid);
+        self.try_update(|record| record.set_pid(number, Some(pid)));
+        if !first {
+            self.report(&format!("node {number} is process {pid} now"));
+        }
+        let ready = tokio::select! {
+            ready = child.ready() => Some(ready),
+            _ = stop.wait_for(|stop| *stop) => None,
+        };
+        if ready == Some(true) {
+            // Read `started` before sending the event, which may complete the cluster's start. Otherwise this node
+            // could be announced twice.
+            let started = *self.started.borrow();
+            let _ = self.events.send(Event::Ready(number));
+            if !first || started {
+                self.report(&format!("node {number} is ready"));
+            }
+        }
+        let ended = tokio::select! {
+            ended = child.ended(), if ready.is_some() => Some(ended),
+            _ = stop.wait_for(|stop| *stop) => None,
+        };
+        let status = match ended {
+            Some(status) => status.ok(),
+            None => {
+                if let Err(error) = child.stop().await {
+                    print_error(&format!("cannot stop node {number}: {error}"));
+                }
+                None
+            }
+        };
+        self.try_update(|record| record.set_pid(number, None));
+        status.map(|status| End { status, was_ready: ready == Some(true) })
+    }
+}
+
+/// Formats an exit status, to follow `node N` in a message.
+fn describe(status: ExitStatus) -> String {
+    format!("ended with {status}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_grow_for_a_node_that_keeps_dying() {
+        let next = |former: &Option<Duration>| Some(Some(pause_after(*former, Duration::ZERO)));
+        let pauses = std::iter::successors(Some(None), next).skip(1).take(9);
+        let pauses: Vec<_> = pauses.flatten().map(|pause| pause.as_millis()).collect();
+        assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000]);
+    }
+
+    #[test]
+    fn the_pause_is_reset_after_a_node_ran_for_a_while() {
+        for former in [PAUSE, PAUSE_MAX] {
+            assert_eq!(pause_after(Some(former), Duration::from_secs(10)), PAUSE);
+            let doubled = (former * 2).min(PAUSE_MAX);
+            assert_eq!(pause_after(Some(former), Duration::from_millis(9_999)), doubled);
+        }
+        assert_eq!(pause_after(None, Duration::from_secs(3600)), PAUSE);
+    }
+}

@@ -1,0 +1,153 @@
+//! Explains why copies are missing or replicas cannot move, and names the command that solves it.
+
+use std::collections::BTreeSet;
+
+use stator_proto::v1::{DescribeClusterResponse, Obstacle, TableCopies};
+
+use super::is_under_replicated;
+
+/// How to add a node, as the end of a sentence.
+pub(in crate::cli) const ADD_NODE: &str =
+    "add a node with `stator serve --join` or `stator cluster add-node`";
+
+/// Formats ids as `node 1` or `nodes 1, 2`.
+pub(in crate::cli) fn list_nodes(nodes: &[impl ToString]) -> String {
+    let ids: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}
+
+/// Describes an obstacle and its solution.
+pub(in crate::cli) fn solution(obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::NoQuorum => {
+            "a partition has no quorum: start its nodes. If they are lost for good, run `stator node remove NODE... --lost`, \
+             which can lose data"
+                .to_owned()
+        }
+        Obstacle::NoLeader => {
+            "a partition has no leader: `stator status` lists it, and its nodes log why".to_owned()
+        }
+        Obstacle::ReplicasDiffer => {
+            "some replicas are damaged or differ, and no majority agrees: `stator admin verify` names them".to_owned()
+        }
+        Obstacle::NoTarget => format!(
+            "no other node can take a replica: {ADD_NODE}, or lower the number of copies with `stator admin copies N` or \
+             `stator table update TABLE --copies N`"
+        ),
+        Obstacle::NoSpace => {
+            format!("no other node has enough disk space for a replica: free some, or {ADD_NODE}")
+        }
+        Obstacle::Unspecified => "this version of stator does not know the cause".to_owned(),
+    }
+}
+
+/// Says which nodes the upgrade of the cluster waits for, if any.
+pub(in crate::cli) fn upgrade_advice(cluster: &DescribeClusterResponse) -> Option<String> {
+    let upgrade = cluster.upgrade.as_ref()?;
+    let mut steps = Vec::new();
+    if !upgrade.outdated_node_ids.is_empty() {
+        steps.push(format!("restart {} with this version", list_nodes(&upgrade.outdated_node_ids)));
+    }
+    for node in &upgrade.silent_node_ids {
+        steps.push(format!("start node {node}, or run `stator node remove {node}`"));
+    }
+    let format = upgrade.format_version;
+    (!steps.is_empty()).then(|| {
+        format!(
+            "the upgrade to format {format} is not finished, so replicas cannot move: {}",
+            steps.join("; ")
+        )
+    })
+}
+
+/// Returns one line for each cause of missing copies, with its solution.
+pub(in crate::cli) fn advice<'a>(tables: impl IntoIterator<Item = &'a TableCopies>) -> Vec<String> {
+    let tables: Vec<_> = tables.into_iter().filter(|table| is_under_replicated(table)).collect();
+    let nodes = |of: fn(&TableCopies) -> &[u64]| {
+        tables.iter().flat_map(|table| of(table)).collect::<BTreeSet<_>>()
+    };
+    let mut lines = Vec::new();
+    for node in nodes(|table| &table.silent_node_ids) {
+        lines.push(format!(
+            "WARNING: the copies on node {node} cannot be reached: start node {node}. If it is lost for good, run `stator node remove {node}`"
+        ));
+    }
+    for node in nodes(|table| &table.removed_node_ids) {
+        lines.push(format!(
+            "WARNING: the copies on the removed node {node} are not replaced yet: `stator node remove {node}` shows the progress"
+        ));
+    }
+    for node in nodes(|table| &table.damaged_node_ids) {
+        lines.push(format!(
+            "WARNING: node {node} has stopped or suspect replicas: restart it once with --rebuild-engine. This needs a majority of the copies on \
+             other nodes: see \"A node's data is damaged\" in docs/operations/recovery.md"
+        ));
+    }
+    for node in nodes(|table| &table.lacking_node_ids) {
+        lines.push(format!("WARNING: node {node} has replicas that lack data: wait until they have caught up. If its disk is full, free space"));
+    }
+    let differ =
+        tables.iter().any(|table| table.replicas_differ).then_some(Obstacle::ReplicasDiffer);
+    let obstacles: BTreeSet<_> =
+        tables.iter().flat_map(|it| it.obstacles()).chain(differ).collect();
+    lines.extend(obstacles.into_iter().map(|it| format!("WARNING: {}", solution(it))));
+    let raised =
+        tables.iter().filter(|table| table.too_few_replicas && table.table_id != 0).count();
+    if raised > 0 {
+        lines.push(format!(
+            "NOTE: the cluster is raising the number of copies of {raised} tables. To keep fewer, run `stator table update TABLE --copies N`"
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use stator_proto::v1::PendingUpgrade;
+
+    use super::*;
+
+    #[test]
+    fn each_cause_is_reported_once_with_its_solution() {
+        let table = TableCopies {
+            table_id: 1,
+            copies_wanted: 3,
+            silent_node_ids: vec![1],
+            removed_node_ids: vec![4],
+            damaged_node_ids: vec![2],
+            lacking_node_ids: vec![3],
+            replicas_differ: true,
+            too_few_replicas: true,
+            obstacles: [Obstacle::NoQuorum, Obstacle::ReplicasDiffer, Obstacle::NoTarget]
+                .map(Into::into)
+                .into(),
+            ..TableCopies::default()
+        };
+        let lines = advice([&table, &table]);
+        let solutions = [
+            "stator node remove 1",
+            "stator node remove 4",
+            "--rebuild-engine",
+            "wait",
+            "--lost",
+            "admin verify",
+            "--join",
+            "raising",
+        ];
+        assert_eq!(lines.len(), solutions.len());
+        assert!(lines.iter().zip(solutions).all(|(line, it)| line.contains(it)), "{lines:?}");
+        assert!(advice([&TableCopies { in_transition: true, ..table }]).is_empty());
+    }
+
+    #[test]
+    fn an_upgrade_is_reported_only_while_it_waits_for_a_node() {
+        let advice = |outdated_node_ids, silent_node_ids| {
+            let upgrade =
+                Some(PendingUpgrade { format_version: 5, outdated_node_ids, silent_node_ids });
+            upgrade_advice(&DescribeClusterResponse { upgrade, ..Default::default() })
+        };
+        assert_eq!(advice(vec![], vec![]), None);
+        let text = advice(vec![1, 2], vec![3]).expect("it waits");
+        assert!(text.contains("restart nodes 1, 2") && text.contains("node remove 3"), "{text}");
+    }
+}

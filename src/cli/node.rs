@@ -1,0 +1,232 @@
+//! `stator node`: lists, drains and removes the nodes of a cluster.
+
+mod lost;
+mod progress;
+
+use serde_json::{Value, json};
+use stator_proto::v1::{DescribeClusterResponse, Liveness, NodeDescription, NodeState};
+
+use self::progress::follow_drain;
+pub(super) use self::progress::follow_replacement;
+use super::endpoints::{Connection, Endpoints};
+use super::output::{Failure, Format, Output, note, print, print_columns};
+
+/// List, drain or remove the nodes of the cluster
+///
+/// To add a node, start it with `stator serve --join`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Node {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    List(List),
+    Drain(Drain),
+    Remove(Remove),
+}
+
+/// List the nodes, with their states and replicas
+///
+/// A removed node is listed until its replicas are replaced.
+#[derive(Debug, clap::Args)]
+struct List {
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+/// Move all replicas of a node to other nodes
+///
+/// The node keeps serving, and gets no new replicas until the drain is cancelled. The drain continues if this command is stopped.
+#[derive(Debug, clap::Args)]
+struct Drain {
+    /// Id or address of the node, as in `stator node list`
+    node: String,
+
+    /// Cancel the drain, so that the node gets its share of replicas again
+    #[arg(long)]
+    cancel: bool,
+
+    /// Do not wait until the replicas have moved
+    #[arg(long, conflicts_with = "cancel")]
+    no_wait: bool,
+
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+/// Remove a node from the cluster for good
+///
+/// A node that answers is drained first, and then stops by itself. A node that does not answer is removed at once, and its replicas
+/// are replaced from the other copies. This is refused if a partition has no quorum without the node.
+#[derive(Debug, clap::Args)]
+struct Remove {
+    /// Id or address of the node, as in `stator node list`; several with --lost
+    #[arg(required = true, value_name = "NODE")]
+    nodes: Vec<String>,
+
+    /// Remove nodes that are lost for good, although partitions have no quorum without them; this can lose data
+    #[arg(long)]
+    lost: bool,
+
+    /// Remove lost nodes without asking
+    #[arg(long, requires = "lost")]
+    yes: bool,
+
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+pub(crate) async fn run(node: Node) -> Result<(), Failure> {
+    match node.command {
+        Command::List(list) => list.run().await,
+        Command::Drain(drain) => drain.run().await,
+        Command::Remove(remove) => remove.run().await,
+    }
+}
+
+impl List {
+    async fn run(self) -> Result<(), Failure> {
+        let cluster = self.endpoints.connect()?.describe_cluster().await?;
+        let mut nodes: Vec<_> = cluster.nodes.iter().chain(&cluster.removed_nodes).collect();
+        nodes.sort_by_key(|node| node.node_id);
+        if self.output.json(Format::Text) {
+            return print(Value::from_iter(nodes.into_iter().map(to_json)));
+        }
+        let heads = ["NODE", "ADDRESS", "ZONE", "STATE", "LIVENESS", "REPLICAS", "LEADERS"];
+        let rows = nodes.into_iter().map(|node| {
+            [
+                node.node_id.to_string(),
+                address(&node.endpoint).to_owned(),
+                if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
+                state(node.state()).to_owned(),
+                liveness(node.liveness()).to_owned(),
+                replicas(node).map_or_else(|| "-".to_owned(), |count| count.to_string()),
+                node.partitions_led.to_string(),
+            ]
+        });
+        print_columns(&std::iter::once(heads.map(str::to_owned)).chain(rows).collect::<Vec<_>>())
+    }
+}
+
+fn to_json(node: &NodeDescription) -> Value {
+    json!({
+        "node": node.node_id,
+        "address": address(&node.endpoint),
+        "zone": (!node.zone.is_empty()).then_some(&node.zone),
+        "state": state(node.state()),
+        "liveness": liveness(node.liveness()),
+        "replicas": replicas(node),
+        "leaders": node.partitions_led,
+    })
+}
+
+/// The number of a node's replicas. It is unknown for an active node that does not answer.
+fn replicas(node: &NodeDescription) -> Option<u32> {
+    let reported = (node.liveness() == Liveness::Alive).then_some(node.replicas);
+    reported.or(node.evacuation.as_ref().map(|evacuation| evacuation.replicas_left))
+}
+
+pub(super) const fn state(state: NodeState) -> &'static str {
+    match state {
+        NodeState::Unspecified => "unknown",
+        NodeState::Active => "active",
+        NodeState::Draining => "draining",
+        NodeState::Removed => "removed",
+    }
+}
+
+pub(super) const fn liveness(liveness: Liveness) -> &'static str {
+    match liveness {
+        Liveness::Unspecified => "unknown",
+        Liveness::Alive => "alive",
+        Liveness::Suspect => "suspect",
+        Liveness::Dead => "dead",
+    }
+}
+
+fn address(endpoint: &str) -> &str {
+    endpoint.trim_start_matches("http://").trim_end_matches('/')
+}
+
+/// Finds the node with an address or endpoint. A member comes before a removed node that had the same address.
+pub(super) fn find_address(cluster: &DescribeClusterResponse, given: &str) -> Option<u64> {
+    let mut nodes = cluster.nodes.iter().chain(cluster.removed_nodes.iter().rev());
+    nodes.find(|node| address(&node.endpoint) == address(given)).map(|node| node.node_id)
+}
+
+/// Returns the id for a NODE argument. This works without the catalog.
+fn resolve(cluster: &DescribeClusterResponse, given: &str) -> Result<u64, Failure> {
+    given.parse().ok().or_else(|| find_address(cluster, given)).ok_or_else(|| {
+        Failure::refused(format!(
+            "the cluster has no node {given}: expected an id or an address from `stator node list`"
+        ))
+    })
+}
+
+async fn set_state(connection: &Connection, node: u64, state: NodeState) -> Result<(), Failure> {
+    let set = connection.transport.set_node_state(node, state).await;
+    set.map_err(|error| connection.cluster_failure(error))
+}
+
+impl Drain {
+    async fn run(self) -> Result<(), Failure> {
+        let connection = self.endpoints.connect()?;
+        let node = resolve(&connection.describe_cluster().await?, &self.node)?;
+        if self.cancel {
+            set_state(&connection, node, NodeState::Active).await?;
+            return print(format_args!("node {node} is active, and gets its share of replicas"));
+        }
+        set_state(&connection, node, NodeState::Draining).await?;
+        if self.no_wait {
+            return print(format_args!(
+                "node {node} is draining: `stator node drain {node}` shows the progress"
+            ));
+        }
+        follow_drain(&connection, node, &format!("stator node drain {node}")).await?;
+        print(format_args!("node {node} has no replicas: `stator node remove {node}` removes it"))
+    }
+}
+
+impl Remove {
+    async fn run(self) -> Result<(), Failure> {
+        if self.nodes.len() > 1 && !self.lost {
+            return Err(Failure::usage("remove one node at a time; only --lost takes several"));
+        }
+        let connection = self.endpoints.connect()?;
+        let cluster = connection.describe_cluster().await?;
+        let nodes = self.nodes.iter().map(|given| resolve(&cluster, given));
+        let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+        let (&[node], false) = (&nodes[..], self.lost) else {
+            return lost::remove(&connection, &nodes, self.yes).await;
+        };
+        if remove(&connection, &cluster, node, &format!("stator node remove {node}")).await? {
+            return print(format_args!(
+                "node {node} is removed. Its process stops by itself, and its data directory can be deleted"
+            ));
+        }
+        print(format_args!("node {node} is removed"))?;
+        follow_replacement(&connection, node).await
+    }
+}
+
+/// Removes a node. If it answers, drains it first and returns true. `command` is how the user can continue after Ctrl-C.
+pub(super) async fn remove(
+    connection: &Connection,
+    cluster: &DescribeClusterResponse,
+    node: u64,
+    command: &str,
+) -> Result<bool, Failure> {
+    let answers =
+        cluster.nodes.iter().any(|it| it.node_id == node && it.liveness() == Liveness::Alive);
+    if answers {
+        set_state(connection, node, NodeState::Draining).await?;
+        note(format_args!("draining node {node} before its removal"));
+        follow_drain(connection, node, command).await?;
+    }
+    set_state(connection, node, NodeState::Removed).await?;
+    Ok(answers)
+}

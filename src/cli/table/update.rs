@@ -1,0 +1,173 @@
+//! `stator table update`: changes a table's settings, and waits for the change.
+
+use std::time::Instant;
+
+use stator_client::api::StreamSwitch;
+use stator_client::{GlobalIndex, IndexStatus, TableDescription, TableStatus};
+use stator_model::schema::ReplicaStatus;
+use stator_proto::v1::TableCopies;
+
+use super::arguments::{global_index, switch};
+use super::show::{show, show_with_copies};
+use super::{NOTE_AFTER, POLL_EVERY, describe, note_regions};
+use crate::cli::copies::{self, TableSetting};
+use crate::cli::endpoints::{Connection, Endpoints};
+use crate::cli::output::{Failure, Output, note};
+
+/// Change a table's settings
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("settings").required(true).multiple(true))]
+pub(super) struct Update {
+    /// Name of the table
+    table: String,
+
+    /// Protect the table against deletion, or allow it
+    #[arg(long, value_name = "true|false", group = "settings")]
+    deletion_protection: Option<bool>,
+
+    /// Keep this many copies of each partition, or follow the cluster's setting with `default`
+    #[arg(long, value_name = "1|3|5|default", value_parser = copies::table_setting, group = "settings")]
+    copies: Option<TableSetting>,
+
+    /// Enable a stream with this view (see `stator table create --help`), or disable the stream with `off`
+    ///
+    /// The changes of a disabled stream stay readable until they expire.
+    #[arg(long, value_name = "VIEW|off", value_parser = switch, group = "settings")]
+    stream: Option<StreamSwitch>,
+
+    /// Add a global index, written as in `stator table create --help`
+    ///
+    /// It can be read once it contains all items. A table can build one index at a time.
+    #[arg(long, value_name = "INDEX=KEY:TYPE[+KEY:TYPE…][,SORT:TYPE…][/WHAT]", value_parser = global_index, group = "settings")]
+    add_index: Option<GlobalIndex>,
+
+    /// Remove a global index
+    #[arg(long, value_name = "INDEX", group = "settings", conflicts_with = "add_index")]
+    remove_index: Option<String>,
+
+    /// Replicate the table to this region, one of those in `stator region list`
+    #[arg(long, value_name = "REGION", group = "settings", conflicts_with = "remove_region")]
+    add_region: Option<String>,
+
+    /// Stop replicating the table to this region, and delete it there
+    #[arg(long, value_name = "REGION", group = "settings")]
+    remove_region: Option<String>,
+
+    /// Wait until the change is complete: an index can be read or is removed, a region has all items or none, the table has its copies
+    #[arg(long)]
+    wait: bool,
+
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+impl Update {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let connection = self.endpoints.connect()?.about(&self.table);
+        let mut table = self.update_settings(&connection).await?;
+        if let Some(TableSetting(copies)) = self.copies {
+            let set = connection.transport.set_table_copies(&self.table, copies).await;
+            set.map_err(|error| connection.cluster_failure(error))?;
+        }
+        if self.wait {
+            table = wait_until_settled(&connection, &self.table).await?;
+        }
+        if self.copies.is_none() {
+            return show(&table, self.output);
+        }
+        let copies = match self.wait {
+            true => Some(wait_for_copies(&connection, table.table_id).await?),
+            false => copies::read(&connection, table.table_id).await,
+        };
+        show_with_copies(&table, copies.as_ref(), self.output)
+    }
+
+    /// Changes everything but the number of copies, which has a request of its own.
+    async fn update_settings(&self, connection: &Connection) -> Result<TableDescription, Failure> {
+        let has_others = self.deletion_protection.is_some()
+            || self.stream.is_some()
+            || self.add_index.is_some()
+            || [&self.remove_index, &self.add_region, &self.remove_region]
+                .iter()
+                .any(|it| it.is_some());
+        if !has_others {
+            return describe(connection, &self.table).await;
+        }
+        let mut request = connection.client.update_table().table_name(&self.table);
+        if let Some(protect) = self.deletion_protection {
+            request = request.deletion_protection(protect);
+        }
+        request = match self.stream {
+            Some(StreamSwitch::On(view)) => request.start_stream(view),
+            Some(StreamSwitch::Off) => request.stop_stream(),
+            None => request,
+        };
+        request = match (&self.add_region, &self.remove_region) {
+            (Some(region), _) => request.add_region(region),
+            (None, Some(region)) => request.remove_region(region),
+            (None, None) => request,
+        };
+        request = match (&self.add_index, &self.remove_index) {
+            (Some(index), _) => request.add_global_index(index.clone()),
+            (None, Some(index)) => request.remove_global_index(index),
+            (None, None) => request,
+        };
+        match (request.send().await, &self.remove_index) {
+            (Ok(changed), _) => Ok(changed.table),
+            (Err(error), Some(index)) if error.is_resource_not_found() => {
+                describe(connection, &self.table).await?;
+                Err(Failure::refused(format!(
+                    "the table {} has no global index {index}",
+                    self.table
+                )))
+            }
+            (Err(error), _) => Err(connection.table_failure(error, &self.table)),
+        }
+    }
+}
+
+/// Waits until no change of a table is in progress.
+async fn wait_until_settled(
+    connection: &Connection,
+    name: &str,
+) -> Result<TableDescription, Failure> {
+    let (started, mut is_note_printed) = (Instant::now(), false);
+    loop {
+        let table = describe(connection, name).await?;
+        if is_settled(&table) {
+            return Ok(table);
+        }
+        if !is_note_printed && started.elapsed() > NOTE_AFTER {
+            is_note_printed = true;
+            note_regions(&table);
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+/// Waits until a table has as many replicas as it should.
+async fn wait_for_copies(connection: &Connection, table_id: u32) -> Result<TableCopies, Failure> {
+    let (started, mut is_note_printed) = (Instant::now(), false);
+    loop {
+        let counted = connection.describe_cluster().await?.copies.unwrap_or_default();
+        match counted.tables.into_iter().find(|table| table.table_id == table_id) {
+            Some(table) if copies::is_settled(&table) => return Ok(table),
+            Some(table) if !is_note_printed && started.elapsed() > NOTE_AFTER => {
+                is_note_printed = true;
+                copies::advice([&table]).into_iter().for_each(note);
+            }
+            None if counted.tables_known => return Err(Failure::refused("the table was deleted")),
+            _ => {}
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+    }
+}
+
+/// Whether no change of a table is in progress.
+fn is_settled(table: &TableDescription) -> bool {
+    table.status == TableStatus::Active
+        && table.global_indexes.iter().all(|index| index.status == IndexStatus::Active)
+        && table.replicas.iter().all(|replica| replica.status == ReplicaStatus::Active)
+}

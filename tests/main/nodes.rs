@@ -1,0 +1,171 @@
+//! `stator node`, the number of copies, and local clusters that gain and lose nodes.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use stator_test_support::process::{
+    CommandResult, Database, Node, PATIENCE, eventually, finish, lines, program, runs, signal,
+    texts,
+};
+
+use crate::cluster::Cluster;
+
+/// One field of all nodes in `stator node list`.
+fn listed(database: &Database, field: &str) -> Value {
+    let nodes = database.run(&["node", "list", "--output", "json"]).json();
+    nodes.as_array().expect("a list").iter().map(|node| node[field].clone()).collect()
+}
+
+/// A table's copies, the copies that it should have, and its own setting.
+fn copies(database: &Database, table: &str) -> Value {
+    let table = database.run(&["table", "describe", table, "--output", "json"]).json();
+    json!([table["copies"], table["copies_wanted"], table["copies_setting"]])
+}
+
+fn create(database: &Database, table: &str, more: &[&str]) {
+    let create = ["table", "create", table, "--key", "artist:S", "--partitions", "1", "--wait"];
+    database.run(&[&create, more].concat()).ok();
+}
+
+#[track_caller]
+fn wait_until_healthy(database: &Database) {
+    let check = || database.run(&["status", "--check"]);
+    assert!(eventually(|| check().code == Some(0)), "{:?}", check());
+}
+
+impl Cluster {
+    fn change(&self, arguments: &[&str]) -> CommandResult {
+        let mut command = program(self.dir.path());
+        command.arg("cluster").args(arguments);
+        finish(command, "")
+    }
+
+    /// Makes the commands use the nodes that `cluster.json` lists.
+    fn use_current_nodes(&mut self) {
+        let endpoints = texts(&self.record()["endpoints"]);
+        self.database = Database::at(endpoints.join(","));
+    }
+}
+
+#[test]
+fn invalid_requests_about_nodes_and_copies_are_refused() {
+    let node = Node::start();
+    let database = &node.database;
+    // The setting waits until the new cluster has raised its format.
+    create(database, "music", &["--copies", "5"]);
+    assert_eq!(copies(database, "music"), json!([1, 1, 5]));
+    assert_eq!(database.run(&["admin", "copies"]).ok(), "3\n");
+    for (arguments, code, part) in [
+        ("node drain 1", 1, "only active node"),
+        ("node remove 1", 1, "only active node"),
+        ("node remove 1 --lost --yes", 1, "not lost"),
+        ("node drain 7", 1, "no node 7"),
+        ("node remove 127.0.0.1:1", 1, "no node 127.0.0.1:1"),
+        ("node remove 1 2", 2, "one node at a time"),
+        ("admin copies 2", 2, "expected 1, 3 or 5"),
+        ("table update music --copies 0", 2, "expected 1, 3, 5 or default"),
+        ("table update films --copies 1", 1, "no table films"),
+        ("cluster add-node", 3, "no cluster runs"),
+    ] {
+        let error = database.run(&arguments.split(' ').collect::<Vec<_>>()).refused(code);
+        assert!(error.contains(part), "{arguments}: {error}");
+    }
+}
+
+#[test]
+fn copies_follow_their_settings_and_a_drain_says_what_blocks_it() {
+    let cluster = Cluster::start(&[]);
+    let database = &cluster.database;
+    create(database, "music", &["--copies", "1", "--global-index", "by-n=n:N"]);
+    let status = database.run(&["status", "--output", "json"]).json();
+    let partitions = status["partitions"].as_array().expect("partitions").iter();
+    let replicas: Vec<_> = partitions.map(|it| it["replicas"].as_array().map(Vec::len)).collect();
+    assert_eq!(replicas, [3, 1, 1].map(Some), "the catalog, the table and its index");
+    cluster.put("a");
+    database.run(&["table", "update", "music", "--copies", "default", "--wait"]).ok();
+    assert!(eventually(|| copies(database, "music") == json!([3, 3, null])));
+
+    // Three copies need all three nodes.
+    let address = listed(database, "address")[2].as_str().expect("an address").to_owned();
+    let mut drain = database.start(&["node", "drain", &address]);
+    let notes = lines(drain.stderr.take().expect("a pipe"));
+    let wait_for = |part: &str| {
+        let mut notes = std::iter::from_fn(|| notes.recv_timeout(PATIENCE).ok());
+        notes.find(|note| note.contains(part)).unwrap_or_else(|| panic!("no note with {part}"))
+    };
+    let blocked = wait_for("no other node can take a replica");
+    assert!(blocked.contains("music") && blocked.contains("stator admin copies"), "{blocked}");
+    signal(drain.id().into(), Signal::INT);
+    wait_for("the drain of node 3 continues");
+    assert_eq!(drain.wait().expect("it ends").code(), Some(130));
+    assert_eq!(listed(database, "state"), json!(["active", "active", "draining"]));
+    assert!(database.run(&["status", "--check"]).ok().contains("drain of node 3 is blocked"));
+    database.run(&["node", "drain", "3", "--cancel"]).ok();
+    assert_eq!(listed(database, "state")[2], "active");
+
+    database.run(&["node", "drain", "3", "--no-wait"]).ok();
+    create(database, "films", &[]);
+    assert_eq!(copies(database, "films"), json!([2, 2, null]), "a draining node gets no replicas");
+    database.run(&["admin", "copies", "1"]).ok();
+    database.run(&["node", "remove", "3"]).ok();
+    assert_eq!(listed(database, "node"), json!([1, 2]));
+    assert!(eventually(|| cluster.record()["numbers"] == json!([1, 2])), "it is not restarted");
+    assert_eq!(cluster.count(), json!(1));
+}
+
+#[test]
+fn a_local_cluster_grows_and_loses_its_founder() {
+    let mut cluster = Cluster::start(&["--nodes", "1", "--no-restart"]);
+    create(&cluster.database, "music", &[]);
+    cluster.put("a");
+    for number in 2..=4 {
+        assert!(cluster.change(&["add-node"]).ok().contains(&format!("node {number} is ready")));
+    }
+    let founder = cluster.pids()[0];
+    cluster.change(&["remove-node", "1"]).ok();
+    assert!(!runs(founder));
+    assert!(cluster.change(&["remove-node", "1"]).refused(2).contains("has nodes 2, 3, 4"));
+
+    let Cluster { supervisor, dir, .. } = cluster;
+    assert_eq!(supervisor.terminate().0, Some(0));
+    cluster = Cluster::start_in(dir, &["--nodes", "1", "--no-restart"]);
+    assert_eq!(listed(&cluster.database, "node"), json!([2, 3, 4]));
+    wait_until_healthy(&cluster.database);
+    assert_eq!(copies(&cluster.database, "music"), json!([3, 3, null]));
+
+    // A dead node is removed at once. Its replicas need a new node.
+    signal(cluster.pids()[0], Signal::KILL);
+    assert!(eventually(|| {
+        let status = cluster.database.run(&["status", "--check"]);
+        status.code == Some(5) && status.out.contains("stator node remove 2")
+    }));
+    let removed = cluster.change(&["remove-node", "2"]).ok();
+    assert!(removed.contains("2 replicas of node 2 are replaced as soon as you add"), "{removed}");
+    assert_eq!(listed(&cluster.database, "state"), json!(["removed", "active", "active"]));
+    cluster.change(&["add-node"]).ok();
+    cluster.use_current_nodes();
+    cluster.database.run(&["node", "remove", "2"]).ok();
+    wait_until_healthy(&cluster.database);
+    assert_eq!(listed(&cluster.database, "node"), json!([3, 4, 5]));
+    assert_eq!(cluster.count(), json!(1));
+}
+
+#[test]
+fn nodes_whose_loss_costs_a_quorum_are_removed_only_as_lost() {
+    let cluster = Cluster::start(&["--no-restart"]);
+    let database = &cluster.database;
+    create(database, "music", &["--copies", "3"]);
+    cluster.put("a");
+    database.run(&["admin", "verify"]).ok();
+    let third = listed(database, "address")[2].as_str().expect("an address").to_owned();
+    cluster.pids()[1..].iter().for_each(|pid| signal(*pid, Signal::KILL));
+    assert!(eventually(|| cluster.record()["pids"] == json!([cluster.pids()[0], null, null])));
+
+    let error = database.run(&["node", "remove", "2"]).refused(1);
+    assert!(error.contains("the catalog") && error.contains("node remove 2 3 --lost"), "{error}");
+    let asked = database.run(&["node", "remove", "2", &third, "--lost"]);
+    assert!(asked.out.contains("table music: the latest writes"), "{asked:?}");
+    assert!(asked.refused(2).contains("--yes"));
+    database.run(&["node", "remove", "2", &third, "--lost", "--yes"]).ok();
+    cluster.put("b");
+    assert_eq!((cluster.count(), listed(database, "node")), (json!(2), json!([1])));
+}
