@@ -125,6 +125,7 @@ fn lane(running: &RunningNode, identity: &PeerIdentity, batches: &[Bytes]) -> st
         incarnation: INCARNATION,
         cluster_id: identity.cluster_id.clone(),
         founders: identity.founders.clone(),
+        ..Default::default()
     };
     let frame = Some(peer_frame::Frame::Hello(hello));
     let hello = wire::PeerFrame { frame }.encode_to_vec().into();

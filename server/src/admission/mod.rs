@@ -148,6 +148,9 @@ impl Admission {
         if self.state.has_failed() {
             return Err(unavailable("the node has failed and is stopping"));
         }
+        if self.peers.as_ref().is_some_and(|peers| !peers.runs.is_serving()) {
+            return Err(unavailable("the other nodes have not accepted this node's data yet"));
+        }
         permit.ok_or_else(|| Limit::InFlight.refuse(&self.metrics))
     }
 

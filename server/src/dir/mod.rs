@@ -8,6 +8,7 @@
 //! DIR/rebuilding  exists while the engine is rebuilt: see `dir::rebuild`
 //! DIR/snapshots/  snapshots of partitions that are being received
 //! DIR/clock.toml the cluster's time, for a restart of the process: see `clock::steady`
+//! DIR/runs.toml   with `peer-runs.toml` and `stale.toml`, exposes an old copy of a directory: see `dir::runs`
 //! DIR/spare       reserves disk space, which is freed when the disk is full: see `stator_replicas::disk_space`
 //! ```
 //!
@@ -39,6 +40,7 @@ mod error;
 mod identity;
 pub(crate) mod members;
 mod rebuild;
+pub(crate) mod runs;
 #[cfg(test)]
 mod tests;
 

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::{Either, Ready, ready};
+use stator_consensus::NodeId;
 use stator_model::Error;
 use tokio::sync::Semaphore;
 use tonic::Status;
@@ -23,7 +24,9 @@ use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::admission::Limit;
 use crate::node::Inner;
+use crate::peers::grpc::known_run;
 use crate::peers::introduction::{CallerIdentity, Rejection};
+use crate::peers::runs::Phase;
 
 /// Accepts or refuses a call before its body is decoded. Authentication of clients belongs here.
 pub(super) trait Admission: Clone + Send + Sync + 'static {
@@ -196,6 +199,10 @@ const JOIN: &str = "/stator.peer.v1.Peer/Join";
 /// The streaming methods between nodes. They bypass `RequestBudget`, because their handlers limit the incoming data themselves.
 const STREAMS: [&str; 2] = ["/stator.peer.v1.Peer/Messages", "/stator.peer.v1.Peer/SendSnapshot"];
 
+/// The methods that a node answers while it repairs an old copy of its data directory. Other nodes may be doing the same.
+const WHILE_RECOVERING: [&str; 2] =
+    ["/stator.peer.v1.Peer/DescribeMembers", "/stator.peer.v1.Peer/DescribeLogs"];
+
 impl Admission for PeerAdmission {
     fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
         let conn = connection_of(&call)?;
@@ -204,6 +211,7 @@ impl Admission for PeerAdmission {
             conn.admit_as_client()
         } else {
             let caller = CallerIdentity::of_call(call.headers())?;
+            check_own_directory(&self.node, &call, caller.node)?;
             admit(&self.node, &caller)?;
             conn.admit_as_peer()
         };
@@ -229,6 +237,28 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     }
     let conn = call.extensions().get::<Arc<ConnectionState>>();
     conn.cloned().ok_or_else(|| Status::internal("the request belongs to no connection"))
+}
+
+/// Refuses this node if the caller knows a run that its data directory lacks (R34). The caller need not be a known member, because it may have joined
+/// after the directory was copied.
+///
+/// # Errors
+/// This node's data directory is an old copy.
+fn check_own_directory(node: &Inner, call: &Request<Body>, from: NodeId) -> Result<(), Rejection> {
+    let Some(peers) = &node.peers else { return Ok(()) };
+    if !peers.runs.is_serving() {
+        match peers.runs.phase() {
+            Phase::Recovering if WHILE_RECOVERING.contains(&call.uri().path()) => return Ok(()),
+            Phase::Recovering | Phase::Refused(_) => return Err(Rejection::Recovering),
+            Phase::Asking(_) | Phase::Serving => {}
+        }
+    }
+    let known = known_run(call.headers(), peers.identity().incarnation);
+    if known.is_some_and(|known| !known.is_within(&peers.runs.own())) {
+        peers.runs.enter(Phase::Refused(from));
+        return Err(Rejection::Recovering);
+    }
+    Ok(())
 }
 
 /// Checks that the caller is a member of the cluster, and that the call is for this node. An unknown caller may have

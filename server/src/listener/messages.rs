@@ -17,6 +17,7 @@ use super::connections::ConnectionState;
 use crate::node::Inner;
 use crate::peers::Peers;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
+use crate::peers::runs::Phase;
 use stator_replicas::disk_space::Full;
 
 /// The pause before checking again whether the hosts can accept more messages.
@@ -42,12 +43,18 @@ impl MessageReceiver {
     /// Passes a batch to the hosts. Returns false if this node no longer accepts messages from the sender.
     pub(super) async fn receive(&mut self, batch: wire::MessageBatch) -> bool {
         let Self { node, peers, from, .. } = self;
+        if !peers.runs.is_serving() && !Box::pin(wait_until_serving(node, peers)).await {
+            return false;
+        }
         // Reject the batch if the sender has meanwhile been removed or its id given to another data directory (R8), or if this node has failed.
         if node.state.has_failed()
             || peers.is_removed(*from)
             || peers.incarnation(*from) != Some(self.incarnation)
         {
             return false;
+        }
+        if let Some(run) = batch.run {
+            peers.runs.record(*from, self.incarnation, run.into());
         }
         let now_ns = node.service.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();
@@ -72,6 +79,19 @@ impl MessageReceiver {
             tokio::time::sleep(FLOODED_PAUSE).await;
         }
         true
+    }
+}
+
+/// Waits until the other nodes have accepted this node's data directory. Returns false if the node is refused or stops.
+async fn wait_until_serving(node: &Inner, peers: &Peers) -> bool {
+    let decided = peers.runs.wait_for(|phase| match phase {
+        Phase::Asking(_) => None,
+        _ => Some(*phase == Phase::Serving),
+    });
+    tokio::select! {
+        biased;
+        () = node.state.stopping() => false,
+        is_serving = decided => is_serving,
     }
 }
 

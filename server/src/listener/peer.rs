@@ -25,9 +25,10 @@ use crate::catalog::records::CATALOG_GROUP;
 use crate::catalog::replicas::apply_settings;
 use crate::context::CallContext;
 use crate::context::Target;
+use crate::dir::runs::RUNS_MAX;
 use crate::membership::roster;
 use crate::metrics::Outcome;
-use crate::node::Inner;
+use crate::node::{Inner, data_loss};
 use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
@@ -77,6 +78,12 @@ impl Peer for PeerService {
             return Err(Rejection::OldFormat(hello.format_version).into());
         }
         let from = peers.admit(&CallerIdentity::of_hello(&hello))?;
+        let runs: Vec<_> =
+            hello.runs.iter().rev().take(RUNS_MAX).rev().map(|run| (*run).into()).collect();
+        peers
+            .runs
+            .admit(from, hello.incarnation, &runs)
+            .inspect_err(|why| tracing::warn!("refused a node: {why}"))?;
         let (incarnation, own) = (hello.incarnation, peers.identity());
         let (end, ended) = tokio::sync::mpsc::channel(1);
         let ticket = peers.tickets.give(from, incarnation);
@@ -240,6 +247,14 @@ impl Peer for PeerService {
         _: tonic::Request<wire::DescribeMembersRequest>,
     ) -> Result<Response<wire::ClusterMembers>, Status> {
         Ok(Response::new(roster::to_wire(self.node.membership.roster())))
+    }
+
+    async fn describe_logs(
+        &self,
+        request: tonic::Request<wire::DescribeLogsRequest>,
+    ) -> Result<Response<wire::DescribeLogsResponse>, Status> {
+        let caller = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        Ok(Response::new(data_loss::describe_logs(&self.node, caller).await))
     }
 
     async fn join(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use stator_consensus::{Event, NodeId};
+use stator_consensus::{Event, GroupId, NodeId};
 use stator_machine::random;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
@@ -23,6 +23,7 @@ use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use super::data_loss::StoredLogs;
 use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
 use super::start::{StartError, refused};
@@ -38,6 +39,7 @@ use crate::clock::cluster::ClusterClock;
 use crate::clock::steady::Steady;
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
+use crate::dir::runs::{History, PeerRuns};
 use crate::faults::Faults;
 use crate::feeds::OtherRegions;
 use crate::membership::Membership;
@@ -45,6 +47,7 @@ use crate::membership::identity::NodeIdentity;
 use crate::membership::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::peers::introduction::OwnIdentity;
+use crate::peers::runs::Runs;
 use crate::peers::{PeerContext, Peers};
 use crate::routing::{Router, RoutingState};
 use crate::runtime::{TokioExecutor, run_blocking};
@@ -66,7 +69,9 @@ pub(super) struct OpenStorage {
     incarnation: u64,
     metrics: Arc<Metrics>,
     disks: Arc<dyn Storage>,
-    stores: Stores,
+    pub(super) stores: Stores,
+    runs: Arc<Runs>,
+    stored_logs: StoredLogs,
     dir: Option<Arc<DataDir>>,
 }
 
@@ -107,12 +112,15 @@ pub(super) async fn open_storage(
     };
     let have_others_data =
         identity.members.catalog.as_ref().map_or(catalog.len(), |it| it.voters().count()) > 1;
-    let (stores, inventory, config, dir) = run_blocking(move || {
-        let stores = open(&config, dir.as_ref(), is_rebuilt, &opening).map_err(refused)?;
+    let history = dir.as_ref().map(|dir| History::read(dir.path())).transpose().map_err(refused)?;
+    let others = dir.as_ref().map(|dir| PeerRuns::read(dir.path())).transpose().map_err(refused)?;
+    let (mut stores, inventory, config, dir) = run_blocking(move || {
+        let stores = open(&config, dir.as_ref(), is_rebuilt, history.unwrap_or_default(), &opening)
+            .map_err(refused)?;
         let inventory = Inventory::take(stores.engine.as_ref(), &stores.recovery)
             .map_err(|error| damaged(error, stores.engine.as_ref(), have_others_data))?;
         if !is_rebuilt {
-            refuse_losses(&inventory).map_err(refused)?;
+            refuse_losses(&inventory, &stores.history.missing_groups).map_err(refused)?;
         }
         Ok::<_, StartError>((stores, inventory, config, dir))
     })
@@ -121,7 +129,24 @@ pub(super) async fn open_storage(
         refused("cannot open the data directory: an internal error occurred, see the log")
     })??;
     let (config, dir) = (Arc::new(config), dir.map(Arc::new));
-    Ok((OpenStorage { config, faults, time, incarnation, metrics, disks, stores, dir }, inventory))
+    let mut history = std::mem::take(&mut stores.history);
+    history.missing_groups.retain(|group| inventory.lost.contains_key(&GroupId(*group)));
+    let runs =
+        Arc::new(Runs::new(history, others.unwrap_or_default(), stores.log.synced_position()));
+    let stored_logs = StoredLogs::of(&stores.recovery, &inventory);
+    let storage = OpenStorage {
+        config,
+        faults,
+        time,
+        incarnation,
+        metrics,
+        disks,
+        stores,
+        runs,
+        stored_logs,
+        dir,
+    };
+    Ok((storage, inventory))
 }
 
 /// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots to send.
@@ -130,7 +155,9 @@ pub(super) fn start_replication(
     identity: &NodeIdentity,
     has_peers: bool,
 ) -> Result<(Replication, UnboundedReceiver<Order>), StartError> {
-    let OpenStorage { config, faults, time, incarnation, metrics, disks, stores, dir } = storage;
+    let OpenStorage {
+        config, faults, time, incarnation, metrics, disks, stores, runs, dir, ..
+    } = storage;
     let clock: Arc<dyn Clock> = time.clone();
     let (faults, disks) = (faults.clone(), disks.clone());
     let replicas = Arc::new(Replicas::default());
@@ -153,6 +180,7 @@ pub(super) fn start_replication(
             unreachable: Box::new(move |node| {
                 on_drop.send_to_hosts(|| Event::Unreachable(node));
             }),
+            runs: runs.clone(),
             snapshots: orders,
             disk_space: disk_space.clone(),
             clock: time.clone(),
@@ -210,7 +238,7 @@ pub(super) fn assemble_node(
     let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
     let feeds = Arc::<FeedProgress>::default();
     let service = create_service(&storage, &replication, &catalog, &liveness, &feeds);
-    let OpenStorage { config, incarnation, metrics, stores, dir, .. } = storage;
+    let OpenStorage { config, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
     let own = identity.own;
     let record = NodeRecord {
@@ -258,6 +286,7 @@ pub(super) fn assemble_node(
         admission: service.admission.clone(),
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
         loops: handles,
+        stored_logs,
         config,
         state,
         metrics,

@@ -17,6 +17,7 @@
 
 mod assembly;
 mod checksums;
+pub(crate) mod data_loss;
 #[cfg(feature = "server")]
 pub(crate) mod gauges;
 mod loops;
@@ -25,6 +26,7 @@ mod open;
 pub(crate) mod rebuild;
 mod shutdown;
 mod sockets;
+mod stale;
 pub(crate) mod start;
 pub(crate) mod state;
 mod storage;
@@ -80,6 +82,7 @@ pub(crate) struct Inner {
     pub(crate) verify: Arc<Verify>,
     pub(crate) snapshots: ReceivedSnapshots,
     pub(crate) loops: LoopHandles,
+    stored_logs: data_loss::StoredLogs,
     pub(crate) resources: Arc<Resources>,
     pub(crate) dir: Option<Arc<DataDir>>,
 }

@@ -17,6 +17,7 @@ use super::storage::Storage;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
+use crate::dir::runs::History;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::upkeep::disk_pace::Syncs;
@@ -27,6 +28,8 @@ pub(crate) struct Stores {
     /// Measures how long the log's syncs take.
     pub(super) syncs: Arc<Syncs>,
     pub(crate) recovery: Recovery,
+    /// The earlier runs of the node.
+    pub(super) history: History,
     pub(crate) engine: Arc<dyn Engine>,
     /// The path of the old engine, if it is being rebuilt.
     pub(crate) old_engine: Option<PathBuf>,
@@ -52,6 +55,7 @@ pub(super) fn open(
     config: &NodeConfig,
     dir: Option<&DataDir>,
     is_rebuilt: bool,
+    mut history: History,
     cx: &OpenContext,
 ) -> Result<Stores> {
     let plan = config.memory_plan();
@@ -83,6 +87,13 @@ pub(super) fn open(
     let disk = MeteredDisk::new(disk, cx.metrics.clone(), syncs.clone(), cx.faults.clone());
     let (log, recovery) =
         open_log(Arc::new(disk), &options).map_err(|error| with_path(error, &log_dir))?;
+    // Store this before anything else can fail, because the next start finds a later end.
+    if let Some(dir) = dir
+        && history.end_run(recovery.end.to_number())
+        && let Err(error) = history.write(dir.path())
+    {
+        tracing::warn!(%error, "cannot record the end of the last run");
+    }
     let log_ms = begun.elapsed().as_millis();
     let rebuilt = dir.filter(|_| is_rebuilt);
     let old_engine = rebuilt.map(set_aside).transpose()?.flatten();
@@ -93,7 +104,16 @@ pub(super) fn open(
     let engine_ms = begun.elapsed().as_millis() - log_ms;
     tracing::info!(log_ms, engine_ms, "log and engine are open");
     let snapshots = dir.map(|dir| open_snapshots(dir, config.min_free.bytes(), cx)).transpose()?;
-    Ok(Stores { log: Arc::new(log), syncs, recovery, engine, old_engine, snapshots, scratch })
+    Ok(Stores {
+        log: Arc::new(log),
+        syncs,
+        recovery,
+        history,
+        engine,
+        old_engine,
+        snapshots,
+        scratch,
+    })
 }
 
 /// Adds the path of the log to an error.
@@ -159,9 +179,11 @@ fn trusted(opened: Opened) -> Result<Arc<dyn Engine>> {
 }
 
 /// Fails if the log has a replica that the engine lacks. This means data loss, because a replica is added to the engine
-/// before the log, and removed from the engine last.
-pub(crate) fn refuse_losses(inventory: &Inventory) -> Result<()> {
-    let Some(first) = inventory.lost.keys().next() else { return Ok(()) };
+/// before the log, and removed from the engine last. Only the groups in `expected` were added to the log first.
+pub(crate) fn refuse_losses(inventory: &Inventory, expected: &[u64]) -> Result<()> {
+    let Some(first) = inventory.lost.keys().find(|group| !expected.contains(&group.0)) else {
+        return Ok(());
+    };
     Err(Error::Engine(format!(
         "it is missing {} of the replicas in the log, such as partition {}: the engine's files were deleted, \
          replaced or damaged; {WAY_OUT}",

@@ -12,9 +12,10 @@ use stator_machine::net::TcpListener;
 use super::assembly::{assemble_node, open_storage, start_replication};
 use super::sockets::Sockets;
 use super::storage::{FileStorage, Storage};
-use super::stored_replicas::resume;
-use super::{Node, rebuild};
+use super::stored_replicas::{add_founders, resume};
+use super::{Node, data_loss, rebuild, stale};
 use crate::config::{EngineKind, NodeConfig};
+use crate::dir::runs::StaleMarker;
 use crate::dir::{CatalogMember, DataDir, Mode};
 use crate::membership::identity::{self, NodeIdentity};
 use crate::membership::join_check;
@@ -58,11 +59,13 @@ impl Node {
         let listening = sockets.address()?;
         let address = config.advertised(listening);
         let dir = DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
+        let accepted_loss = stale::check_marker(&config, &dir)?;
         join_check::refuse_other_cluster(&config, &dir, &address).await?;
         let is_rebuilt = rebuild::is_needed(&config, &dir).await?;
         let identity = identity::determine(&config, &dir, &address).await?;
         let data = (storage, Some(dir));
-        Self::start(config, data, is_rebuilt, identity, address, Some(sockets)).await
+        Self::start(config, data, (is_rebuilt, accepted_loss), identity, address, Some(sockets))
+            .await
     }
 
     /// Opens an embedded database: a single node without sockets. With `in_memory`, it stores nothing on disk.
@@ -91,23 +94,33 @@ impl Node {
             members: Default::default(),
         };
         let data: (Arc<dyn Storage>, _) = (Arc::new(FileStorage), dir);
-        Self::start(config, data, false, identity, "embedded".to_owned(), None).await
+        Self::start(config, data, (false, None), identity, "embedded".to_owned(), None).await
     }
 
     async fn start(
         config: NodeConfig,
         (storage, dir): (Arc<dyn Storage>, Option<DataDir>),
-        is_rebuilt: bool,
+        (is_rebuilt, accepted_loss): (bool, Option<StaleMarker>),
         identity: NodeIdentity,
         address: String,
-        sockets: Option<Sockets>,
+        mut sockets: Option<Sockets>,
     ) -> Result<Self, StartError> {
-        let (mut storage, inventory) =
+        let (mut storage, mut inventory) =
             open_storage(config, storage, dir, is_rebuilt, &identity).await?;
         let (replication, snapshot_orders) =
             start_replication(&mut storage, &identity, sockets.is_some())?;
         let is_engine_damaged = replication.is_engine_damaged;
+        let recovery = std::mem::take(&mut storage.stores.recovery);
         let mut node = assemble_node(storage, replication, &identity, address);
+        stale::begin_run(&node.inner, accepted_loss.is_some()).await;
+        add_founders(&node.inner, &identity);
+        if let Some(marker) = &accepted_loss {
+            // Other nodes may accept their losses at the same time, and need this node's answers for that.
+            node.inner.membership.merge_roster(identity.members.clone());
+            node.listen(sockets.take())?;
+            let repaired = data_loss::accept(&node.inner, marker, recovery, &inventory).await;
+            inventory = repaired.map_err(refused)?;
+        }
         resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
         if let Err(error) =
             join_check::refuse_single_node(&node.inner.config, &node.inner.membership).await
@@ -115,10 +128,12 @@ impl Node {
             node.shutdown_with_cluster().await;
             return Err(error);
         }
-        #[cfg(feature = "grpc")]
-        if let Some(sockets) = sockets {
-            node.open_listeners(sockets)?;
+        node.listen(sockets)?;
+        if let Err(error) = stale::ask_peers(&node.inner).await {
+            node.shutdown_with_cluster().await;
+            return Err(error);
         }
+        node.until_stopped("the check of runs", stale::watch(node.inner.clone()));
         // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the task that keeps asking
         // them.
         if !is_rebuilt && is_engine_damaged {
@@ -128,8 +143,15 @@ impl Node {
         Ok(node)
     }
 
+    #[cfg(not(feature = "grpc"))]
+    fn listen(&mut self, _: Option<Sockets>) -> Result<(), StartError> {
+        Ok(())
+    }
+
+    /// Opens the listeners, if the node has sockets.
     #[cfg(feature = "grpc")]
-    fn open_listeners(&mut self, sockets: Sockets) -> Result<(), StartError> {
+    fn listen(&mut self, sockets: Option<Sockets>) -> Result<(), StartError> {
+        let Some(sockets) = sockets else { return Ok(()) };
         let listening = sockets.address()?;
         self.listening = Some(listening);
         let http = sockets.http;

@@ -6,22 +6,13 @@ use stator_replicas::inventory::Inventory;
 use super::Inner;
 use crate::membership::identity::NodeIdentity;
 
-/// Starts the replicas, continues interrupted deletions, loads the addresses of the other nodes, and creates the catalog if this node is a founder.
+/// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the catalog if this node is a founder.
 pub(super) async fn resume(
     node: &Inner,
     identity: &NodeIdentity,
     inventory: Inventory,
     is_rebuilt: bool,
 ) -> Result<(), String> {
-    if let Some(peers) = &node.peers {
-        for member in &identity.catalog {
-            let id = NodeId(member.node_id);
-            peers.set_address(id, &member.address);
-            if let Some(incarnation) = member.incarnation {
-                peers.set_incarnation(id, incarnation);
-            }
-        }
-    }
     node.service.lifecycle.resume(inventory, is_rebuilt);
     // Load the identities of the other nodes before they can connect, so that a node with a replaced data directory is
     // rejected.
@@ -31,4 +22,17 @@ pub(super) async fn resume(
         return Ok(());
     }
     node.membership.create_catalog().await
+}
+
+/// Loads the addresses and identities of the founders.
+pub(super) fn add_founders(node: &Inner, identity: &NodeIdentity) {
+    if let Some(peers) = &node.peers {
+        for member in &identity.catalog {
+            let id = NodeId(member.node_id);
+            peers.set_address(id, &member.address);
+            if let Some(incarnation) = member.incarnation {
+                peers.set_incarnation(id, incarnation);
+            }
+        }
+    }
 }

@@ -244,6 +244,18 @@ impl Peers {
             .await
     }
 
+    /// Asks a node how far its groups have committed.
+    ///
+    /// # Errors
+    /// The call failed. The error says whether the request was sent.
+    pub(crate) async fn describe_logs(
+        &self,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<wire::DescribeLogsResponse, CallFailure> {
+        self.call(node, timeout, Client::describe_logs).await
+    }
+
     /// Makes a node remove replicas.
     ///
     /// # Errors

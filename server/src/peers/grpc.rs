@@ -25,6 +25,10 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::introduction::{CallerIdentity, OwnIdentity, Rejection};
 use super::{CONNECT_TIMEOUT, Failed};
+use crate::dir::runs::{PeerRun, Run};
+
+/// The header with the receiver's last run that the sender knows.
+const PEER_TO_RUN: &str = "stator-peer-to-run";
 
 /// The largest message between nodes: a forwarded request, or a batch of entries.
 pub(crate) const PEER_MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
@@ -113,6 +117,10 @@ impl Client {
         into_result(self.0.describe_members(request).await)
     }
 
+    pub(super) async fn describe_logs(mut self) -> Result<wire::DescribeLogsResponse, Failed> {
+        into_result(self.0.describe_logs(wire::DescribeLogsRequest {}).await)
+    }
+
     pub(super) async fn remove_replicas(
         mut self,
         request: wire::RemoveReplicasRequest,
@@ -164,12 +172,19 @@ impl Client {
         into_result(self.0.send_snapshot(frames).await)
     }
 
-    /// Opens a stream of messages.
+    /// Opens a stream of messages. `known_run` is the receiver's last run that this node knows.
     pub(super) async fn messages(
         mut self,
         frames: impl Stream<Item = wire::PeerFrame> + Send + 'static,
+        known_run: Option<PeerRun>,
     ) -> Result<Incoming, Failed> {
-        let answer = self.0.messages(frames).await?;
+        let mut request = Request::new(frames);
+        if let Some(PeerRun { incarnation, run: Run { number, id, synced }, .. }) = known_run
+            && let Ok(value) = format!("{incarnation:x}-{number:x}-{id:x}-{synced:x}").parse()
+        {
+            request.metadata_mut().insert(PEER_TO_RUN, value);
+        }
+        let answer = self.0.messages(request).await?;
         let from = signature(answer.metadata().as_ref());
         let ticket = number(answer.metadata().as_ref(), PEER_LANE, 16);
         let wall_ms = date_ms(answer.metadata().as_ref());
@@ -207,6 +222,14 @@ pub(crate) fn sign<T>(answer: &mut Response<T>, own: &OwnIdentity) {
 /// Reads the sender's node id and incarnation from the headers of a call or an answer.
 fn signature(headers: &HeaderMap) -> Option<(NodeId, u64)> {
     Some((NodeId(number(headers, PEER_NODE, 10)?), number(headers, PEER_INCARNATION, 16)?))
+}
+
+/// Reads which run of the data directory `incarnation` the sender of a call knows.
+pub(crate) fn known_run(headers: &HeaderMap, incarnation: u64) -> Option<Run> {
+    let mut fields = headers.get(PEER_TO_RUN)?.to_str().ok()?.split('-');
+    let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
+    next().filter(|meant| *meant == incarnation)?;
+    Some(Run { number: next()?, id: next()?, synced: next()? })
 }
 
 fn number(headers: &HeaderMap, name: &str, radix: u32) -> Option<u64> {

@@ -26,6 +26,9 @@ pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 /// The sender was removed from the cluster.
 pub(super) const REMOVED: &str = "removed";
 
+/// The sender's data directory is an old copy.
+pub(super) const STALE: &str = "stale";
+
 /// The call has reached another node than the one it is for.
 pub(super) const OTHER_NODE: &str = "other-node";
 
@@ -97,6 +100,10 @@ pub(crate) enum Rejection {
     NotAMember(NodeId),
     /// The sender was removed from the cluster.
     Removed(NodeId),
+    /// The sender's data directory is an old copy.
+    Stale(NodeId),
+    /// The receiver's data directory is an old copy, and the receiver is stopping or repairing its log.
+    Recovering,
     /// The call is for another node, or for another data directory with this node's id.
     OtherNode { meant: NodeId, own: NodeId },
     /// The sender uses a format that is not supported.
@@ -114,6 +121,8 @@ impl Rejection {
             Self::Twin(_) => "twin",
             Self::NotAMember(_) => "not-a-member",
             Self::Removed(_) => REMOVED,
+            Self::Stale(_) => STALE,
+            Self::Recovering => "recovering",
             Self::OtherNode { .. } => OTHER_NODE,
             Self::OldFormat(_) => "old-format",
         }
@@ -144,6 +153,8 @@ impl fmt::Display for Rejection {
             ),
             Self::NotAMember(node) => write!(f, "node {node} is not a member of this cluster"),
             Self::Removed(node) => write!(f, "node {node} was removed from this cluster"),
+            Self::Stale(node) => write!(f, "the data directory of node {node} is an old copy"),
+            Self::Recovering => f.write_str("the receiver's data directory is an old copy"),
             Self::OtherNode { meant, own } if meant == own => {
                 write!(f, "the request is for node {meant} with another data directory")
             }

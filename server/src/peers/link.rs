@@ -11,6 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::grpc::{Channel, Client, connect};
 use super::lane::Lane;
+use super::runs::Phase;
 use super::{Peer, Peers};
 use stator_replicas::disk_space::Full;
 
@@ -40,9 +41,15 @@ impl Link {
         let mut pause = PAUSE_MIN;
         while let Some(peers) = self.peers.upgrade() {
             let Some(address) = peers.connect_address(self.node) else { return };
+            let is_recovering = peers.runs.phase() == Phase::Recovering;
             drop(peers);
+            if is_recovering {
+                tokio::time::sleep(PAUSE_MIN).await;
+                continue;
+            }
             let connected = self.stream(&address).await;
             if let Some(peers) = self.peers.upgrade() {
+                peers.runs.mark_asked(self.node);
                 peers.mark_disconnected(self.node);
             }
             // Remove the lane, so that hosts stop writing to it.
@@ -75,7 +82,8 @@ impl Link {
         if frames.send(hello).await.is_err() {
             return false;
         }
-        let opening = client.messages(ReceiverStream::new(outgoing));
+        let known_run = self.peers.upgrade().and_then(|peers| peers.runs.of(self.node));
+        let opening = client.messages(ReceiverStream::new(outgoing), known_run);
         let Ok(answer) = tokio::time::timeout(ACCEPT_TIMEOUT, opening).await else {
             tracing::warn!(
                 node = self.node.0,
@@ -94,6 +102,7 @@ impl Link {
                 return false;
             }
         };
+        peers.runs.mark_asked(self.node);
         peers.clock.hear(self.node, incoming.wall_ms);
         drop(peers);
         let lane = match incoming.ticket {
@@ -113,7 +122,7 @@ impl Link {
                 () = queue.wait() => {
                     let next = || {
                         let peers = self.peers.upgrade()?;
-                        self.peer.next(peers.disk_space.full(), peers.clock.machine_ms())
+                        self.peer.next(&peers)
                     };
                     // When the stream ends, the lane ends too, even if batches are still to be written.
                     let sent = tokio::select! {
@@ -175,16 +184,14 @@ pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
             node_id: own.node.0,
             incarnation: own.incarnation,
             founders: own.founders_text().to_owned(),
+            runs: peers.runs.own().into_iter().map(Into::into).collect(),
         })),
     }
 }
 
-/// Builds a batch of messages. It also carries this node's wall clock, and whether its disk or log is full.
-pub(super) fn batch(
-    messages: Vec<PeerMessage>,
-    full: Option<Full>,
-    wall_ms: u64,
-) -> wire::MessageBatch {
+/// Builds a batch of messages. It also carries this node's wall clock and run, and whether its disk or log is full.
+pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageBatch {
+    let full = peers.disk_space.full();
     let messages = messages.into_iter().map(|message| wire::GroupMessage {
         group: message.group.0,
         from_replica: message.from.0,
@@ -201,6 +208,7 @@ pub(super) fn batch(
         messages: messages.collect(),
         refuses_entries: full.is_some(),
         log_full: full == Some(Full::Log),
-        wall_ms,
+        wall_ms: peers.clock.machine_ms(),
+        run: peers.runs.current().map(Into::into),
     }
 }

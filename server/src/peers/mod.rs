@@ -17,6 +17,7 @@ mod link;
 mod peer;
 pub(crate) mod probe;
 mod queue;
+pub(crate) mod runs;
 pub(crate) mod tickets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,10 +36,12 @@ pub(crate) use self::link::PEER_FORMAT;
 use self::full_nodes::FullNodes;
 use self::grpc::{Channel, Client, Credentials};
 use self::introduction::{
-    CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, OwnIdentity, REMOVED, Rejection, same_founders,
+    CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, OwnIdentity, REMOVED, Rejection, STALE,
+    same_founders,
 };
 use self::peer::Peer;
 use self::queue::{Pool, Pushed, Queue};
+use self::runs::{Phase, Runs};
 use self::tickets::Tickets;
 use crate::clock::cluster::ClusterClock;
 use crate::metrics::Metrics;
@@ -79,6 +82,7 @@ pub(crate) struct Peers {
     pub(crate) unknown_callers: Notify,
     /// Reports to the hosts that the connection to a node has failed.
     unreachable: Box<dyn Fn(NodeId) + Send + Sync>,
+    pub(crate) runs: Arc<Runs>,
     /// Tickets for lanes, for the streams that this node has accepted.
     pub(crate) tickets: Tickets,
     /// Queues requests for the task that sends snapshots.
@@ -97,6 +101,7 @@ pub(crate) struct Peers {
 pub(crate) struct PeerContext {
     /// Reports that the connection to a node has failed: messages on it may be lost.
     pub(crate) unreachable: Box<dyn Fn(NodeId) + Send + Sync>,
+    pub(crate) runs: Arc<Runs>,
     pub(crate) snapshots: Orders,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) clock: Arc<ClusterClock>,
@@ -118,6 +123,7 @@ impl Peers {
     ) -> Arc<Self> {
         let PeerContext {
             unreachable,
+            runs,
             snapshots,
             disk_space,
             clock,
@@ -143,6 +149,7 @@ impl Peers {
             founders_seen: Mutex::default(),
             founders_fixed: AtomicBool::new(false),
             unreachable,
+            runs,
             tickets: Tickets::default(),
             snapshots,
             disk_space,
@@ -179,6 +186,7 @@ impl Peers {
         });
         match failed.refusal.as_deref() {
             Some(OTHER_DIRECTORY) => self.id_taken.store(true, Ordering::Release),
+            Some(STALE) => self.runs.enter(Phase::Refused(node)),
             Some(REMOVED) => self.revoke(self.own.node),
             _ => {}
         }
@@ -286,6 +294,7 @@ impl Peers {
         self.removed.write().unwrap_or_else(PoisonError::into_inner).insert(node);
         self.nodes.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
         self.set_identity_error(node, None);
+        self.runs.forget(node);
     }
 
     /// Whether a node was removed from the cluster.
@@ -403,7 +412,7 @@ impl Outbound for Peers {
 
     fn flush_messages(&self) {
         for peer in self.nodes.read().unwrap_or_else(PoisonError::into_inner).values() {
-            peer.flush_messages(self.disk_space.full(), &self.clock);
+            peer.flush_messages(self);
         }
     }
 

@@ -92,6 +92,10 @@ impl Client {
         match self.0 {}
     }
 
+    pub(super) async fn describe_logs(self) -> Result<wire::DescribeLogsResponse, Failed> {
+        match self.0 {}
+    }
+
     pub(super) async fn remove_replicas(
         self,
         _: wire::RemoveReplicasRequest,
@@ -141,6 +145,7 @@ impl Client {
     pub(super) async fn messages(
         self,
         _: impl Stream<Item = wire::PeerFrame> + Send + 'static,
+        _: Option<crate::dir::runs::PeerRun>,
     ) -> Result<Incoming, Failed> {
         match self.0 {}
     }

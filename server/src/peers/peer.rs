@@ -6,10 +6,8 @@ use stator_proto::peer::v1 as wire;
 
 use super::calls::Connection;
 use super::lane::Lane;
-use super::link;
 use super::queue::Queue;
-use crate::clock::cluster::ClusterClock;
-use stator_replicas::disk_space::Full;
+use super::{Peers, link};
 
 pub(super) struct Peer {
     pub(super) address: Mutex<String>,
@@ -30,18 +28,18 @@ impl Peer {
         *self.lane.write().unwrap_or_else(PoisonError::into_inner) = lane;
     }
 
-    /// Takes the next batch from the queue, and adds this node's wall clock and whether its disk or log is full.
-    pub(super) fn next(&self, full: Option<Full>, wall_ms: u64) -> Option<wire::MessageBatch> {
-        self.queue.take().map(|messages| link::batch(messages, full, wall_ms))
+    /// Takes the next batch from the queue.
+    pub(super) fn next(&self, peers: &Peers) -> Option<wire::MessageBatch> {
+        self.queue.take().map(|messages| link::batch(messages, peers))
     }
 
     /// Sends the waiting messages: at once if there is a lane that accepts them, otherwise by the link's task.
-    pub(super) fn flush_messages(&self, full: Option<Full>, clock: &ClusterClock) {
+    pub(super) fn flush_messages(&self, peers: &Peers) {
         if !self.queue.take_needs_send() {
             return;
         }
         let lane = self.lane.read().unwrap_or_else(PoisonError::into_inner);
-        let next = || self.next(full, clock.machine_ms());
+        let next = || self.next(peers);
         let is_sent = lane.as_ref().is_some_and(|lane| lane.write_now(next));
         // Leave the remaining messages to the `Link` task, so that the host does not wait.
         if !is_sent || !self.queue.is_empty() {

@@ -34,6 +34,7 @@ fn reporting() -> (Arc<Peers>, Reported) {
     );
     let context = PeerContext {
         unreachable: Box::new(move |node| sink.lock().expect("no panic").push(node)),
+        runs: Arc::default(),
         snapshots: orders,
         disk_space,
         clock,

@@ -56,7 +56,7 @@ pub use self::index::{Located, Place};
 pub use self::queue::LogQueue;
 pub use self::read::{Source, read_entries, read_sources};
 pub use self::recovery::recover;
-pub use self::writer::{Log, LogWriter, SegmentFiller, WriterStep};
+pub use self::writer::{Log, LogWriter, SegmentFiller, SyncedPosition, WriterStep};
 
 /// An entry of a group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -191,6 +191,8 @@ pub struct Recovery {
     pub groups: BTreeMap<GroupId, GroupRecovery>,
     /// Whether the log ends with the remains of an interrupted write: a torn tail.
     pub torn: bool,
+    /// Where the log ended before it was opened. Writing continues in a new segment.
+    pub end: Position,
 }
 
 /// Settings of a log.
@@ -231,6 +233,14 @@ pub struct Position {
     pub segment: u64,
     /// The offset in its file, in bytes.
     pub offset: u64,
+}
+
+impl Position {
+    /// The position as one number, with the same order. A segment has at most 1 GiB.
+    #[must_use]
+    pub const fn to_number(self) -> u64 {
+        self.segment.saturating_mul(1 << 32).saturating_add(self.offset)
+    }
 }
 
 /// Statistics of a log.

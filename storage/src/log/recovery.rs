@@ -130,6 +130,7 @@ impl<'a> Opening<'a> {
     /// unchanged.
     fn finish(mut self) -> Result<(RecoveredLog, Recovery)> {
         let former = self.chain.pop_back();
+        let end = former.map(|(it, _)| Position { segment: it.incarnation, offset: it.end });
         for (segment, header) in &self.chain {
             let bytes = scan(self.files, segment.file, header, Some(segment.end))?.bytes;
             add_records(&mut self.index, segment, segment, header, &bytes)?;
@@ -168,7 +169,7 @@ impl<'a> Opening<'a> {
         self.check_complete()?;
         self.write_new(file, exists, header, data)?;
         self.chain.push_back((new, header));
-        self.remove_unused(file, header)
+        self.remove_unused(file, header, end.unwrap_or_default())
     }
 
     /// The records of the old last segment, as the new one will contain them.
@@ -235,7 +236,12 @@ impl<'a> Opening<'a> {
     }
 
     /// Removes unused files, and returns the state for the core.
-    fn remove_unused(self, new: SegmentFile, header: Header) -> Result<(RecoveredLog, Recovery)> {
+    fn remove_unused(
+        self,
+        new: SegmentFile,
+        header: Header,
+        end: Position,
+    ) -> Result<(RecoveredLog, Recovery)> {
         let most = self.options.segments_max().saturating_sub(self.chain.len());
         let keep = most.min(self.options.spare_segments);
         let spares: Vec<_> = self.spare_files().take(keep).collect();
@@ -248,7 +254,7 @@ impl<'a> Opening<'a> {
         if !surplus.is_empty() {
             self.files.perform(&DiskOp::SyncDir)?;
         }
-        let recovery = Recovery { groups: self.index.recovery(), torn: self.last.torn };
+        let recovery = Recovery { groups: self.index.recovery(), torn: self.last.torn, end };
         let found = RecoveredLog {
             salt: self.salt,
             next_incarnation: header.incarnation + 1,

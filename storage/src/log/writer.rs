@@ -18,6 +18,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -49,7 +50,24 @@ pub struct Log {
     threads: Vec<JoinHandle<()>>,
 }
 
+/// Shows how far a log is synced, without its lock and without keeping it open.
+#[derive(Clone, Debug, Default)]
+pub struct SyncedPosition(Arc<AtomicU64>);
+
+impl SyncedPosition {
+    /// A synced position that covers each batch whose callback has run: see [`Position::to_number`](super::Position::to_number).
+    #[must_use]
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    fn update(&self, state: &State) {
+        self.0.store(state.core.synced().to_number(), Ordering::Release);
+    }
+}
+
 pub(super) struct Shared {
+    synced: SyncedPosition,
     state: Mutex<State>,
     wake: Condvar,
     /// Wakes the thread that fills segments.
@@ -104,7 +122,10 @@ impl Log {
             is_idle: false,
             waker: None,
         };
+        let synced = SyncedPosition::default();
+        synced.update(&state);
         let shared = Arc::new(Shared {
+            synced,
             state: Mutex::new(state),
             wake: Condvar::new(),
             wake_filling: Condvar::new(),
@@ -203,6 +224,12 @@ impl Log {
         accepts
     }
 
+    /// Returns a view of the synced position.
+    #[must_use]
+    pub fn synced_position(&self) -> SyncedPosition {
+        self.shared.synced.clone()
+    }
+
     /// Statistics of the log.
     #[must_use]
     pub fn stats(&self) -> LogStats {
@@ -286,6 +313,7 @@ impl Shared {
         if done.is_empty() {
             return state;
         }
+        self.synced.update(&state);
         let outcome = state.core.failure().map_or(Ok(()), Err);
         drop(state);
         for done in done {

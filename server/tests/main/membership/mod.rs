@@ -6,3 +6,4 @@ mod lost_disks;
 pub(crate) mod peers;
 mod reused_address;
 mod shutdown;
+mod stale;

@@ -67,6 +67,7 @@ impl Sender {
             node_id: text(PEER_NODE).parse().expect("a number"),
             incarnation: u64::from_str_radix(&text(PEER_INCARNATION), 16).expect("a number"),
             founders: text(PEER_FOUNDERS),
+            ..Default::default()
         }
     }
 

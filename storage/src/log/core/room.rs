@@ -334,4 +334,9 @@ impl LogCore {
             ..self.stats
         }
     }
+
+    /// Everything before this position is synced.
+    pub(crate) const fn synced(&self) -> crate::log::Position {
+        self.stats.synced
+    }
 }

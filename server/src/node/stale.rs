@@ -1,0 +1,140 @@
+//! Keeps a node from running on an old copy of its data directory (R34). [`crate::peers::runs`] compares the runs.
+//!
+//! A starting node processes no Raft message and no request until each other node has accepted it or could not be reached. Otherwise two old copies
+//! could form a quorum before the node that knows better has answered.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_consensus::NodeId;
+use stator_machine::random;
+
+use super::Inner;
+use super::start::{StartError, refused};
+use crate::config::NodeConfig;
+use crate::dir::DataDir;
+use crate::dir::runs::StaleMarker;
+use crate::peers::runs::Phase;
+use crate::runtime::run_on_storage;
+
+/// How long a starting node waits for a node that accepts the connection and does not answer.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the runs of the other nodes are stored, if they have changed.
+const STORE_EVERY: Duration = Duration::from_secs(1);
+
+/// The remedy for a node whose data other nodes have.
+pub(super) const JOIN_AGAIN: &str =
+    "start this node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
+
+/// Reads the marker of an earlier refusal, and returns it if the operator accepts the loss of data.
+///
+/// # Errors
+/// The directory was refused, and `accept_data_loss` does not overrule this refusal.
+pub(super) fn check_marker(
+    config: &NodeConfig,
+    dir: &DataDir,
+) -> Result<Option<StaleMarker>, StartError> {
+    let code = config.accept_data_loss.as_ref();
+    match StaleMarker::read(dir.path()).map_err(refused)? {
+        Some(marker) if code == Some(&marker.code) && !marker.has_served => Ok(Some(marker)),
+        Some(marker) => Err(refused(describe(dir.path(), &marker))),
+        None => {
+            if code.is_some() {
+                tracing::warn!("ignoring accept_data_loss: the data directory is not refused");
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// The error message of a refused node.
+fn describe(dir: &Path, marker: &StaleMarker) -> String {
+    let StaleMarker { refused_by, has_served, code } = marker;
+    let otherwise = match has_served {
+        true => "It has served requests from this copy, so its writes may conflict with those of the other nodes".to_owned(),
+        false => format!(
+            "If it has the only copy of a table, or all nodes were restored from backups, accept the loss instead: start it with \
+             --accept-data-loss {code}"
+        ),
+    };
+    format!(
+        "the data directory {} is an old copy: node {refused_by} has seen writes or votes of this node that it lacks. To get the data from the \
+         other nodes, {JOIN_AGAIN}. {otherwise}; see docs/operations/stale-directories.md",
+        dir.display()
+    )
+}
+
+/// Stores the new run, before the node connects to others. A node that accepts a loss of data does this later.
+pub(super) async fn begin_run(node: &Inner, accepts_loss: bool) {
+    let Some(peers) = node.peers.clone() else { return };
+    if accepts_loss {
+        return peers.runs.enter(Phase::Recovering);
+    }
+    let dir = node.config.data_dir.clone();
+    if let Ok(Err(error)) = run_on_storage(&node.resources, move |_| peers.runs.begin(&dir)).await {
+        tracing::warn!(%error, "cannot record this run: will retry");
+    }
+}
+
+/// Waits until the other nodes have accepted this one or could not be reached, and then lets it serve.
+///
+/// # Errors
+/// The data directory is an old copy.
+pub(super) async fn ask_peers(node: &Inner) -> Result<(), StartError> {
+    let Some(peers) = &node.peers else { return Ok(()) };
+    // A new founder has nothing to forget, and waits for all other founders anyway.
+    if !node.membership.must_meet() {
+        let others = peers.nodes();
+        let asked = peers.runs.wait_for(|phase| match phase {
+            Phase::Asking(asked) => others.iter().all(|other| asked.contains(other)).then_some(()),
+            _ => Some(()),
+        });
+        let _ = tokio::time::timeout(ASK_TIMEOUT, asked).await;
+    }
+    peers.runs.enter(Phase::Serving);
+    match peers.runs.phase() {
+        Phase::Refused(by) => Err(refused(store_refusal(node, by).await)),
+        _ => Ok(()),
+    }
+}
+
+/// Stores the runs regularly, and stops the node when it is refused.
+pub(super) async fn watch(node: Arc<Inner>) {
+    let Some(peers) = &node.peers else { return };
+    loop {
+        let refusal = peers.runs.wait_for(|phase| match phase {
+            Phase::Refused(by) => Some(*by),
+            _ => None,
+        });
+        match tokio::time::timeout(STORE_EVERY, refusal).await {
+            Ok(by) => return node.state.fail(&store_refusal(&node, by).await),
+            Err(_) => store_runs(&node).await,
+        }
+    }
+}
+
+/// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node must run on a full disk.
+pub(super) async fn store_runs(node: &Inner) {
+    let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
+    if peers.runs.is_stored() || !peers.runs.is_serving() {
+        return;
+    }
+    let dir = dir.path().to_owned();
+    let store = move |_: &_| peers.runs.begin(&dir).and(peers.runs.store_others(&dir));
+    if let Ok(Err(error)) = run_on_storage(&node.resources, store).await {
+        tracing::debug!(%error, "cannot store the runs of the nodes: will retry");
+    }
+}
+
+/// Marks the data directory as refused, because the refusing node may be down at the next start. Returns the error message.
+async fn store_refusal(node: &Inner, by: NodeId) -> String {
+    let code = format!("{:08x}", random() >> 32);
+    let marker = StaleMarker { refused_by: by.0, has_served: node.state.has_joined(), code };
+    let dir = node.config.data_dir.clone();
+    let why = describe(&dir, &marker);
+    if let Ok(Err(error)) = run_on_storage(&node.resources, move |_| marker.write(&dir)).await {
+        tracing::error!(%error, "cannot mark the data directory as an old copy");
+    }
+    why
+}

@@ -1,0 +1,287 @@
+//! Finds nodes that have started from an old copy of their data directory, and so have forgotten votes and acknowledged writes (R34).
+//!
+//! Each batch of messages names the sender's [`Run`], and the receiver remembers it. When a stream opens, both nodes are checked: the receiver refuses
+//! a sender that lacks the remembered run, and refuses itself if it lacks the run that the sender remembers.
+//!
+//! # Invariants
+//! - A node reports a run only after it has stored it, and a position only after it has synced it. So a crash never causes a refusal.
+//! - A node processes Raft messages and requests only in [`Phase::Serving`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use stator_consensus::NodeId;
+use stator_proto::peer::v1 as wire;
+use stator_storage::log::SyncedPosition;
+use tokio::sync::watch;
+
+use super::introduction::Rejection;
+use crate::dir::DirError;
+use crate::dir::runs::{History, PeerRun, PeerRuns, Run};
+
+/// How far the check of this node's data directory is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The operator has accepted a loss of data, and the node is preparing its log. It opens and accepts no streams.
+    Recovering,
+    /// The node is starting. These nodes have accepted it, or could not be reached.
+    Asking(BTreeSet<NodeId>),
+    /// No node has objected.
+    Serving,
+    /// This node has shown that the directory is an old copy. The phase is final.
+    Refused(NodeId),
+}
+
+/// The runs of this node, and the last known run of each other node.
+pub(crate) struct Runs {
+    history: Mutex<History>,
+    /// The current run, once it is stored.
+    current: OnceLock<Run>,
+    synced: SyncedPosition,
+    others: Mutex<BTreeMap<NodeId, PeerRun>>,
+    /// The content of `peer-runs.toml`. Locked while the file is written.
+    stored: Mutex<PeerRuns>,
+    phase: watch::Sender<Phase>,
+    /// Whether `phase` is `Serving`. Every request checks this flag, which needs no lock.
+    is_serving: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Runs {
+    pub(crate) fn new(history: History, stored: PeerRuns, synced: SyncedPosition) -> Self {
+        let others = stored.nodes.iter().map(|known| (NodeId(known.node_id), *known));
+        Self {
+            history: Mutex::new(history),
+            current: OnceLock::new(),
+            synced,
+            others: Mutex::new(others.collect()),
+            stored: Mutex::new(stored),
+            phase: watch::channel(Phase::Asking(BTreeSet::new())).0,
+            is_serving: AtomicBool::new(false),
+        }
+    }
+
+    /// Stores the current run, unless it is stored. Blocks on the disk.
+    pub(crate) fn begin(&self, dir: &Path) -> Result<(), DirError> {
+        match self.current.get() {
+            Some(_) => Ok(()),
+            None => self.begin_in(dir, self.history(), 0),
+        }
+    }
+
+    /// Begins a run that replaces the whole history. The other nodes accept it if they know no run with a number above `after`. Blocks on the disk.
+    pub(crate) fn start_over(
+        &self,
+        dir: &Path,
+        after: u64,
+        missing_groups: &[u64],
+    ) -> Result<(), DirError> {
+        let mut history = self.history();
+        let after = history.runs.drain(..).map(|run| run.number).fold(after, u64::max);
+        history.missing_groups.extend(missing_groups);
+        self.begin_in(dir, history, after)
+    }
+
+    fn begin_in(&self, dir: &Path, mut history: History, after: u64) -> Result<(), DirError> {
+        let run = history.begin_run(stator_machine::random(), after);
+        history.write(dir)?;
+        let mut shared = lock(&self.history);
+        *shared = history;
+        self.current.get_or_init(|| run);
+        Ok(())
+    }
+
+    fn history(&self) -> History {
+        lock(&self.history).clone()
+    }
+
+    /// The current run with its synced position. `None` while it cannot be stored, as on a full disk.
+    pub(crate) fn current(&self) -> Option<Run> {
+        self.current.get().map(|run| Run { synced: self.synced.get(), ..*run })
+    }
+
+    /// The runs of this node, oldest first.
+    pub(crate) fn own(&self) -> Vec<Run> {
+        let history = lock(&self.history);
+        let mut runs = history.runs.clone();
+        if let Some((last, current)) = runs.last_mut().zip(self.current()) {
+            *last = current;
+        }
+        runs
+    }
+
+    /// The last known run of another node.
+    pub(crate) fn of(&self, node: NodeId) -> Option<PeerRun> {
+        lock(&self.others).get(&node).copied()
+    }
+
+    /// Checks the runs of a node that opens a stream. A node of an older version sends none, and is accepted.
+    ///
+    /// # Errors
+    /// The node's data directory is an old copy.
+    pub(crate) fn admit(
+        &self,
+        node: NodeId,
+        incarnation: u64,
+        runs: &[Run],
+    ) -> Result<(), Rejection> {
+        let Some(last) = runs.last() else { return Ok(()) };
+        let known = self.of(node).filter(|known| known.incarnation == incarnation);
+        if known.is_some_and(|known| !known.run.is_within(runs)) {
+            return Err(Rejection::Stale(node));
+        }
+        self.record(node, incarnation, *last);
+        Ok(())
+    }
+
+    /// Remembers the run of an admitted node, unless a later one is known: an old connection can deliver batches late.
+    pub(crate) fn record(&self, node: NodeId, incarnation: u64, run: Run) {
+        let new = PeerRun { node_id: node.0, incarnation, run };
+        let mut others = lock(&self.others);
+        let known = others.entry(node).or_insert(new);
+        let is_later = match known.run.id == run.id {
+            true => run.synced > known.run.synced,
+            false => run.number > known.run.number,
+        };
+        if is_later || known.incarnation != incarnation {
+            *known = new;
+        }
+    }
+
+    /// Forgets a node that was removed from the cluster.
+    pub(super) fn forget(&self, node: NodeId) {
+        lock(&self.others).remove(&node);
+    }
+
+    fn others(&self) -> PeerRuns {
+        PeerRuns { nodes: lock(&self.others).values().copied().collect() }
+    }
+
+    /// Whether [`Runs::begin`] and [`Runs::store_others`] have nothing to write.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.current.get().is_some() && self.stored.try_lock().is_ok_and(|it| *it == self.others())
+    }
+
+    /// Writes `peer-runs.toml` if it is outdated. Blocks on the disk.
+    pub(crate) fn store_others(&self, dir: &Path) -> Result<(), DirError> {
+        let mut stored = lock(&self.stored);
+        let others = self.others();
+        if others != *stored {
+            others.write(dir)?;
+            *stored = others;
+        }
+        Ok(())
+    }
+
+    /// Whether this node may process Raft messages and requests.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is_serving.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase.borrow().clone()
+    }
+
+    /// Changes the phase, unless this node was refused.
+    pub(crate) fn enter(&self, next: Phase) {
+        self.phase.send_modify(|phase| {
+            if !matches!(phase, Phase::Refused(_)) {
+                self.is_serving.store(next == Phase::Serving, Ordering::Release);
+                *phase = next;
+            }
+        });
+    }
+
+    /// Records that an attempt to open a stream to a node has ended.
+    pub(super) fn mark_asked(&self, node: NodeId) {
+        self.phase.send_if_modified(|phase| match phase {
+            Phase::Asking(asked) => asked.insert(node),
+            _ => false,
+        });
+    }
+
+    /// Waits until `select` returns a value for the phase.
+    pub(crate) async fn wait_for<T>(&self, select: impl Fn(&Phase) -> Option<T>) -> T {
+        let mut phase = self.phase.subscribe();
+        loop {
+            if let Some(selected) = select(&phase.borrow_and_update()) {
+                return selected;
+            }
+            // Waiting cannot fail, because `self` owns the sender.
+            let _ = phase.changed().await;
+        }
+    }
+}
+
+impl From<wire::Run> for Run {
+    fn from(wire::Run { number, id, synced }: wire::Run) -> Self {
+        Self { number, id, synced }
+    }
+}
+
+impl From<Run> for wire::Run {
+    fn from(Run { number, id, synced }: Run) -> Self {
+        Self { number, id, synced }
+    }
+}
+
+#[cfg(test)]
+impl Default for Runs {
+    fn default() -> Self {
+        Self::new(History::default(), PeerRuns::default(), SyncedPosition::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(2);
+
+    const fn run(number: u64, id: u64, synced: u64) -> Run {
+        Run { number, id, synced }
+    }
+
+    #[test]
+    fn refused_nodes_late_batches_and_older_versions_do_not_change_the_known_run() {
+        let runs = Runs::default();
+        let latest = run(2, 22, 50);
+        assert_eq!(runs.admit(NODE, 7, &[run(1, 11, 10), latest]), Ok(()));
+        let other_branch = [run(1, 11, 10), run(2, 33, 90), run(3, 44, 99)];
+        assert_eq!(runs.admit(NODE, 7, &other_branch), Err(Rejection::Stale(NODE)));
+        // A virtual machine that resumes from a snapshot is still in the same run.
+        assert_eq!(runs.admit(NODE, 7, &[run(2, 22, 49)]), Err(Rejection::Stale(NODE)));
+        runs.record(NODE, 7, run(1, 11, 10));
+        runs.record(NODE, 7, run(2, 22, 40));
+        assert_eq!(runs.admit(NODE, 7, &[]), Ok(()));
+        assert_eq!(runs.of(NODE).map(|known| known.run), Some(latest));
+        // A founder may replace its directory before the cluster exists.
+        assert_eq!(runs.admit(NODE, 8, &[run(1, 55, 1)]), Ok(()));
+        assert_eq!(runs.of(NODE).map(|known| known.run.id), Some(55));
+    }
+
+    #[test]
+    fn a_run_is_reported_only_after_it_is_stored() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let runs = Runs::default();
+        runs.begin(&dir.path().join("missing")).expect_err("cannot be written");
+        assert_eq!((runs.current(), runs.own(), runs.is_stored()), (None, Vec::new(), false));
+        runs.begin(dir.path()).expect("written");
+        let stored = History::read(dir.path()).expect("read").runs;
+        assert_eq!((runs.current(), runs.is_stored()), (Some(stored[0]), true));
+    }
+
+    #[test]
+    fn a_refusal_is_final() {
+        let runs = Runs::default();
+        for phase in [Phase::Serving, Phase::Refused(NODE), Phase::Serving] {
+            runs.enter(phase);
+        }
+        assert_eq!((runs.phase(), runs.is_serving()), (Phase::Refused(NODE), false));
+    }
+}
