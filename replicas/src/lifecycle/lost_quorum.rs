@@ -145,8 +145,11 @@ fn restored_mark(own: Member, index: u64) -> AppliedMark {
     }
 }
 
-/// Applies the rest of a replica's log, and moves it past all entries that it may lack.
-fn skip_lost_entries(
+/// Applies the rest of a replica's log, and moves it past all entries that it may lack. The replica must not run.
+///
+/// # Errors
+/// The engine or the log failed.
+pub fn skip_lost_entries(
     engine: Arc<dyn Engine>,
     log: &Log,
     spec: Arc<PartitionSpec>,

@@ -7,21 +7,26 @@
 //! - A replica that lacks the newest committed entry continues after it, without data. It waits for a snapshot, and votes only for candidates with that entry.
 //!   So the newest copy of each partition wins, even if all nodes were restored from backups of different moments.
 //!
-//! A partition without another replica continues from the old copy. All steps can be repeated until the marker of the refusal is deleted.
+//! A partition without another replica continues from the old copy, at a much higher index: streams and feeds may have seen the lost entries (R33).
+//! All steps can be repeated until the marker of the refusal is deleted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
+use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_proto::peer::v1 as wire;
-use stator_replicas::inventory::Inventory;
+use stator_replicas::Resources;
+use stator_replicas::inventory::{FoundReplica, Inventory};
+use stator_replicas::lifecycle::lost_quorum::skip_lost_entries;
 use stator_storage::log::{GroupRecovery, HardState, Log, Mark, Record, Recovery};
+use stator_storage::partition::PartitionSpec;
 use tokio::time::Instant;
 
 use super::Inner;
 use super::stale::JOIN_AGAIN;
+use crate::catalog::records::CATALOG_GROUP;
 use crate::dir::runs::StaleMarker;
 use crate::membership::roster;
 use crate::peers::{CallFailure, Peers};
@@ -119,6 +124,7 @@ pub(super) async fn accept(
         ));
     }
     let last_run = answers.iter().map(|answer| answer.caller_run_number).max().unwrap_or(0);
+    let only_copies = only_copies(node, inventory, &answers);
     let logs = answers.into_iter().flat_map(|answer| answer.groups);
     let Repairs { records, missing_groups } = plan(node, &mut recovery, inventory, logs)?;
     let (dir, runs) = (node.config.data_dir.clone(), peers.clone());
@@ -126,8 +132,13 @@ pub(super) async fn accept(
     for batch in records.chunks(RECORDS_AT_ONCE) {
         append(&node.resources.log, batch).await?;
     }
-    let repaired =
-        move |it: &stator_replicas::Resources| Inventory::take(it.engine.as_ref(), &recovery);
+    let repaired = move |it: &Resources| {
+        for spec in only_copies {
+            let own = Member { replica: ReplicaId(spec.replica), node: it.own };
+            skip_lost_entries(it.engine.clone(), &it.log, Arc::new(spec), own)?;
+        }
+        Inventory::take(it.engine.as_ref(), &recovery)
+    };
     let inventory = on_storage(node, repaired).await?;
     let dir = node.config.data_dir.clone();
     on_storage(node, move |_| StaleMarker::delete(&dir)).await?;
@@ -162,6 +173,25 @@ async fn ask_all(node: &Inner, peers: &Peers) -> Result<Vec<wire::DescribeLogsRe
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+}
+
+/// The complete replicas of tables that are the only voters of their groups, and that no other node has.
+fn only_copies(
+    node: &Inner,
+    inventory: &Inventory,
+    answers: &[wire::DescribeLogsResponse],
+) -> Vec<PartitionSpec> {
+    let shared: BTreeSet<u64> =
+        answers.iter().flat_map(|it| &it.groups).map(|log| log.group).collect();
+    let only = inventory.start.iter().filter(|FoundReplica { spec, recovered, .. }| {
+        let configuration =
+            node.stored_logs.0.get(&spec.group).and_then(|it| it.configuration.as_ref());
+        configuration.is_some_and(|it| it.is_only_voter(ReplicaId(spec.replica)))
+            && recovered.applied.0 >= recovered.mark.0
+            && spec.group != CATALOG_GROUP
+            && !shared.contains(&spec.group.0)
+    });
+    only.map(|found| found.spec.clone()).collect()
 }
 
 /// The changes to the log.
@@ -240,7 +270,7 @@ async fn append(log: &Log, records: &[Record]) -> Result<(), String> {
 
 async fn on_storage<T: Send + 'static, E: ToString + Send + 'static>(
     node: &Inner,
-    work: impl FnOnce(&stator_replicas::Resources) -> Result<T, E> + Send + 'static,
+    work: impl FnOnce(&Resources) -> Result<T, E> + Send + 'static,
 ) -> Result<T, String> {
     let done = run_on_storage(&node.resources, work).await;
     done.map_err(|_| "an internal error occurred, see the log")?.map_err(|error| error.to_string())

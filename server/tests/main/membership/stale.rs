@@ -4,11 +4,13 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use stator_proto::v1::SetTableCopiesRequest;
 use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
 use stator_server::{Node, Sockets};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::joining::{client, describe_cluster};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item `song`.
@@ -255,4 +257,47 @@ async fn the_newest_backup_wins_when_all_nodes_are_restored() {
     cluster.wait_equal().await;
     assert_eq!(get(&cluster.any(), "music", "song").await.as_deref(), Some("third"));
     write(&cluster, "after").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_copy_survives_with_the_loss_and_reuses_no_index() {
+    let mut cluster = start().await;
+    let one_copy = SetTableCopiesRequest { table_name: "music".to_owned(), copies: Some(1) };
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    let mut holders = Vec::new();
+    while holders.len() != 1 {
+        // The cluster refuses this until all nodes have reported their formats.
+        let answer = client(&cluster, 0).await.set_table_copies(one_copy.clone()).await;
+        assert!(
+            Instant::now() < deadline,
+            "{answer:?}: {:#?}",
+            describe_cluster(&cluster, 0).await
+        );
+        sleep(Duration::from_millis(100)).await;
+        holders.clear();
+        for number in 0..3 {
+            let replicas = cluster.node(number).checksums().await.unwrap_or_default();
+            holders.extend((replicas.len() == 2).then_some(number));
+        }
+    }
+    let holder = holders[0];
+    let [backup] = back_up(&mut cluster, [holder]).await;
+    for value in ["lost", "lost too", "also lost"] {
+        put(&cluster.node(holder), "music", "song", value).await;
+    }
+    let applied = async |node: &Node| {
+        let replicas = node.checksums().await.expect("checksums");
+        replicas[1].checksum.as_ref().expect("complete").index
+    };
+    let lost_index = applied(&cluster.node(holder)).await;
+    restore(&mut cluster, holder, &backup).await;
+    accept_loss(&mut cluster, holder).await;
+    for (before, after) in [("old", "new"), ("new", "newer")] {
+        cluster.restart(holder).await;
+        let other = cluster.node((holder + 1) % 3);
+        assert_eq!(get(&other, "music", "song").await.as_deref(), Some(before));
+        assert!(applied(&cluster.node(holder)).await > lost_index);
+        put(&other, "music", "song", after).await;
+        cluster.crash(holder).await;
+    }
 }
