@@ -44,6 +44,15 @@ fn the_error_for_an_invalid_flag_has_one_line() {
 }
 
 #[test]
+fn replace_after_is_a_time_or_off() {
+    let parsed = |line| parse(line).expect("parsed").load([]).expect("valid").replace_after;
+    assert_eq!(parsed("--replace-after 30s"), Some(std::time::Duration::from_secs(30)));
+    assert_eq!(parsed("--replace-after off"), None);
+    let line = one_line(&parse("--replace-after 0").expect_err("too short"));
+    assert!(line.contains("expected a time of at least 1s"), "{line}");
+}
+
+#[test]
 fn the_file_may_be_named_by_a_variable() {
     let dir = tempfile::tempdir().expect("tempdir");
     let file = dir.path().join("stator.toml");

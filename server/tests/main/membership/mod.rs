@@ -1,6 +1,7 @@
 //! Creating, joining and stopping nodes, and how they identify each other.
 
 mod founding;
+mod healing;
 pub(crate) mod joining;
 mod lost_disks;
 pub(crate) mod peers;
