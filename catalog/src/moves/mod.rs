@@ -287,3 +287,6 @@ async fn request(groups: &impl Groups, plan: &Plan) -> bool {
     }
     join_all(calls).await.contains(&true)
 }
+
+#[cfg(test)]
+mod tests;

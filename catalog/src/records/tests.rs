@@ -33,26 +33,33 @@ fn a_table_record_round_trips() {
     assert_eq!(TableRecord::from_item(&table().to_item()), Ok(table()));
     let with_options = TableRecord { options: Some("{}".to_owned()), ..table() };
     assert_eq!(TableRecord::from_item(&with_options.to_item()), Ok(with_options));
+    let mut moved = table();
+    let learner = Member { replica: ReplicaId(4), node: NodeId(4) };
+    (moved.partitions[0].learners, moved.partitions[0].version) = (vec![learner], 20);
+    moved.partitions[0].shrinks_to = Some(1);
+    assert_eq!(TableRecord::from_item(&moved.to_item()), Ok(moved));
     let dropped = dropped_from_item(&dropped_to_item(&table())).expect("a record");
     assert_eq!(dropped, (7, table().partitions));
 }
 
-/// A table's record is one item with all of its partitions. It must fit even if all numbers have their maximum length.
+/// A table's record is one item with all of its partitions. It must fit with five copies, even if all numbers have their maximum length.
 #[test]
 fn the_largest_table_fits_into_its_record() {
     use stator_model::limits::{ITEM_BYTES_MAX, TABLE_PARTITIONS_MAX};
-    let member = Member { replica: ReplicaId(u64::MAX), node: NodeId(u64::MAX) };
+    let member = Member { replica: ReplicaId(u64::MAX), node: NodeId((1 << 20) - 1) };
     let partition = PartitionRecord {
         group: GroupId(u64::MAX),
         generation: u64::MAX,
         first_hash: u64::MAX,
         last_hash: u64::MAX,
-        members: vec![member; 3],
+        members: vec![member; 5],
         learners: Vec::new(),
-        version: 0,
-        shrinks_to: None,
+        version: u64::MAX >> 20,
+        shrinks_to: Some(3),
     };
-    let partitions = vec![partition; TABLE_PARTITIONS_MAX as usize];
+    let mut partitions = vec![partition; TABLE_PARTITIONS_MAX as usize];
+    // The controller adds learners to few partitions at a time.
+    partitions[..64].iter_mut().for_each(|partition| partition.learners = vec![member; 4]);
     // Tags of the maximum length, with three bytes per character, and the capacities of 20 indexes.
     let options = Some("表".repeat(50 * (128 + 256)) + &" ".repeat(20 * 500));
     let largest = TableRecord { name: "n".repeat(255), partitions, options, ..table() };

@@ -79,7 +79,7 @@ async fn wait_until_empty(node: &Node) {
 async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
     let request = v1::SetNodeStateRequest { node_id, state: state.into() };
     let deadline = Instant::now() + TEST_TIMEOUT;
-    // The request is refused until the cluster has raised its format.
+    // The catalog may be between two leaders.
     while let Err(status) = client(cluster, 0).await.set_node_state(request).await {
         assert!(Instant::now() < deadline, "{status}");
         sleep(POLL_INTERVAL).await;
@@ -162,7 +162,7 @@ async fn a_dead_node_is_replaced_and_deletes_its_replicas_when_it_returns() {
     let writer = Writer::start(&cluster, 1).await;
     join(&mut cluster, "spare").await;
     // Members change only after all nodes have reported that they support it.
-    set_state(&cluster, 4, NodeState::Active).await;
+    wait_until(&cluster, 0, "upgraded", |seen| seen.upgrade.is_none()).await;
 
     cluster.crash(0).await;
     wait_until_on(&cluster, 1, [2, 3, 4]).await;

@@ -1,0 +1,113 @@
+//! The balance of replicas and first ranks.
+
+use std::time::Duration;
+
+use stator_consensus::Change;
+
+use super::*;
+
+#[test]
+fn a_freshly_placed_cluster_sees_no_change() {
+    let zones: [&[&str]; 4] =
+        [&[""], &["a", "b", "c"], &["a", "b"], &["a", "b", "c", "d"]];
+    for (zones, nodes) in zones.iter().flat_map(|zones| (1..=6).map(move |nodes| (zones, nodes))) {
+        for tables in [&[1][..], &[4], &[7], &[64], &[4, 4, 4], &[1, 2, 3, 16, 1]] {
+            let zones: Vec<&str> = zones.iter().copied().cycle().take(nodes).collect();
+            let world = World::new(1, &zones);
+            tables.iter().for_each(|partitions| world.state().create_table(*partitions, 3));
+            world.settle();
+            assert_eq!(world.state().changes, [], "{zones:?} {tables:?}");
+        }
+    }
+}
+
+#[test]
+fn joined_nodes_take_their_share_of_each_table_and_then_the_moves_stop() {
+    for seed in 0..10 {
+        let world = World::new(seed, &["", "", ""]);
+        let tables = 1 + world.state().random(3);
+        let joined = 1 + world.state().random(3);
+        let partitions = 24 + world.state().random(16);
+        (0..tables).for_each(|_| world.state().create_table(partitions as u32, 3));
+        (0..joined).for_each(|_| world.state().join(""));
+        world.settle();
+
+        let nodes = 3 + joined;
+        let is_near = |count: usize, total: u64| (count as u64 * nodes).abs_diff(total) * 4 <= total;
+        for node in 1..=nodes {
+            let (replicas, firsts) = share(&world, node);
+            assert!(is_near(replicas, 3 * tables * partitions), "seed {seed}: {replicas}");
+            assert!(is_near(firsts, tables * partitions), "seed {seed}: {firsts}");
+        }
+        for table in &world.state().tables[1..] {
+            let held = table.partitions.iter().filter(|it| it.on(NodeId(nodes)).is_some());
+            assert!(is_near(held.count(), 3 * partitions), "seed {seed}");
+        }
+        let changes = std::mem::take(&mut world.state().changes);
+        let is_copy = |change: &Change| matches!(change, Change::SetLearners(it) if !it.is_empty());
+        let needed: usize = (4..=nodes).map(|node| share(&world, node).0).sum();
+        assert_eq!(changes.iter().filter(|step| is_copy(&step.change)).count(), needed);
+        world.settle();
+        assert_eq!(world.state().changes, [], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_joined_node_takes_replicas_only_from_its_own_zone() {
+    let world = cluster(&["a", "b", "c"], 12);
+    world.state().join("a");
+    world.settle();
+    assert_eq!([1, 2, 3, 4].map(|node| share(&world, node)), [(6, 3), (12, 3), (12, 3), (6, 3)]);
+}
+
+#[test]
+fn a_new_zone_gets_a_replica_of_every_partition() {
+    let world = cluster(&["a", "a", "b", "b"], 8);
+    world.state().join("c");
+    world.settle();
+    assert_eq!(layouts(&world).iter().find(|layout| !layout.contains(&5)), None);
+}
+
+#[test]
+fn nothing_is_balanced_while_a_node_is_missing() {
+    let world = cluster(&["", "", ""], 12);
+    world.state().join("");
+    world.state().kill(2);
+    world.settle();
+    assert_eq!(world.state().changes, []);
+}
+
+#[test]
+fn a_large_skew_of_bytes_or_load_is_corrected_with_equal_counts() {
+    let burdens: [fn(&mut Group); 2] =
+        [|group| group.bytes = 1 << 30, |group| group.entries_per_second = 1000];
+    for burden in burdens {
+        let world = World::new(1, &["", "", ""]);
+        world.state().copies = Some(1);
+        world.state().create_table(18, 1);
+        world.state().partitions().filter(|group| voters(group) == [1]).for_each(burden);
+        let mut controller = Controller::new(None);
+        world.settle_with(&mut controller);
+        world.state().now += Duration::from_secs(600);
+        world.settle_with(&mut controller);
+        for node in 1..=3 {
+            let is_heavy = |it: &&mut Group| it.bytes + it.entries_per_second > 0 && voters(it) == [node];
+            let heavy = world.state().partitions().filter(is_heavy).count();
+            assert_eq!((heavy, share(&world, node).0), (2, 6));
+        }
+    }
+}
+
+#[test]
+fn busy_partitions_get_their_leaders_on_different_nodes() {
+    let world = cluster(&["", "", ""], 9);
+    let is_busy = |group: &&mut Group| voters(group)[0] == 1;
+    world.state().partitions().filter(is_busy).for_each(|group| group.entries_per_second = 1000);
+    let mut controller = Controller::new(None);
+    world.settle_with(&mut controller);
+    world.state().now += Duration::from_secs(600);
+    world.settle_with(&mut controller);
+    let mut state = world.state();
+    let busy = state.partitions().filter(|group| group.entries_per_second > 0);
+    assert_eq!(busy.map(|group| voters(group)[0]).collect::<BTreeSet<_>>(), [1, 2, 3].into());
+}
