@@ -23,6 +23,17 @@ impl Comparison {
         self.suspects.contains(&replica)
     }
 
+    /// The result that holds once all suspects have left the group: the remaining replicas were equal. `None` until then.
+    #[must_use]
+    pub fn after_replacement(&self, configuration: &Configuration) -> Option<Self> {
+        let has_left = |suspect: &ReplicaId| {
+            suspect.added_at() <= configuration.index && configuration.role_of(*suspect).is_none()
+        };
+        let is_over = !self.suspects.is_empty() && self.suspects.iter().all(has_left);
+        // The later index makes a replica ignore the old result if another one resends it.
+        is_over.then(|| Self { index: self.index.saturating_add(1), ..Self::default() })
+    }
+
     /// Returns a bit for each of `members`, from the lowest, that is set for the suspects.
     pub fn mask(&self, members: impl Iterator<Item = Member>) -> u64 {
         let suspects = (0..u64::BITS).zip(members).filter(|(_, it)| self.suspects(it.replica));

@@ -154,10 +154,17 @@ impl<'a> Planner<'a> {
         let new = goal.iter().copied().filter(|node| !partition.voters.contains(node));
         let usable = self.learners(partition);
         let (kept, added): (Vec<_>, Vec<_>) = new.partition(|node| usable.contains(node));
-        let is_in_progress = if kept.len() < partition.record.learners.len() {
-            self.request(partition, Change::SetLearners(kept));
+        if kept.len() < partition.record.learners.len() {
+            // One missed poll of another node can make a voter count as not lost for a moment. That must not end the copy that replaces it.
+            let may_be_needed = goal == partition.voters
+                && usable.len() == partition.record.learners.len()
+                && !goal.iter().all(|node| self.health.answers(*node));
+            if !may_be_needed {
+                self.request(partition, Change::SetLearners(kept));
+            }
             return;
-        } else if !added.is_empty() {
+        }
+        let is_in_progress = if !added.is_empty() {
             self.add_learners(partition, leader, kept, &added)
         } else {
             goal != partition.voters && self.set_voters(partition, leader, goal, &kept)

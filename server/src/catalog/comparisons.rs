@@ -85,7 +85,7 @@ async fn compare(verify: &Verify, service: &Service, group: GroupId) -> Comparis
                 tracing::error!(
                     group = group.0,
                     table = compared.table_name,
-                    "a partition is not copied, because its replicas differ and no majority says which are right: see `stator verify`"
+                    "a partition is not copied, because its replicas differ and no majority says which are right: see `stator admin verify`"
                 );
                 return ComparisonState::Failed;
             }

@@ -205,3 +205,6 @@ fn from_report(report: wire::ReplicaStatusResponse) -> NodeReport {
         refuses_entries: report.refuses_entries,
     }
 }
+
+#[cfg(test)]
+mod tests;

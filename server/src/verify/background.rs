@@ -61,7 +61,15 @@ impl Verify {
             tokio::time::sleep(POLL_INTERVAL).await;
             self.views.sweep(self.resources.runtime.clock.monotonic_ns());
             for replica in self.resources.replicas.all() {
-                if !replica.compared.last().differs {
+                let last = replica.compared.last();
+                if !last.differs {
+                    continue;
+                }
+                // A suspect that has left must not serve again before it is removed.
+                if !replica.compared.is_suspect()
+                    && let Some(cleared) = last.after_replacement(&replica.configuration())
+                {
+                    self.record_comparison(&replica, &cleared);
                     continue;
                 }
                 if replica.compared.is_suspect() && replica.is_led_by(self.resources.own) {

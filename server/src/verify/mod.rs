@@ -23,7 +23,7 @@
 //! - A replica is compared only if it is known to have all its data at the entry. Otherwise it is "not compared", which
 //!   is never an alarm (R18).
 //! - Fewer than half of the replicas are suspects, so that the others can continue without them. A suspect is cleared
-//!   only by a comparison in which it equals the majority.
+//!   only by a comparison in which it equals the majority. The difference also ends when the suspects have been replaced.
 //!
 //! # Caveats
 //! - Results are kept in the memory of the running nodes. After all of them have restarted, a difference must be found

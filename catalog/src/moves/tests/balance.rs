@@ -8,8 +8,7 @@ use super::*;
 
 #[test]
 fn a_freshly_placed_cluster_sees_no_change() {
-    let zones: [&[&str]; 4] =
-        [&[""], &["a", "b", "c"], &["a", "b"], &["a", "b", "c", "d"]];
+    let zones: [&[&str]; 4] = [&[""], &["a", "b", "c"], &["a", "b"], &["a", "b", "c", "d"]];
     for (zones, nodes) in zones.iter().flat_map(|zones| (1..=6).map(move |nodes| (zones, nodes))) {
         for tables in [&[1][..], &[4], &[7], &[64], &[4, 4, 4], &[1, 2, 3, 16, 1]] {
             let zones: Vec<&str> = zones.iter().copied().cycle().take(nodes).collect();
@@ -33,7 +32,8 @@ fn joined_nodes_take_their_share_of_each_table_and_then_the_moves_stop() {
         world.settle();
 
         let nodes = 3 + joined;
-        let is_near = |count: usize, total: u64| (count as u64 * nodes).abs_diff(total) * 4 <= total;
+        let is_near =
+            |count: usize, total: u64| (count as u64 * nodes).abs_diff(total) * 4 <= total;
         for node in 1..=nodes {
             let (replicas, firsts) = share(&world, node);
             assert!(is_near(replicas, 3 * tables * partitions), "seed {seed}: {replicas}");
@@ -91,7 +91,8 @@ fn a_large_skew_of_bytes_or_load_is_corrected_with_equal_counts() {
         world.state().now += Duration::from_secs(600);
         world.settle_with(&mut controller);
         for node in 1..=3 {
-            let is_heavy = |it: &&mut Group| it.bytes + it.entries_per_second > 0 && voters(it) == [node];
+            let is_heavy =
+                |it: &&mut Group| it.bytes + it.entries_per_second > 0 && voters(it) == [node];
             let heavy = world.state().partitions().filter(is_heavy).count();
             assert_eq!((heavy, share(&world, node).0), (2, 6));
         }

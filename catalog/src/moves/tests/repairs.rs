@@ -186,6 +186,19 @@ fn a_learner_is_dropped_if_the_drain_is_cancelled_or_its_node_fails() {
 }
 
 #[test]
+fn a_replacement_survives_a_missed_poll() {
+    let world = with_spare();
+    kill_and_wait(&world, &[3]);
+    world.state().stalls = true;
+    let mut controller = Controller::new(Some(REPLACE_AFTER));
+    (0..3).for_each(|_| _ = world.pass(&mut controller));
+    let changes = world.state().changes.clone();
+    world.state().cut_off.insert(NodeId(2));
+    (0..3).for_each(|_| _ = world.pass(&mut controller));
+    assert_eq!((changes.len(), &world.state().changes), (2, &changes));
+}
+
+#[test]
 fn replicas_that_differ_without_a_majority_are_neither_copied_nor_dropped() {
     let world = with_spare();
     world.state().partitions().for_each(|group| group.comparison = ComparisonState::Failed);

@@ -142,7 +142,8 @@ impl State {
                 *has_data |= has_leader && !self.stalls && self.runs(*node) && self.random(2) == 0;
             }
             if has_leader && group.configuration.is_joint() {
-                group.configuration = group.configuration.after_joint(group.configuration.index + 1);
+                group.configuration =
+                    group.configuration.after_joint(group.configuration.index + 1);
             }
             group.replicas.retain(|node, (replica, _)| {
                 !self.runs(*node) || !self.record(*id).has_removed(*node, replica.added_at())
@@ -159,7 +160,8 @@ impl State {
         assert!(is_catalog || record.version == step.expected, "two changes ahead of the record");
         if let Change::SetVoters(voters) = &step.change {
             let (table, by_id) = ((step.group.0 >> 32) as usize, |id| self.tables.get(id as usize));
-            let setting = table_copies(&self.tables[table], by_id, self.copies.unwrap_or(COPIES_DEFAULT));
+            let setting =
+                table_copies(&self.tables[table], by_id, self.copies.unwrap_or(COPIES_DEFAULT));
             let fewest = before.voters().count().min(setting.into());
             assert!(voters.len() >= fewest, "{step:?} loses a copy of {before:?}");
             assert!(is_catalog || voters.len() >= record.fewest_voters(), "unannounced: {step:?}");

@@ -5,13 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::v1::{self, DescribeClusterResponse, NodeState, PartitionDescription};
-use stator_server::config::NodeConfig;
+use stator_server::config::{ByteSize, NodeConfig};
 use stator_server::{Node, Sockets};
+use stator_storage::item::StoredItem;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::joining::{client, describe_cluster};
+use crate::faults::disk::change;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 const TABLE: &str = "music";
@@ -226,4 +229,30 @@ async fn a_fourth_node_takes_its_share_of_replicas_and_leaders() {
     })
     .await;
     assert_intact(&cluster.node(3), writer.stop().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_altered_replica_is_replaced_instead_of_copied() {
+    // Without background comparisons, only the controller can find the difference.
+    let mut cluster = Cluster::start(3, |config| config.scrub_rate = ByteSize::new(0)).await;
+    let items = Writer::start(&cluster, 0).await.stop().await;
+    cluster.wait_equal().await;
+    cluster.crash(0).await;
+    change(&cluster, 0, TABLE, "7", |key, value| {
+        let stored = StoredItem::open(&value, key).expect("an item");
+        let mut item: Item = stored.item.decode().expect("an item");
+        item.insert("value".into(), AttributeValue::from("altered"));
+        StoredItem { item: EncodedItem::encode(&item), ..stored }.seal(key)
+    });
+    cluster.restart(0).await;
+    let leads_again = |seen: &DescribeClusterResponse| seen.partitions[1].leader_node_id == Some(1);
+    wait_until(&cluster, 0, "led by the altered replica", leads_again).await;
+
+    join(&mut cluster, "spare").await;
+    set_state(&cluster, 3, NodeState::Draining).await;
+    wait_until_on(&cluster, 0, [1, 2, 4]).await;
+    wait_until(&cluster, 0, "equal", |seen| seen.partitions[1].differs_at == 0).await;
+    cluster.crash(2).await;
+    cluster.wait_equal().await;
+    assert_intact(&cluster.node(0), items).await;
 }
