@@ -97,16 +97,11 @@ impl<E: Evaluator, T> Group<E, T> {
             && cx.log_full_since.is_none()
     }
 
-    /// Whether the group can commit in the configuration `next`: the new voters have caught up, and a quorum answers (R32).
+    /// Whether the group can commit in the configuration `next`: a quorum and all incoming voters have caught up (R32).
     fn is_ready_for(&self, next: &Configuration) -> bool {
         let raft = &self.node.raft;
-        let progress = |member: Member| raft.prs().get(member.replica.0);
-        let answers = |member: Member| {
-            member.replica == self.spec.replica
-                || progress(member).is_some_and(|it| it.recent_active)
-        };
         let has_caught_up = |member: Member| {
-            progress(member).is_some_and(|progress| {
+            raft.prs().get(member.replica.0).is_some_and(|progress| {
                 progress.recent_active
                     && progress.state != ProgressState::Snapshot
                     && progress.pending_request_snapshot == INVALID_INDEX
@@ -115,7 +110,7 @@ impl<E: Evaluator, T> Group<E, T> {
             })
         };
         !next.is_joint()
-            || next.has_quorum(answers)
+            || next.has_quorum(|it| it.replica == self.spec.replica || has_caught_up(it))
                 && next.with_role(|role| role == Role::Incoming).all(has_caught_up)
     }
 
@@ -177,12 +172,17 @@ impl<E: Evaluator, T> Group<E, T> {
     /// Puts the committed configurations into effect.
     pub(super) fn switch_to_committed(&mut self, cx: &mut Context<'_, E, T>) -> Result<(), Fault> {
         while self.members.advance(self.node.raft.raft_log.committed) {
-            let leads = self.node.raft.state == StateRole::Leader;
+            let (state, term) = (self.node.raft.state, self.node.raft.term);
             members::switch(&mut self.node, self.members.current())
                 .map_err(|error| format!("Raft refused a configuration: {error}"))?;
             self.publish_configuration(cx);
-            if leads {
-                self.continue_leading();
+            match state {
+                StateRole::Leader => self.continue_leading(),
+                // Votes carry a commit index. A candidate that learns of its retirement from them must not win.
+                StateRole::Candidate | StateRole::PreCandidate => {
+                    self.node.raft.become_follower(term, INVALID_ID);
+                }
+                StateRole::Follower => {}
             }
         }
         Ok(())

@@ -190,7 +190,8 @@ impl<E: Evaluator, T> Group<E, T> {
             spec,
         };
         group.switch_to_committed(cx)?;
-        if group.is_alone() {
+        // A replica that has lost a snapshot may have missed the entries that added other voters.
+        if group.is_alone() && !recovered.lacks_snapshot() {
             group.eager = true;
         } else if !fresh && !planted(Mutation::PromiseLostByRestart) {
             group.promise = Promise::new(cx.now_ns, timeout_ns);
@@ -263,10 +264,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if !self.defer_snapshot_request(&mut message) {
             return Ok(());
         }
-        if admission::is_from_leader(&message)
-            && message.term >= self.node.raft.term
-            && !self.is_alone()
-        {
+        if admission::is_from_leader(&message) && message.term >= self.node.raft.term {
             self.promise.renew(cx.now_ns);
         }
         let message =
