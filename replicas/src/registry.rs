@@ -81,7 +81,7 @@ pub struct Replicas {
     /// Groups whose last replica was removed from this node, and must never be created here again (R8). The value is true once the
     /// removal is durable.
     removed: RwLock<BTreeMap<GroupId, bool>>,
-    /// The index of the entry that added the last replica of each group on this node, unless it is a founding one (R30).
+    /// The index of the entry that added the last replica of each group on this node; 0 for a founding one (R30).
     added_at: RwLock<BTreeMap<GroupId, u64>>,
     /// Tasks that wait until the log has synced a group's tombstone.
     tombstones: Mutex<BTreeMap<GroupId, Vec<oneshot::Sender<()>>>>,
@@ -138,8 +138,10 @@ impl Replicas {
 
     /// Records that the group's last replica on this node was added by entry `added_at`. The removal of an earlier one does not apply to it.
     pub fn note_added(&self, group: GroupId, added_at: u64) {
-        if added_at > self.added_at(group) {
-            self.added_at.write().unwrap_or_else(PoisonError::into_inner).insert(group, added_at);
+        let mut groups = self.added_at.write().unwrap_or_else(PoisonError::into_inner);
+        let last = groups.entry(group).or_default();
+        if added_at > *last {
+            *last = added_at;
             self.removed.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
         }
     }

@@ -7,9 +7,13 @@ use stator_model::schema::TableStatus;
 use stator_storage::engine::Engine;
 use stator_storage::machine::AppliedMark;
 use stator_storage::mutation::{Mutation, planted};
-use stator_storage::partition::{PartitionSpec, initialise_all};
+use stator_storage::partition::spec::list_specs;
+use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, initialise_all};
 
 use super::{Lifecycle, report_engine_failure};
+
+/// The size of a batch that deletes a replica which never started. Such a replica normally has only its two records.
+const DELETED_KEYS_MAX: usize = 1000;
 
 /// A replica to create.
 #[derive(Clone, Debug)]
@@ -79,8 +83,10 @@ impl Lifecycle {
         if !new.is_empty() {
             let engine = self.node.engine.clone();
             // The lock is held until the engine has finished, even if the caller stops waiting.
-            let created =
-                self.node.runtime.run_blocking(move || (create(engine.as_ref(), &new), lock));
+            let created = self.node.runtime.run_blocking(move || {
+                let engine = engine.as_ref();
+                (delete_unstarted(engine, &new).and_then(|()| create(engine, &new)), lock)
+            });
             let (created, _lock) = created.await.map_err(|_| "the engine failed")?;
             created
                 .inspect_err(|error| report_engine_failure(&self.applier, error))
@@ -166,6 +172,22 @@ impl Lifecycle {
         }
         Ok(true)
     }
+}
+
+/// Deletes what an interrupted creation has left of these groups. The members in the catalog may have changed since, or the replica itself.
+fn delete_unstarted(
+    engine: &dyn Engine,
+    new: &[(PartitionSpec, Option<AppliedMark>)],
+) -> stator_storage::Result<()> {
+    let stored = list_specs(engine)?;
+    for spec in stored.iter().filter(|it| new.iter().any(|(spec, _)| spec.group == it.group)) {
+        let record = AppliedRecord::read(engine, spec.group)?;
+        if record.is_some_and(|record| record.mark.index <= FIRST_MARK.0) {
+            let mut deletion = Deletion::new(&stored, spec.clone());
+            while !deletion.step(engine, DELETED_KEYS_MAX)? {}
+        }
+    }
+    Ok(())
 }
 
 /// Creates replicas in the engine, with one flush for all. Start them only after that: a replica that is in the log but not in the engine looks like lost data.

@@ -46,9 +46,9 @@ impl Lifecycle {
         let lock = self.change_lock.clone().lock_owned().await;
         let replicas = &self.node.replicas;
         names.retain(|name| {
-            let is_late =
-                name.added_at < replicas.added_at(name.group) && !planted(Mutation::RemovalByGroup);
-            !is_late && !replicas.is_gone(name.group)
+            let last = replicas.added_at(name.group);
+            let names_last = name.added_at == last || planted(Mutation::RemovalByGroup);
+            name.added_at > last || names_last && !replicas.is_gone(name.group)
         });
         if names.is_empty() {
             return Ok(());
@@ -68,7 +68,9 @@ impl Lifecycle {
         if let Some(snapshots) = &self.node.snapshots {
             groups.iter().for_each(|group| snapshots.forget(*group));
         }
-        let (engine, removed) = (self.node.engine.clone(), groups.clone());
+        // A second deletion of an earlier replica could outlast the first one, and delete the data of the next replica.
+        let removed: Vec<_> = groups.iter().copied().filter(|it| !self.is_deleting(*it)).collect();
+        let engine = self.node.engine.clone();
         let keys = self.node.batches.deleted_keys;
         // The lock is held until the engine has finished, even if the caller stops waiting.
         let begin = move || (begin_deletions(engine.as_ref(), &removed, keys), lock);

@@ -84,7 +84,9 @@ impl Index {
             Record::Reset { mark, .. } => {
                 (state.mark, state.last, state.untouched) = (*mark, mark.index, false);
             }
-            Record::Tombstone { .. } => state.removed = true,
+            Record::Tombstone { added_at, .. } => {
+                (state.removed, state.added_at) = (true, state.added_at.max(*added_at));
+            }
         }
         Ok(())
     }
@@ -95,9 +97,10 @@ impl Index {
             Record::Truncate { group, mark } => {
                 self.mark(*group).is_some_and(|now| mark.index <= now.index)
             }
-            Record::Tombstone { group, .. } => {
-                self.groups.get(group).is_some_and(|group| group.tombstone_at.is_some())
-            }
+            Record::Tombstone { group, added_at } => self
+                .groups
+                .get(group)
+                .is_some_and(|group| group.tombstone_at.is_some() && group.added_at >= *added_at),
             _ => false,
         }
     }
