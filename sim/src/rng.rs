@@ -56,6 +56,13 @@ impl Rng {
         from[self.below(from.len() as u64) as usize]
     }
 
+    /// Puts the elements into a random order.
+    pub fn shuffle<T>(&mut self, elements: &mut [T]) {
+        for last in (1..elements.len()).rev() {
+            elements.swap(last, self.index(last + 1));
+        }
+    }
+
     /// Picks a random index below `len`.
     pub fn index(&mut self, len: usize) -> usize {
         self.below(len as u64) as usize

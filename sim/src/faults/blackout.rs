@@ -5,7 +5,6 @@ use stator_storage::log::{DiskOp, Record};
 use crate::faults::{BlackoutTrigger, CrashKind};
 use crate::node::Node;
 use crate::world::World;
-use crate::world::layout::NODES;
 use crate::world::time::{MS, SECOND};
 
 /// The coverage counter of each trigger.
@@ -36,7 +35,7 @@ impl World {
                 self.coverage.increment(name);
             }
         }
-        for node in 0..NODES {
+        for node in self.node_range() {
             let downtime = self.rng.between(50 * MS, 2 * SECOND);
             self.crash(node, CrashKind::PowerCut, downtime);
         }

@@ -1,6 +1,7 @@
 //! The kinds of faults, and how they are injected and healed.
 
 mod blackout;
+mod members;
 mod schedule;
 mod targeted;
 
@@ -10,7 +11,7 @@ use stator_consensus::GroupId;
 use stator_storage::Error;
 use stator_storage::disk::{Fault as DiskFault, FaultOp};
 
-use crate::world::layout::{GROUPS, NODES};
+use crate::world::layout::GROUPS;
 use crate::world::network::Link;
 use crate::world::time::{Ns, SECOND};
 use crate::world::{Action, Phase, World};
@@ -318,7 +319,7 @@ impl World {
         self.blackout = None;
         self.trace.record(self.now, format_args!("all faults healed"));
         self.network.set_all(Link::PERFECT);
-        for node in 0..NODES {
+        for node in self.node_range() {
             let state = &mut self.nodes[node];
             state.tears_next_write = false;
             state.pauses_at_read = None;

@@ -4,7 +4,7 @@ use stator_consensus::GroupId;
 
 use crate::faults::{CrashKind, Fault, TransferFault};
 use crate::rng::Rng;
-use crate::world::layout::{GROUPS, NODES};
+use crate::world::layout::GROUPS;
 use crate::world::network::Link;
 use crate::world::plan::SAFETY_NS;
 use crate::world::time::{MS, SECOND};
@@ -13,20 +13,20 @@ use crate::world::{Action, World};
 impl World {
     /// Draws the faults of this run and schedules them at random times.
     pub(crate) fn plan_faults(&mut self) {
-        let mut rng = self.rng.fork();
+        let (mut rng, nodes) = (self.rng.fork(), self.nodes.len());
         let mut faults = Vec::new();
         for _ in 0..rng.between(7, 12) {
-            faults.push(draw_crash(&mut rng));
+            faults.push(draw_crash(&mut rng, nodes));
         }
         for _ in 0..rng.between(1, 4) {
-            faults.push(Fault::TornWrite { node: rng.index(NODES) });
+            faults.push(Fault::TornWrite { node: rng.index(nodes) });
         }
         for _ in 0..rng.between(6, 12) {
-            faults.push(draw_links(&mut rng));
+            faults.push(draw_links(&mut rng, nodes));
         }
         for _ in 0..rng.between(2, 5) {
             faults.push(Fault::Pause {
-                node: rng.index(NODES),
+                node: rng.index(nodes),
                 for_ns: rng.between(100 * MS, 3 * SECOND),
             });
         }
@@ -56,17 +56,17 @@ impl World {
             faults.push(Fault::IsolateAfterRenewal { group: GroupId(rng.between(1, GROUPS)) });
         }
         for _ in 0..rng.between(4, 12) {
-            faults.push(Fault::Pressure { node: rng.index(NODES) });
+            faults.push(Fault::Pressure { node: rng.index(nodes) });
         }
         for _ in 0..rng.between(1, 3) {
-            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
+            let (node, for_ns) = (rng.index(nodes), rng.between(200 * MS, 4 * SECOND));
             faults.push(Fault::SlowDisk { node, for_ns });
-            let (node, for_ns) = (rng.index(NODES), rng.between(200 * MS, 4 * SECOND));
+            let (node, for_ns) = (rng.index(nodes), rng.between(200 * MS, 4 * SECOND));
             faults.push(Fault::SlowEngine { node, for_ns });
-            faults.push(Fault::EngineFails { node: rng.index(NODES) });
-            faults.push(Fault::WallClock { node: rng.index(NODES) });
+            faults.push(Fault::EngineFails { node: rng.index(nodes) });
+            faults.push(Fault::WallClock { node: rng.index(nodes) });
         }
-        let full = Fault::DiskFull { node: rng.index(NODES), for_ns: rng.between(MS, 2 * SECOND) };
+        let full = Fault::DiskFull { node: rng.index(nodes), for_ns: rng.between(MS, 2 * SECOND) };
         if rng.chance(300) {
             // Fill the disk near the end of the safety phase, so that no later restart hides a node that fails to recover by itself.
             self.queue.push(SAFETY_NS - 3 * SECOND, Action::Fault(full));
@@ -74,7 +74,7 @@ impl World {
             faults.push(full);
         }
         for _ in 0..rng.between(1, 5) {
-            let node = rng.index(NODES);
+            let node = rng.index(nodes);
             faults.push(match rng.chance(500) {
                 true => Fault::EngineLost { node },
                 false => {
@@ -83,7 +83,7 @@ impl World {
             });
         }
         if rng.chance(400) {
-            faults.push(Fault::SyncFails { node: rng.index(NODES) });
+            faults.push(Fault::SyncFails { node: rng.index(nodes) });
         }
         if rng.chance(600) {
             faults.push(Fault::Blackout { at: self.plan.blackout });
@@ -95,22 +95,22 @@ impl World {
     }
 }
 
-fn draw_crash(rng: &mut Rng) -> Fault {
+fn draw_crash(rng: &mut Rng, nodes: usize) -> Fault {
     Fault::Crash {
-        node: rng.index(NODES),
+        node: rng.index(nodes),
         kind: if rng.chance(300) { CrashKind::Kill } else { CrashKind::PowerCut },
         downtime: rng.pick(&[5 * MS, 50 * MS, 500 * MS, 2 * SECOND]),
     }
 }
 
-fn draw_links(rng: &mut Rng) -> Fault {
-    let one = rng.index(NODES);
-    let others = (0..NODES).filter(|node| *node != one);
+fn draw_links(rng: &mut Rng, nodes: usize) -> Fault {
+    let one = rng.index(nodes);
+    let others = (0..nodes).filter(|node| *node != one);
     let out = others.clone().map(|node| (one, node));
     let into = others.clone().map(|node| (node, one));
-    let two = (one + 1) % NODES;
-    let everything = (0..NODES)
-        .flat_map(|from| (0..NODES).map(move |to| (from, to)))
+    let two = (one + 1) % nodes;
+    let everything = (0..nodes)
+        .flat_map(|from| (0..nodes).map(move |to| (from, to)))
         .filter(|(from, to)| from != to);
     let links = match rng.below(6) {
         0 => out.chain(into).collect(),

@@ -1,11 +1,11 @@
 //! Faults that target a group's current leader or followers. Independent random faults rarely produce these combinations.
 
-use stator_consensus::{Event, GroupId};
+use stator_consensus::{Event, GroupId, ReplicaId};
 
 use crate::faults::{CrashKind, Fault, TransferFault};
-use crate::world::layout::{NODES, replica_id};
+use crate::world::layout::node_id;
 use crate::world::network::Link;
-use crate::world::time::{MS, SECOND};
+use crate::world::time::{MS, Ns, SECOND};
 use crate::world::{Action, World};
 
 impl World {
@@ -18,25 +18,37 @@ impl World {
         leading.max().map(|(_, at)| at)
     }
 
-    /// Picks a random member of the group other than `leader`.
-    fn draw_follower(&mut self, group: GroupId, leader: usize) -> Option<usize> {
-        let drawn = (leader + 1 + self.rng.index(NODES - 1)) % NODES;
-        let members = self.plan.layout.members(group);
-        let mut others = members.into_iter().filter(|member| *member != leader);
-        others.clone().find(|member| *member == drawn).or_else(|| others.next())
+    /// Picks a random voter of the group that is on none of the nodes `except`.
+    fn draw_voter(&mut self, group: GroupId, except: &[usize]) -> Option<usize> {
+        let mut others = self.voters(group);
+        others.retain(|node| !except.contains(node));
+        (!others.is_empty()).then(|| self.rng.pick(&others))
+    }
+
+    /// The id of the group's current replica on a node.
+    fn replica_on(&self, group: GroupId, node: usize) -> Option<ReplicaId> {
+        let latest = self.invariants.configurations.latest(group);
+        latest.on(node_id(node)).map(|(member, _)| member.replica)
+    }
+
+    /// The fault that cuts all links of a node for a while.
+    pub(crate) fn isolation(&self, node: usize, for_ns: Ns) -> Fault {
+        let others = self.node_range().filter(|other| *other != node);
+        let links = others.flat_map(|other| [(node, other), (other, node)]).collect();
+        Fault::Links { links, state: Link { cut: true, ..Link::NORMAL }, for_ns }
     }
 
     pub(crate) fn transfer_leadership(&mut self, group: GroupId, variant: TransferFault) {
         let Some(leader) = self.leader_of(group) else { return };
-        let Some(target) = self.draw_follower(group, leader) else { return };
-        let to = Some(replica_id(group, target));
+        let Some(target) = self.draw_voter(group, &[leader]) else { return };
+        let to = self.replica_on(group, target);
         if let TransferFault::SlowTarget = variant {
             self.nodes[target].slow_engine_until = self.now + 2 * SECOND;
             let again = Fault::HandOver { group, variant: TransferFault::To(target) };
             return self.queue.push(self.now + 500 * MS, Action::Fault(again));
         }
         let to = if let TransferFault::To(target) = variant {
-            Some(replica_id(group, target))
+            self.replica_on(group, target)
         } else {
             to
         };
@@ -44,7 +56,8 @@ impl World {
         match variant {
             TransferFault::None | TransferFault::SlowTarget | TransferFault::To(_) => {}
             TransferFault::OldLeaderCutOff => {
-                let links = (0..NODES).filter(|node| *node != leader).map(|node| (node, leader));
+                let links =
+                    self.node_range().filter(|node| *node != leader).map(|node| (node, leader));
                 let state = Link { cut: true, ..Link::NORMAL };
                 let for_ns = self.rng.between(100 * MS, 2 * SECOND);
                 let fault = Fault::Links { links: links.collect(), state, for_ns };
@@ -73,8 +86,8 @@ impl World {
     /// lease.
     pub(crate) fn restart_during_lease(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
-        let Some(other) = self.draw_follower(group, leader) else { return };
-        let restarted = NODES - leader - other;
+        let Some(other) = self.draw_voter(group, &[leader]) else { return };
+        let restarted = self.draw_voter(group, &[leader, other]).unwrap_or(other);
         let state = Link { cut: true, ..Link::NORMAL };
         let links = vec![(leader, other), (other, leader)];
         self.inject(Fault::Links { links, state, for_ns: 4 * SECOND });
@@ -92,10 +105,10 @@ impl World {
     /// synced.
     pub(crate) fn crash_after_election(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
-        let Some(target) = self.draw_follower(group, leader) else { return };
+        let Some(target) = self.draw_voter(group, &[leader]) else { return };
         self.nodes[target].slow_disk_until = self.now + 2 * SECOND;
         self.nodes[target].crashes_when_elected = true;
-        let to = Some(replica_id(group, target));
+        let to = self.replica_on(group, target);
         self.send_to_host(leader, Event::HandOver { group, to });
     }
 
@@ -111,16 +124,13 @@ impl World {
             return;
         }
         state.isolate_after_renewal = None;
-        let others = (0..NODES).filter(|other| *other != node);
-        let links = others.flat_map(|other| [(node, other), (other, node)]).collect();
-        let state = Link { cut: true, ..Link::NORMAL };
-        self.inject(Fault::Links { links, state, for_ns: 2 * SECOND });
+        self.inject(self.isolation(node, 2 * SECOND));
     }
 
     /// Duplicates the followers' messages with a long delay, then isolates the leader. The duplicates arrive during the isolation.
     pub(crate) fn delay_duplicates(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
-        let others = (0..NODES).filter(|node| *node != leader);
+        let others = self.node_range().filter(|node| *node != leader);
         let into: Vec<_> = others.clone().map(|node| (node, leader)).collect();
         let out = others.map(|node| (leader, node));
         let state = Link { duplicated_per_mille: 900, duplicate_delay: 4 * SECOND, ..Link::NORMAL };
@@ -135,7 +145,7 @@ impl World {
     /// Delays the followers' messages, and isolates the leader while they are in flight.
     pub(crate) fn delay_answers(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
-        let others = (0..NODES).filter(|node| *node != leader);
+        let others = self.node_range().filter(|node| *node != leader);
         let into: Vec<_> = others.clone().map(|node| (node, leader)).collect();
         let out = others.map(|node| (leader, node));
         let fixed_delay = self.rng.between(300 * MS, 700 * MS);
@@ -151,14 +161,11 @@ impl World {
     /// Isolates a follower while the others truncate their logs, so that it needs a snapshot. It may also get a slow disk or a power cut.
     pub(crate) fn make_follower_lag(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
-        let Some(other) = self.draw_follower(group, leader) else { return };
-        let others = (0..NODES).filter(|node| *node != other);
-        let links = others.flat_map(|node| [(node, other), (other, node)]).collect();
-        let state = Link { cut: true, ..Link::NORMAL };
+        let Some(other) = self.draw_voter(group, &[leader]) else { return };
         let for_ns = self.rng.between(800 * MS, 2500 * MS);
-        self.inject(Fault::Links { links, state, for_ns });
+        self.inject(self.isolation(other, for_ns));
         let healed_at = self.now + for_ns;
-        for node in (0..NODES).filter(|node| *node != other) {
+        for node in self.node_range().filter(|node| *node != other) {
             self.queue.push(healed_at - MS, Action::Fault(Fault::Pressure { node }));
         }
         if self.rng.chance(500) {

@@ -1,11 +1,11 @@
 //! The invariants that involve several nodes.
 
-use stator_consensus::GroupId;
+use stator_consensus::{GroupId, Member};
 use stator_storage::engine::Engine as _;
 
-use crate::invariants::{committed, leases, replicas};
+use crate::invariants::{leases, replicas};
 use crate::world::World;
-use crate::world::layout::{NODES, initial_groups};
+use crate::world::layout::{initial_groups, node_index};
 
 impl World {
     /// Returns the applied index of each running replica of a group.
@@ -29,11 +29,11 @@ impl World {
     pub(crate) fn check_final_state(&mut self) {
         for group in self.groups.clone() {
             self.check("liveness", replicas::check_settled(group, &self.applied(group)));
-            for node in 0..NODES {
+            for node in self.node_range() {
                 self.compare_replica(node, group);
             }
         }
-        for node in 0..NODES {
+        for node in self.node_range() {
             if self.nodes[node].is_rebuilding {
                 self.violated("liveness", format!("node {node} still rebuilds its engine"));
             }
@@ -54,24 +54,24 @@ impl World {
     /// Checks the leaders and leases of the groups that `stepped_node` leads.
     pub(crate) fn check_leases(&mut self, stepped_node: usize) {
         for group in self.led_groups(stepped_node) {
-            let mut states =
-                [leases::LeaseState { node: 0, leads: None, leased: false, term: 0 }; NODES];
-            // Count a group's only voter as leader only once it serves requests. Before that, its vote may be unsynced,
-            // so a crash can repeat the term.
-            let is_sole_voter = self.plan.layout.members(group).len() == 1;
+            self.check("configurations", self.check_leader_votes(stepped_node, group));
+            let unknown = leases::LeaseState { node: 0, leads: None, leased: false, term: 0 };
+            let mut states = vec![unknown; self.nodes.len()];
             for (at, node) in self.nodes.iter().enumerate() {
                 states[at].node = at;
                 let Some(process) = &node.process else { continue };
                 let Some(status) = process.status(group) else { continue };
                 let now_ns = node.clock.monotonic_ns(self.now);
                 states[at].term = status.term;
-                let leads = status.leads && (status.serves || !is_sole_voter);
+                // Count a group's only voter as leader only once it serves requests. Before that, its vote may be unsynced,
+                // so a crash can repeat the term.
+                let leads = status.leads && (status.serves || !self.is_sole_voter(at, group));
                 states[at].leads = leads.then_some(status.term);
                 states[at].leased = process
                     .replica(group)
                     .is_some_and(|replica| replica.view.begin(now_ns).is_some());
             }
-            for state in states {
+            for state in &states {
                 if let Some(term) = state.leads {
                     let incarnation = self.nodes[state.node].incarnation;
                     let result =
@@ -90,20 +90,22 @@ impl World {
         }
         for group in initial_groups() {
             let Some((index, term)) = self.invariants.committed.last(group) else { continue };
-            let holders: Vec<bool> = self
-                .plan
-                .layout
-                .members(group)
-                .into_iter()
-                .filter_map(|node| self.nodes[node].process.as_ref())
-                .map(|process| {
-                    process.resources.log.term(group, index) == Some(term)
-                        || process.resources.log.mark(group).is_some_and(|mark| mark.index >= index)
+            let holds = |member: Member| {
+                self.nodes[node_index(member.node)].process.as_ref().is_some_and(|process| {
+                    let log = &process.resources.log;
+                    log.term(group, index) == Some(term)
+                        || log.mark(group).is_some_and(|mark| mark.index >= index)
                 })
-                .collect();
-            let result =
-                committed::Committed::check_quorum(&self.invariants.committed, group, &holders);
-            self.check("committed", result);
+            };
+            // The quorum of the previous configuration has committed the last one, and perhaps some entries after it.
+            let recent = self.invariants.configurations.history(group).take(2);
+            if recent.filter(|it| it.has_quorum(holds)).count() == 0 {
+                let entry = format!("entry {index} of term {term} of group {}", group.0);
+                self.violated(
+                    "committed",
+                    format!("{entry} was committed, and no quorum holds it"),
+                );
+            }
         }
     }
 }

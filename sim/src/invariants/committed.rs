@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use stator_consensus::GroupId;
 use stator_storage::machine::Committed as Entry;
 
-use super::CheckResult;
 use crate::world::layout::hash_bytes;
 
 /// The term and hash of each applied entry, by group and index.
@@ -46,18 +45,5 @@ impl Committed {
     pub(crate) fn last(&self, group: GroupId) -> Option<(u64, u64)> {
         let index = *self.last.get(&group)?;
         Some((index, self.entries.get(&(group, index))?.0))
-    }
-
-    /// Checks that a quorum has the last committed entry. `holders` has one flag for each replica.
-    pub(crate) fn check_quorum(&self, group: GroupId, holders: &[bool]) -> CheckResult {
-        let count = holders.iter().filter(|has_entry| **has_entry).count();
-        if 2 * count > holders.len() {
-            return Ok(());
-        }
-        let (index, term) = self.last(group).unwrap_or_default();
-        Err(format!(
-            "entry {index} of term {term} of group {} was committed, and only {count} logs hold it",
-            group.0
-        ))
     }
 }

@@ -89,6 +89,8 @@ impl World {
     pub(crate) fn compare(&mut self, node: usize, group: GroupId, sample: Sample) {
         let Sample { found, record, expiry_result, size_result } = sample;
         self.check("expiry", expiry_result);
+        let result = self.invariants.configurations.check_applied(group, &record.mark);
+        self.check("configurations", result);
         self.check("changes", size_result);
         self.check("counters", counters::check_exact(group, node, &found));
         match self.invariants.replicas.compare(group, node, &found, &record) {

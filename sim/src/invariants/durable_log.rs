@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use stator_consensus::GroupId;
-use stator_storage::log::{GroupRecovery, Record};
+use stator_storage::log::{GroupRecovery, LogEntry, Record};
 
 use super::CheckResult;
 
@@ -27,6 +27,11 @@ impl LogModel {
     /// Creates the model of a log that has just been recovered.
     pub(crate) fn from_recovered(recovered: &State) -> Self {
         Self { completed: recovered.clone(), ..Self::default() }
+    }
+
+    /// The state after the last completed write.
+    pub(crate) const fn completed(&self) -> &State {
+        &self.completed
     }
 
     /// Stages a batch in the log's order: other records, then hard states, then tombstones.
@@ -105,23 +110,29 @@ fn apply(state: &mut State, record: &Record) {
         Record::Entry { entry, .. } => {
             group.terms.truncate((entry.index - group.mark.index - 1) as usize);
             group.terms.push(entry.term);
+            group.configurations.retain(|index| *index < entry.index);
+            if entry.kind == LogEntry::CONFIGURATION {
+                group.configurations.push(entry.index);
+            }
         }
         Record::HardState { state, .. } => group.hard_state = *state,
         Record::Truncate { mark, .. } => {
             if mark.index > group.mark.index {
                 let truncated = (mark.index - group.mark.index) as usize;
                 group.terms.drain(..truncated.min(group.terms.len()));
+                group.configurations.retain(|index| *index > mark.index);
                 group.mark = *mark;
             }
         }
         Record::Reset { mark, .. } => {
             group.terms.clear();
+            group.configurations.clear();
             group.mark = *mark;
         }
         Record::Added { added_at, .. } => (group.added_at, group.tombstone) = (*added_at, false),
         Record::Tombstone { added_at, .. } => {
-            *group =
-                GroupRecovery { tombstone: true, added_at: *added_at, ..GroupRecovery::default() };
+            let added_at = group.added_at.max(*added_at);
+            *group = GroupRecovery { tombstone: true, added_at, ..GroupRecovery::default() };
         }
     }
 }

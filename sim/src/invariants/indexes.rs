@@ -32,20 +32,20 @@ pub(crate) fn indexes(group: GroupId) -> Vec<TableIndex> {
 impl World {
     /// Checks that the index has exactly the entries that the items imply.
     pub(crate) fn check_index(&self) -> CheckResult {
-        let node = 0;
+        let node = self.voters(BASE_GROUP)[0];
         let settings = Settings::read(self.nodes[node].engine.as_ref(), BASE_GROUP);
         if settings.map_err(|error| error.to_string())?.indexes.is_empty() {
             return Err("the partition has no index in its settings".to_owned());
         }
         let mut expected = BTreeMap::new();
-        for (key, StoredItem { item, .. }) in self.stored(node, BASE_GROUP)? {
+        for (key, StoredItem { item, .. }) in self.stored(BASE_GROUP)? {
             let key = primary_key(&key_schema(), &key).ok_or("an item without a key")?;
             let index_key = index().key_of(&key, &item).map_err(|error| error.to_string())?;
             expected.extend(index_key.map(|index_key| (index_key.bytes().clone(), item)));
         }
         let mut entries = BTreeMap::new();
         let schema = index().key_schema(&key_schema());
-        for (key, StoredItem { item, .. }) in self.stored(node, INDEX_GROUP)? {
+        for (key, StoredItem { item, .. }) in self.stored(INDEX_GROUP)? {
             let key = primary_key(&schema, &key).ok_or("an entry without a key")?;
             entries.insert(key.bytes().clone(), item);
         }

@@ -8,6 +8,7 @@ pub(crate) mod changes;
 mod checks;
 pub(crate) mod committed;
 pub(crate) mod comparison;
+pub(crate) mod configurations;
 pub(crate) mod counters;
 pub(crate) mod durable_log;
 pub(crate) mod eventual_reads;
@@ -48,6 +49,7 @@ pub(crate) struct Invariants {
     pub(crate) leaders: leaders::Leaders,
     pub(crate) matching: matching::Matching,
     pub(crate) committed: committed::Committed,
+    pub(crate) configurations: configurations::Configurations,
     pub(crate) replicas: replicas::Replicas,
     pub(crate) acknowledged: acknowledged::Acknowledged,
     pub(crate) eventual_reads: eventual_reads::EventualReads,

@@ -67,8 +67,7 @@ pub(crate) fn find_difference<'a, V: PartialEq>(
 impl World {
     /// Checks that both regions have the same versions of the same items.
     pub(crate) fn check_regions(&self) -> CheckResult {
-        let node = 0;
-        let [here, there] = [LOCAL_GROUP, REMOTE_GROUP].map(|group| self.versions(node, group));
+        let [here, there] = [LOCAL_GROUP, REMOTE_GROUP].map(|group| self.versions(group));
         let (here, there) = (here?, there?);
         match find_difference(&here, &there) {
             None => Ok(()),
@@ -80,7 +79,8 @@ impl World {
         }
     }
 
-    fn versions(&self, node: usize, group: GroupId) -> Result<BTreeMap<Bytes, Version>, String> {
+    fn versions(&self, group: GroupId) -> Result<BTreeMap<Bytes, Version>, String> {
+        let node = self.voters(group)[0];
         let settings = Settings::read(self.nodes[node].engine.as_ref(), group);
         let regions = settings.map_err(|error| error.to_string())?.regions;
         let regions = regions.ok_or("the partition has no regions in its settings")?;
@@ -88,15 +88,12 @@ impl World {
         let version = |(key, stored): (Bytes, StoredItem)| {
             (key.slice(1 + 4..), (regions.named(stored.stamp), stored.item))
         };
-        Ok(self.stored(node, group)?.into_iter().map(version).collect())
+        Ok(self.stored(group)?.into_iter().map(version).collect())
     }
 
-    /// The items that a replica has, by engine key.
-    pub(crate) fn stored(
-        &self,
-        node: usize,
-        group: GroupId,
-    ) -> Result<Vec<(Bytes, StoredItem)>, String> {
+    /// The items that a group's first voter has, by engine key.
+    pub(crate) fn stored(&self, group: GroupId) -> Result<Vec<(Bytes, StoredItem)>, String> {
+        let node = self.voters(group)[0];
         let spec = partition_spec(group, node, self.plan.layout);
         let engine: &dyn Engine = self.nodes[node].engine.as_ref();
         let mut items = Vec::new();

@@ -1,44 +1,62 @@
-//! Replicas match the catalog. A removed replica is never recreated on the same node (R8). At the end of a run, all tables are active, and
-//! each node has exactly its assigned replicas.
+//! Replicas match their records. A removed replica is never recreated (R8, R30). At the end of a run, all tables are active, each partition has
+//! its number of voters and no other members, and each node stores exactly its assigned replicas and their keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
-use stator_catalog::records::TableRecord;
+use bytes::Bytes;
+use stator_catalog::nodes::COPIES_DEFAULT;
+use stator_catalog::records::{CATALOG_GROUP, Fields, PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
+use stator_model::Item;
+use stator_model::key::KeyRange;
 use stator_model::schema::TableStatus;
+use stator_replicas::lifecycle::ReplicaName;
+use stator_storage::engine::{Direction, Engine};
+use stator_storage::key::EngineKey;
 use stator_storage::partition::spec::list_specs;
 use stator_storage::partition::{self, PartitionSpec};
 
 use super::CheckResult;
 use crate::world::World;
-use crate::world::layout::{Layout, initial_groups, node_id};
+use crate::world::layout::{catalog_spec, initial_groups, node_id};
 
-/// The removed replicas, by node and group.
+/// The removed replicas and the deleted tables.
 #[derive(Default)]
-pub(crate) struct Tables(BTreeSet<(usize, GroupId)>);
+pub(crate) struct Tables {
+    /// The `added_at` of the last removed replica, by node and group.
+    removed: BTreeMap<(usize, GroupId), u64>,
+    /// The groups of the tables that a client has tried to delete.
+    deleted: BTreeSet<GroupId>,
+}
 
 impl Tables {
     /// Records that a node has confirmed the removal of a replica.
-    pub(crate) fn removed(&mut self, node: usize, group: GroupId) {
-        self.0.insert((node, group));
+    pub(crate) fn removed(&mut self, node: usize, name: ReplicaName) {
+        let last = self.removed.entry((node, name.group)).or_default();
+        *last = name.added_at.max(*last);
+    }
+
+    /// Records that a client is about to delete a table.
+    pub(crate) fn deleting(&mut self, table: &TableRecord) {
+        self.deleted.extend(table.partitions.iter().map(|partition| partition.group));
+    }
+
+    pub(crate) fn may_be_deleted(&self, group: GroupId) -> bool {
+        self.deleted.contains(&group)
     }
 
     /// Checks that a running replica was not removed earlier.
-    pub(crate) fn check_not_removed(&self, node: usize, group: GroupId) -> CheckResult {
-        if !self.0.contains(&(node, group)) {
+    pub(crate) fn check_not_removed(&self, node: usize, spec: &PartitionSpec) -> CheckResult {
+        if self.removed.get(&(node, spec.group)).is_none_or(|last| *last < spec.added_at()) {
             return Ok(());
         }
-        Err(format!("node {node} runs a replica of group {} that it had removed", group.0))
+        Err(format!("node {node} runs a replica of group {} that it had removed", spec.group.0))
     }
 }
 
-/// Checks that all tables are active, and that the node stores exactly its assigned replicas.
-fn check_settled(
-    node: usize,
-    layout: Layout,
-    stored: &[PartitionSpec],
-    tables: &[TableRecord],
-) -> CheckResult {
+/// Checks that all tables are active and have distinct ids.
+fn check_active(tables: &[TableRecord]) -> CheckResult {
     if let Some(table) = tables.iter().find(|table| table.status != TableStatus::Active) {
         return Err(format!("table {} of id {} stays {:?}", table.name, table.id, table.status));
     }
@@ -46,51 +64,98 @@ fn check_settled(
     if ids.len() != tables.len() {
         return Err("two tables have the same id".to_owned());
     }
-    let of_tables = tables.iter().flat_map(|table| &table.partitions);
-    let assigned = of_tables
-        .filter(|partition| partition.members.iter().any(|member| member.node == node_id(node)));
-    let initial_groups = initial_groups().filter(|group| layout.members(*group).contains(&node));
-    let wanted: BTreeSet<GroupId> =
-        initial_groups.chain(assigned.map(|partition| partition.group)).collect();
-    let stored: BTreeSet<GroupId> = stored.iter().map(|spec| spec.group).collect();
+    Ok(())
+}
+
+/// Checks that a node stores exactly its assigned replicas.
+fn check_assigned(node: usize, stored: &[PartitionSpec], tables: &[TableRecord]) -> CheckResult {
+    let partitions = tables.iter().flat_map(|table| &table.partitions);
+    let wanted: BTreeSet<_> =
+        partitions.filter_map(|it| Some((it.group, it.on(node_id(node))?.replica.0))).collect();
+    let stored: BTreeSet<_> = stored.iter().map(|spec| (spec.group, spec.replica)).collect();
     if wanted == stored {
         return Ok(());
     }
-    Err(format!("node {node} holds replicas of {stored:?}, and the catalog says {wanted:?}"))
+    Err(format!("node {node} holds the replicas {stored:?}, and the records say {wanted:?}"))
+}
+
+/// Checks that each key in a node's engine belongs to one of its replicas.
+fn check_keys(node: usize, stored: &[PartitionSpec], engine: &dyn Engine) -> CheckResult {
+    let ranges: Vec<KeyRange> =
+        stored.iter().flat_map(|spec| spec.ranges().in_order::<Vec<_>>()).collect();
+    let records: BTreeSet<Bytes> = stored
+        .iter()
+        .flat_map(|&PartitionSpec { group, .. }| {
+            [EngineKey::Replica { group }.encode(), EngineKey::Applied { group }.encode()]
+        })
+        .collect();
+    let mut stray = None;
+    let all = KeyRange { start: Bytes::new(), end: None };
+    let scanned = engine.scan(&all, Direction::Forward, &mut |key, _| {
+        if records.contains(&key) || ranges.iter().any(|range| range.contains(&key)) {
+            return Ok(ControlFlow::Continue(()));
+        }
+        stray = Some(key);
+        Ok(ControlFlow::Break(()))
+    });
+    scanned.map_err(|error| error.to_string())?;
+    stray.map_or(Ok(()), |key| Err(format!("node {node} keeps {key:x}, which no replica owns")))
 }
 
 impl World {
-    /// Checks that the replicas of each node match the catalog.
+    /// Checks that the partitions have their copies, and that the replicas of each node match the records.
     pub(crate) fn check_tables(&self) -> CheckResult {
-        for node in 0..self.nodes.len() {
-            let engine = self.nodes[node].engine.as_ref();
-            let stored = list_specs(engine).map_err(|error| error.to_string())?;
-            let tables = self.read_final_tables(node);
-            let tables = tables.map_err(|message| format!("on node {node}: {message}"))?;
-            check_settled(node, self.plan.layout, &stored, &tables)?;
+        let dropped = self.read_catalog("dropped")?.len();
+        if dropped > 0 {
+            return Err(format!("{dropped} deleted tables are not cleaned up"));
+        }
+        let tables = self.read_catalog("table")?;
+        let tables: stator_model::Result<_> = tables.iter().map(TableRecord::from_item).collect();
+        let mut tables: Vec<TableRecord> = tables.map_err(|error| error.to_string())?;
+        check_active(&tables)?;
+        let setting = self.read_catalog("setting")?;
+        let setting = setting.first().and_then(|item| Fields(item).copies("copies").ok());
+        for table in &tables {
+            let copies = usize::from(table.copies.or(setting).unwrap_or(COPIES_DEFAULT));
+            let copies = copies.min(self.nodes.len());
+            table.partitions.iter().try_for_each(|it| self.check_copies(it, copies))?;
+        }
+        initial_groups().try_for_each(|group| self.check_initial_copies(group))?;
+        tables.extend(self.initial_tables.values().cloned());
+        for (node, state) in self.nodes.iter().enumerate() {
+            let stored = list_specs(state.engine.as_ref()).map_err(|error| error.to_string())?;
+            check_assigned(node, &stored, &tables)?;
+            check_keys(node, &stored, state.engine.as_ref())?;
         }
         Ok(())
     }
 
-    /// Reads the tables from a node's catalog replica. Fails if a deletion is unfinished.
-    fn read_final_tables(&self, node: usize) -> Result<Vec<TableRecord>, String> {
-        let engine = self.nodes[node].engine.as_ref();
-        let spec = crate::world::layout::catalog_spec(node, self.plan.layout);
-        let read = |kind: &str| {
-            let query = stator_catalog::requests::page(kind, None, None);
-            let query = query.prepare(&stator_catalog::records::catalog_schema());
-            let query = query.map_err(|error| error.to_string())?;
-            let page = partition::query(engine, &spec, &query, &mut || false);
-            let items = page.map_err(|error| format!("{error:?}"))?.items;
-            let items = items.iter().map(stator_model::EncodedItem::decode);
-            items.collect::<stator_model::Result<Vec<_>>>().map_err(|error| error.to_string())
-        };
-        let dropped = read("dropped")?.len();
-        if dropped > 0 {
-            return Err(format!("{dropped} deleted tables are not cleaned up"));
+    /// Checks that an initial group has as many copies as at its start.
+    pub(crate) fn check_initial_copies(&self, group: GroupId) -> CheckResult {
+        let record = &self.initial_tables[&group].partitions[0];
+        self.check_copies(record, self.plan.layout.members(group).len())
+    }
+
+    /// Checks that a group has `copies` voters and no other members, and that its record is up to date.
+    fn check_copies(&self, record: &PartitionRecord, copies: usize) -> CheckResult {
+        let latest = self.invariants.configurations.latest(record.group);
+        let is_at_rest = !latest.is_joint() && latest.all().eq(record.members.iter().copied());
+        if is_at_rest && record.version == latest.index && record.members.len() == copies {
+            return Ok(());
         }
-        let tables = read("table")?.iter().map(TableRecord::from_item).collect();
-        let tables: stator_model::Result<Vec<TableRecord>> = tables;
-        tables.map_err(|error| error.to_string())
+        Err(format!("{record:?} should have {copies} copies, and its group has {latest:?}"))
+    }
+
+    /// Reads the records of a kind from the engine of one of the catalog's voters.
+    fn read_catalog(&self, kind: &str) -> Result<Vec<Item>, String> {
+        let node = self.voters(CATALOG_GROUP)[0];
+        let spec = catalog_spec(node, self.plan.layout);
+        let query = stator_catalog::requests::page(kind, None, None);
+        let query = query.prepare(&stator_catalog::records::catalog_schema());
+        let query = query.map_err(|error| error.to_string())?;
+        let page = partition::query(self.nodes[node].engine.as_ref(), &spec, &query, &mut || false);
+        let items = page.map_err(|error| format!("on node {node}: {error:?}"))?.items;
+        let items = items.iter().map(stator_model::EncodedItem::decode);
+        items.collect::<stator_model::Result<_>>().map_err(|error| error.to_string())
     }
 }

@@ -159,6 +159,7 @@ impl World {
             fatal,
             interrupted_reads: Vec::new(),
             is_suspended: false,
+            is_starting: true,
         });
         self.lose_snapshots(node, &inventory, &snapshots);
         self.start_replicas(&endpoint, inventory)?;
@@ -173,12 +174,7 @@ impl World {
         for replica in
             inventory.start.iter().filter(|it| it.recovered.applied.0 < it.recovered.mark.0)
         {
-            let complete_copies = self.nodes.iter().filter_map(|other| {
-                let resources = &other.process.as_ref()?.resources;
-                resources.replicas.get(replica.spec.group).filter(|it| resources.is_complete(it))
-            });
-            let is_survivable = complete_copies.count() > replica.spec.members.len() / 2;
-            if self.rng.chance(200) && is_survivable {
+            if self.rng.chance(200) && self.has_complete_quorum(replica.spec.group) {
                 snapshots.forget(replica.spec.group);
                 self.nodes[node].injected_losses.insert(replica.spec.group);
                 self.coverage.increment("received snapshots lost");
@@ -226,9 +222,15 @@ impl World {
             orders,
         ));
         world.start(endpoint.clone().control_catalog());
-        world.start(endpoint.clone().create_missed_replicas());
+        world.start(endpoint.clone().follow_catalog());
+        if self.plan.layout.moves {
+            world.start(endpoint.clone().move_replicas());
+        }
+        if self.plan.layout.moves || endpoint.lifecycle.is_rebuilding() {
+            world.start(endpoint.clone().follow_initial_tables());
+        }
         if endpoint.lifecycle.is_rebuilding() {
-            world.start(endpoint.clone().rebuild(self.plan.layout));
+            world.start(endpoint.clone().rebuild());
         }
     }
 }

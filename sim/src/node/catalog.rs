@@ -23,7 +23,7 @@ use stator_storage::partition::{
 use crate::node::endpoint::{CALL_TIMEOUT, Endpoint};
 use crate::world::layout::node_index;
 use crate::world::tasks::WorldHandle;
-use crate::world::time::{MS, SECOND};
+use crate::world::time::MS;
 
 impl Endpoint {
     /// Runs a pass of the controller at random times, while this node believes that it leads the catalog.
@@ -35,31 +35,6 @@ impl Endpoint {
                 self.world.count("passes of the controller");
             }
         }
-    }
-
-    /// At random intervals, creates the replicas that the catalog assigns to this node but that it lacks. A delay after
-    /// listing the tables tests this with stale lists.
-    pub(crate) async fn create_missed_replicas(self: Arc<Self>) {
-        loop {
-            self.world.delay_between(20 * MS, 2 * SECOND).await;
-            let Ok(tables) = self.world.catalog().tables().await else { continue };
-            self.world.delay_between(0, SECOND).await;
-            self.lifecycle.create_missed_replicas(&tables).await;
-            self.check_running_replicas();
-        }
-    }
-
-    /// Checks that no removed replica runs.
-    pub(crate) fn check_running_replicas(&self) {
-        let (node, replicas) = (self.node, self.resources.replicas.all());
-        self.world.update(move |world| {
-            for group in replicas.iter().map(|replica| replica.spec.group) {
-                if world.groups.insert(group) {
-                    world.coverage.increment("partitions created");
-                }
-                world.check("tables", world.invariants.tables.check_not_removed(node, group));
-            }
-        });
     }
 }
 
@@ -160,23 +135,15 @@ impl Cluster for WorldHandle {
     }
 
     async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String> {
-        let groups: Vec<_> = partitions.iter().map(|partition| partition.group).collect();
         let names = partitions.iter().filter_map(|partition| {
             Some(ReplicaName {
                 group: partition.group,
                 added_at: partition.on(at)?.replica.added_at(),
             })
         });
-        let (names, node) = (names.collect(), node_index(at));
-        let serve = |to: Arc<Endpoint>| async move {
-            to.lifecycle.remove_replicas(names).await?;
-            to.world.count("replicas removed");
-            to.world.update(move |world| {
-                groups.into_iter().for_each(|group| world.invariants.tables.removed(node, group));
-            });
-            Ok(())
-        };
-        self.call(node, serve).await.ok_or("no answer")?
+        let names = names.collect();
+        let serve = |to: Arc<Endpoint>| async move { to.remove_replicas(names).await };
+        self.call(node_index(at), serve).await.ok_or("no answer")?
     }
 
     async fn served(&self, at: NodeId, groups: &[u64]) -> Vec<GroupId> {

@@ -59,6 +59,7 @@ impl World {
             return;
         }
         let incarnation = state.incarnation;
+        state.crashed_at = self.now;
         state.paused = false;
         state.disk_full_repeats = 0;
         state.deferred.clear();
@@ -86,7 +87,7 @@ impl World {
         }
         self.coverage.increment("crashes");
         for group in groups() {
-            let members = self.plan.layout.members(group);
+            let members = self.voters(group);
             match members.len() {
                 1 if members.contains(&node) => self.coverage.increment("crashes of a sole voter"),
                 2 if members.contains(&node) => {

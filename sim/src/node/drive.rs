@@ -10,7 +10,6 @@ use stator_replicas::{ApplyEvent, Clock as _, Component, HostEvent, Now};
 use stator_storage::log::{DiskOp, WriterStep};
 
 use crate::faults::{CrashKind, Fault, disk_full_error};
-use crate::world::layout::NODES;
 use crate::world::time::{MS, Ns, SECOND, US};
 use crate::world::{Action, Step, World};
 
@@ -55,7 +54,7 @@ impl World {
 
     /// Schedules the loops whose mailboxes have signalled a wake-up.
     pub(crate) fn wake_loops(&mut self) {
-        for node in 0..NODES {
+        for node in self.node_range() {
             let Some(process) = &self.nodes[node].process else { continue };
             let is_awake =
                 [process.loops.host_inbox.is_awake(), process.loops.apply_inbox.is_awake()];
@@ -153,7 +152,7 @@ impl World {
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut events = Vec::new();
         process.loops.host_inbox.drain(&mut events, Some(Duration::ZERO));
-        let count = events.len();
+        let (count, is_first) = (events.len(), std::mem::take(&mut process.is_starting));
         let due_ns = process.loops.host.step(&mut events, now);
         process.loops.host_inbox.rest();
         self.trace.record(self.now, format_args!("{node} host handled {count} events"));
@@ -172,11 +171,14 @@ impl World {
         if self.nodes[node].process.as_ref().is_some_and(is_idle) {
             self.run_at(node, Loop::LogWriter, self.now + US);
         }
-        // Check leases only after an election, a lease renewal or a timer tick. Other steps of the host do not change them.
+        // Check leases only after an election, a lease renewal, a change of members or a timer tick. Other steps of the host do not change them.
         let is_tick = last.has_turned && count == 0;
         if last.has_authority || is_tick {
             self.check_leases(node);
             self.isolate_after_renewal(node);
+        }
+        if is_first || is_tick {
+            self.check("configurations", self.check_configurations(node));
         }
         if last.is_elected && std::mem::take(&mut self.nodes[node].crashes_when_elected) {
             let at = self.now + self.rng.between(MS / 5, 3 * MS);

@@ -15,7 +15,6 @@ use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 use tokio::sync::oneshot;
 
 use crate::world::World;
-use crate::world::layout::NODES;
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{MS, Ns, SECOND};
 
@@ -214,9 +213,10 @@ impl World {
 
     /// Picks a random node that believes it leads `group`, which may be a stale leader.
     fn draw_leader(&mut self, group: GroupId) -> Option<usize> {
-        let first = self.rng.index(NODES);
-        (first..first + NODES)
-            .map(|node| node % NODES)
+        let count = self.nodes.len();
+        let first = self.rng.index(count);
+        (first..first + count)
+            .map(|node| node % count)
             .find(|node| self.led_groups(*node).contains(&group))
     }
 }

@@ -2,10 +2,12 @@
 
 mod boot;
 mod catalog;
+mod controller;
 mod crash;
 pub(crate) mod drive;
 pub(crate) mod endpoint;
 pub(crate) mod engine;
+mod members;
 pub(crate) mod observed;
 pub(crate) mod outbox;
 mod rebuild;
@@ -45,6 +47,8 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// The number of the current process. Steps of earlier processes are ignored.
     pub(crate) incarnation: u64,
+    /// When the last process ended.
+    pub(crate) crashed_at: Ns,
     pub(crate) paused: bool,
     /// Events that arrived while the process was paused.
     pub(crate) deferred: Vec<Action>,
@@ -96,6 +100,8 @@ pub(crate) struct Process {
     pub(crate) interrupted_reads: Vec<oneshot::Sender<()>>,
     /// Whether the engine is about to be reopened.
     pub(crate) is_suspended: bool,
+    /// Whether the host has not run yet.
+    pub(crate) is_starting: bool,
 }
 
 impl Process {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use stator_catalog::records::CATALOG_GROUP;
-use stator_consensus::{Effects, GroupId};
+use stator_consensus::{Configuration, Effects, GroupId};
 use stator_replicas::{Recorder, Replicas, SnapshotStep, Token};
 use stator_storage::Error;
 use stator_storage::engine::memory::MemoryEngine;
@@ -35,8 +35,9 @@ pub(crate) enum Observed {
     Turn {
         counts: Vec<(&'static str, u64)>,
         faults: Vec<(GroupId, String)>,
+        configurations: Vec<(GroupId, Arc<Configuration>)>,
         is_elected: bool,
-        /// Whether a replica was elected or got a lease.
+        /// Whether a replica was elected, got a lease or changed its configuration.
         has_authority: bool,
         is_bounded: CheckResult,
     },
@@ -68,7 +69,7 @@ pub(crate) struct LastStep {
     pub(crate) has_turned: bool,
     /// A replica was elected.
     pub(crate) is_elected: bool,
-    /// A replica was elected, or got a lease.
+    /// A replica was elected, got a lease or changed its configuration.
     pub(crate) has_authority: bool,
 }
 
@@ -141,8 +142,10 @@ impl Recorder for Observer {
                 ("groups woken", effects.wakes),
             ],
             faults: effects.faults.clone(),
+            configurations: effects.configurations.clone(),
             is_elected: effects.elections > 0,
-            has_authority: effects.elections + effects.leases > 0,
+            has_authority: effects.elections + effects.leases > 0
+                || !effects.configurations.is_empty(),
         });
     }
 
@@ -194,7 +197,17 @@ impl World {
         let observer = process.observer.clone();
         for seen in observer.take() {
             match seen {
-                Observed::Turn { counts, faults, is_elected, has_authority, is_bounded } => {
+                Observed::Turn {
+                    counts,
+                    faults,
+                    configurations,
+                    is_elected,
+                    has_authority,
+                    is_bounded,
+                } => {
+                    for (group, configuration) in configurations {
+                        self.configuration_in_effect(node, group, &configuration);
+                    }
                     self.check("backlog", is_bounded);
                     last.has_turned = true;
                     last.is_elected |= is_elected;
@@ -257,12 +270,15 @@ impl World {
 
     fn staged(&mut self, node: usize, write: u64, records: &[Record], terms: &Terms) {
         // Skip sole voters: they may propose before their vote is synced, and so reuse a term after a crash.
-        let layout = self.plan.layout;
-        let shared = records.iter().filter(|it| layout.members(it.group()).len() > 1);
+        let shared: Vec<_> =
+            records.iter().filter(|it| !self.is_sole_voter(node, it.group())).collect();
         let term = |group, index| terms.get(&(group, index)).copied().flatten();
         let result = self.invariants.matching.staged(shared, term);
         self.nodes[node].log_model.stage(write, records);
         self.check("matching", result);
+        for record in records {
+            self.observe_membership_record(node, record);
+        }
     }
 
     fn applied_on(&mut self, node: usize, group: GroupId, entries: &[Committed]) {
@@ -298,7 +314,7 @@ fn record_committed(
 ) -> Result<(), (&'static str, String)> {
     let is_new =
         invariants.committed.applied(group, entry).map_err(|message| ("committed", message))?;
-    if !is_new || entry.data.is_empty() {
+    if !is_new || entry.data.is_empty() || Configuration::is_entry(&entry.data) {
         return Ok(());
     }
     let is_catalog = group == CATALOG_GROUP;

@@ -3,11 +3,8 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use stator_replicas::lifecycle::NewReplica;
-
 use crate::faults::CrashKind;
 use crate::node::endpoint::Endpoint;
-use crate::world::layout::{Layout, NODES, initial_groups, partition_spec};
 use crate::world::time::{MS, SECOND};
 use crate::world::{World, new_engine};
 
@@ -19,11 +16,13 @@ impl World {
             let process = state.process.as_ref().filter(|_| !state.paused && !state.is_rebuilding);
             process.is_some_and(|process| {
                 let resources = &process.resources;
-                resources.replicas.all().iter().all(|it| resources.is_complete(it))
+                resources.replicas.all().iter().all(|it| {
+                    resources.is_complete(it) || !self.voters(it.spec.group).contains(&other)
+                })
             })
         };
         let may_lack_copies = self.plan.layout.small || self.plan.layout.late;
-        if may_lack_copies || !(0..NODES).all(is_healthy) {
+        if may_lack_copies || !self.node_range().all(is_healthy) {
             return;
         }
         self.coverage.increment("engines lost");
@@ -44,18 +43,9 @@ impl World {
 }
 
 impl Endpoint {
-    /// Recreates the node's initial replicas, which the catalog does not list, and waits until the rebuild finishes.
-    pub(crate) async fn rebuild(self: Arc<Self>, layout: Layout) {
+    /// Waits until the rebuild finishes. The node recreates its replicas by following the records.
+    pub(crate) async fn rebuild(self: Arc<Self>) {
         let node = self.node;
-        let specs: Vec<_> = initial_groups()
-            .map(|group| NewReplica {
-                spec: partition_spec(group, node, layout),
-                has_founders: true,
-            })
-            .collect();
-        while self.lifecycle.create_replicas(specs.clone(), false).await.is_err() {
-            self.world.delay(|_| 100 * MS).await;
-        }
         let delete_marker = || {
             self.world.update(move |world| world.nodes[node].is_rebuilding = false);
             Ok::<_, Infallible>(())

@@ -6,7 +6,7 @@ use stator_storage::partition::PartitionOutcome;
 use crate::history::Output;
 use crate::requests::content_of;
 use crate::workload::callers::{CallResult, Reply, write_outcomes};
-use crate::world::layout::{NODES, node_index, output_of};
+use crate::world::layout::{node_index, output_of};
 use crate::world::time::{MS, Ns, SECOND};
 use crate::world::{Action, Phase, World};
 
@@ -50,7 +50,7 @@ impl World {
         // Sometimes pick a random node, so that callers find a new leader while the old one still has requests.
         let node = match self.callers.leaders.get(&group) {
             Some(node) if !self.callers.rng.chance(100) => *node,
-            _ => self.callers.rng.index(NODES),
+            _ => self.callers.rng.index(self.nodes.len()),
         };
         let perfect = self.phase == Phase::Liveness;
         if let Some(at) = self.network.draw_rpc_arrival(self.now, perfect) {
@@ -140,7 +140,7 @@ impl World {
             }
             Refusal::Throttled => {}
             _ => {
-                let elsewhere = self.callers.rng.index(NODES);
+                let elsewhere = self.callers.rng.index(self.nodes.len());
                 self.callers.leaders.insert(group, elsewhere);
             }
         }

@@ -2,6 +2,8 @@
 
 pub(crate) mod callers;
 mod calls;
+mod copies;
+mod members;
 mod reads;
 pub(crate) mod settings;
 mod tables;

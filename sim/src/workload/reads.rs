@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use crate::faults::Fault;
 use crate::node::endpoint::Endpoint;
-use crate::world::layout::{ItemName, NODES};
+use crate::world::layout::ItemName;
 use crate::world::time::{MS, Ns, SECOND, US};
 use crate::world::{Action, World};
 
@@ -140,7 +140,7 @@ impl World {
         let (node, item) = match self.last_eventual_read {
             // Half the time, read the same item from the same node again, to check that reads are monotonic.
             Some(last) if self.rng.chance(500) => last,
-            _ => (self.rng.index(NODES), self.callers.any_item(&mut self.rng)),
+            _ => (self.rng.index(self.nodes.len()), self.callers.any_item(&mut self.rng)),
         };
         self.last_eventual_read = Some((node, item));
         self.start_eventual_read(node, item);

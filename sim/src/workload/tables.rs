@@ -9,7 +9,7 @@ use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, 
 
 use crate::rng::Rng;
 use crate::world::World;
-use crate::world::layout::{NODES, key_schema, node_id};
+use crate::world::layout::{FOUNDERS, key_schema, node_id};
 use crate::world::tasks::WorldHandle;
 use crate::world::time::MS;
 
@@ -52,7 +52,10 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         return Ok(());
     }
     let id = catalog.next_table_id().await?;
-    let nodes = (0..NODES).map(|node| (node_id(node), String::new(), true));
+    let nodes = world
+        .with(|world| world.node_range())
+        .await
+        .map(|node| (node_id(node), String::new(), true));
     let record = TableRecord {
         name: name.to_owned(),
         id,
@@ -63,8 +66,12 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         settings: first_settings(rng),
         options: None,
         copies: None,
-        partitions: place(id, rng.between(1, 2) as u32, NODES, candidates(&tables, nodes)),
+        partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&tables, nodes)),
     };
+    let partitions = record.partitions.clone();
+    world.update(move |world| {
+        partitions.iter().for_each(|it| world.invariants.configurations.founded(it));
+    });
     if !catalog.create(&record.to_item()).await? {
         return Ok(());
     }
@@ -127,6 +134,8 @@ fn put_once(item: &Item) -> Result<stator_model::write::PreparedWrite> {
 async fn delete(world: &WorldHandle, name: &str) -> Result<()> {
     if let Some(table) = find(world, name).await?.filter(|it| it.status == TableStatus::Active) {
         let deleting = TableRecord { status: TableStatus::Deleting, ..table.clone() };
+        let deleted = table.clone();
+        world.update(move |world| world.invariants.tables.deleting(&deleted));
         world.catalog().change(&table, &deleting).await?;
     }
     Ok(())

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use stator_catalog::records::{CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, catalog_schema};
+use stator_catalog::records::{
+    CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
+};
+use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{GroupId, NodeId, ReplicaId};
 use stator_model::error::ErrorKind;
 use stator_model::key::Key;
-use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
+use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
 use stator_model::write::PreparedWrite;
 use stator_model::{AttributeValue, Item};
 use stator_storage::item::Region;
@@ -23,15 +26,21 @@ const TABLE: &str = "items";
 /// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a run.
 const TABLE_ID: u32 = 1_000_000;
 
-/// The number of nodes.
-pub(crate) const NODES: usize = 3;
+/// The number of nodes that have the initial groups at the start.
+pub(crate) const FOUNDERS: usize = 3;
+/// The largest number of nodes in a run.
+pub(crate) const NODES_MAX: usize = 5;
 /// The number of partitions of the callers' table.
 pub(crate) const GROUPS: u64 = 4;
 
-/// The placement of the initial groups. By default, each is on all nodes from the start.
+/// The placement of the initial groups. By default, each is on all founders from the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Layout {
-    /// One group has a single replica, and another has two.
+    /// Whether the members of groups change.
+    pub(crate) moves: bool,
+    /// The number of nodes that start without replicas.
+    pub(crate) spare_nodes: usize,
+    /// One group starts with a single replica, and another with two. Changes of members may shrink any group that far.
     pub(crate) small: bool,
     /// One replica starts late and empty.
     pub(crate) late: bool,
@@ -40,19 +49,21 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    /// Returns the nodes that hold a group's replicas. Their order is shuffled by seed and group, but is the same on
+    /// The number of nodes.
+    pub(crate) const fn nodes(self) -> usize {
+        FOUNDERS + self.spare_nodes
+    }
+
+    /// Returns the nodes that hold a group's founding replicas. Their order is shuffled by seed and group, but is the same on
     /// every call, because all nodes must agree on it.
     pub(crate) fn members(self, group: GroupId) -> Vec<usize> {
         let count = match (self.small, group.0) {
             (true, GROUPS) => 1,
             (true, 3) => 2,
-            _ => NODES,
+            _ => FOUNDERS,
         };
-        let mut draw = Rng::new(self.rank_seed.wrapping_add(group.0));
-        let mut nodes: Vec<usize> = (0..NODES).collect();
-        for last in (1..NODES).rev() {
-            nodes.swap(last, draw.index(last + 1));
-        }
+        let mut nodes: Vec<usize> = (0..FOUNDERS).collect();
+        Rng::new(self.rank_seed.wrapping_add(group.0)).shuffle(&mut nodes);
         nodes.truncate(count);
         nodes
     }
@@ -88,7 +99,7 @@ pub(crate) fn key_schema() -> KeySchema {
     KeySchema::new(partition, None)
 }
 
-/// The spec of an initial group's replica on a node.
+/// The spec of an initial group's founding replica on a node.
 pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> PartitionSpec {
     if group == CATALOG_GROUP {
         return catalog_spec(node, layout);
@@ -123,6 +134,28 @@ pub(crate) fn partition_spec(group: GroupId, node: usize, layout: Layout) -> Par
     }
 }
 
+/// The first record of an initial group, as a table with one partition.
+pub(crate) fn initial_table(group: GroupId, layout: Layout) -> TableRecord {
+    let spec = partition_spec(group, 0, layout);
+    let members = spec.first_configuration().all().collect();
+    TableRecord {
+        partitions: vec![PartitionRecord::founded(
+            group,
+            (spec.hash_start, spec.hash_end),
+            members,
+        )],
+        name: spec.table_name,
+        id: spec.table_id,
+        status: TableStatus::Active,
+        key_schema: spec.key_schema,
+        created_ms: 0,
+        deletion_protection: false,
+        settings: SettingsRecord::default(),
+        options: None,
+        copies: None,
+    }
+}
+
 fn members_of(group: GroupId, layout: Layout) -> Vec<partition::Member> {
     let members = layout.members(group).into_iter();
     let member =
@@ -146,7 +179,7 @@ pub(crate) fn catalog_spec(node: usize, layout: Layout) -> PartitionSpec {
 }
 
 /// Replica ids differ from node ids, except in group 0, so that confusing the two causes a failure.
-pub(crate) const fn replica_id(group: GroupId, node: usize) -> ReplicaId {
+const fn replica_id(group: GroupId, node: usize) -> ReplicaId {
     ReplicaId(group.0 * 10 + node as u64 + 1)
 }
 

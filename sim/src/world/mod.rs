@@ -8,9 +8,11 @@ pub(crate) mod tasks;
 pub(crate) mod time;
 pub(crate) mod trace;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
+use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, PeerMessage};
 use stator_storage::disk::CrashDisk;
 use stator_storage::engine::memory::MemoryEngine;
@@ -25,7 +27,7 @@ use crate::rng::Rng;
 use crate::workload::callers::{Callers, Reply};
 use crate::workload::settings::SettingsWorkload;
 use crate::world::coverage::Coverage;
-use crate::world::layout::{NODES, initial_groups};
+use crate::world::layout::{initial_groups, initial_table};
 use crate::world::network::Network;
 use crate::world::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
 use crate::world::tasks::Tasks;
@@ -63,6 +65,8 @@ pub(crate) enum Action {
     Heal(Fault),
     /// An empty replica joins a group that is already running.
     StartLateReplica { group: GroupId, node: usize },
+    /// The initial groups get their final members.
+    FinishMoves,
     /// A node starts again.
     Restart { node: usize, incarnation: u64 },
     /// A paused process resumes.
@@ -102,6 +106,8 @@ pub(crate) struct World {
     pub(crate) tasks: Tasks,
     /// All groups, including deleted ones.
     pub(crate) groups: BTreeSet<GroupId>,
+    /// The records of the initial groups, which the catalog does not list.
+    pub(crate) initial_tables: BTreeMap<GroupId, TableRecord>,
     pub(crate) settings_workload: SettingsWorkload,
     pub(crate) invariants: Invariants,
     pub(crate) coverage: Coverage,
@@ -116,7 +122,7 @@ impl World {
         let mut rng = Rng::new(seed);
         let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
         let plan = Plan::draw(&mut rng, &mut scenario_rng);
-        let nodes = (0..NODES).map(|node| new_node(node, &plan, &mut rng)).collect();
+        let nodes = (0..plan.layout.nodes()).map(|node| new_node(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
             queue: Queue::new(),
@@ -125,6 +131,9 @@ impl World {
             last_eventual_read: None,
             tasks: Tasks::new(),
             groups: initial_groups().collect(),
+            initial_tables: initial_groups()
+                .map(|it| (it, initial_table(it, plan.layout)))
+                .collect(),
             rng,
             plan,
             phase: Phase::Safety,
@@ -136,13 +145,16 @@ impl World {
             failure: None,
             blackout: None,
         };
+        for table in world.initial_tables.values() {
+            world.invariants.configurations.founded(&table.partitions[0]);
+        }
         world.trace.record(0, format_args!("seed {seed}, {:?}", world.plan));
         world
     }
 
     /// Runs both phases and the final checks. Stores the first violation in `failure`.
     pub(crate) fn run(&mut self) {
-        for node in 0..NODES {
+        for node in self.node_range() {
             self.bootstrap(node);
         }
         self.plan_faults();
@@ -153,6 +165,10 @@ impl World {
             self.queue.push(SECOND + caller as Ns, Action::Caller { caller });
         }
         self.start_table_clients();
+        if self.plan.layout.moves {
+            self.start_operators();
+            self.start_copies_client();
+        }
         self.queue.push(SECOND, Action::EventualRead);
         self.run_until(SAFETY_NS);
         while self.callers.finished() < OPERATIONS_MIN
@@ -163,6 +179,7 @@ impl World {
         }
         self.phase = Phase::Liveness;
         self.heal_all();
+        self.finish_moves();
         self.callers.begin_final_calls();
         let deadline = self.now + LIVENESS_NS;
         let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
@@ -209,6 +226,11 @@ impl World {
         }
     }
 
+    /// The indexes of all nodes.
+    pub(crate) const fn node_range(&self) -> Range<usize> {
+        0..self.nodes.len()
+    }
+
     /// Whether faults still occur.
     pub(crate) fn has_faults(&self) -> bool {
         self.phase == Phase::Safety
@@ -242,8 +264,9 @@ impl World {
                 .record(self.now, format_args!("{node} log {:?}", process.resources.log.stats()));
             for group in &self.groups {
                 if let Some(status) = process.status(*group) {
-                    self.trace
-                        .record(self.now, format_args!("{node} group {} {status:?}", group.0));
+                    let members = process.replica(*group).map(|it| it.configuration());
+                    let text = format_args!("{node} group {} {status:?} {members:?}", group.0);
+                    self.trace.record(self.now, text);
                 }
             }
         }
@@ -282,6 +305,7 @@ impl World {
             Action::Fault(fault) => self.inject(fault),
             Action::Heal(fault) => self.heal(&fault),
             Action::StartLateReplica { group, node } => self.start_late_replica(group, node),
+            Action::FinishMoves => self.finish_moves(),
             Action::Restart { node, incarnation } => self.restart(node, incarnation),
             Action::Resume { node, incarnation } => self.resume(node, incarnation),
         }
@@ -351,6 +375,7 @@ fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
         log_model: LogModel::default(),
         process: None,
         incarnation: 0,
+        crashed_at: 0,
         paused: false,
         deferred: Vec::new(),
         tears_next_write: false,

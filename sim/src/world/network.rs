@@ -3,7 +3,7 @@
 //! A real stream delivers in order and once, but not across reconnects, so nodes must not rely on that.
 
 use crate::rng::Rng;
-use crate::world::layout::NODES;
+use crate::world::layout::NODES_MAX;
 use crate::world::time::{MS, Ns, SECOND, US};
 
 /// The state of a link, in one direction.
@@ -55,14 +55,18 @@ pub(crate) struct Arrival {
 
 /// The directed links between all pairs of nodes.
 pub(crate) struct Network {
-    links: [[Link; NODES]; NODES],
-    latest: [[Ns; NODES]; NODES],
+    links: [[Link; NODES_MAX]; NODES_MAX],
+    latest: [[Ns; NODES_MAX]; NODES_MAX],
     rng: Rng,
 }
 
 impl Network {
     pub(crate) fn new(rng: Rng) -> Self {
-        Self { links: [[Link::NORMAL; NODES]; NODES], latest: [[0; NODES]; NODES], rng }
+        Self {
+            links: [[Link::NORMAL; NODES_MAX]; NODES_MAX],
+            latest: [[0; NODES_MAX]; NODES_MAX],
+            rng,
+        }
     }
 
     pub(crate) fn link(&mut self, from: usize, to: usize) -> &mut Link {
@@ -70,7 +74,7 @@ impl Network {
     }
 
     pub(crate) fn set_all(&mut self, link: Link) {
-        self.links = [[link; NODES]; NODES];
+        self.links = [[link; NODES_MAX]; NODES_MAX];
     }
 
     /// Draws the arrival times of a message sent at `now`.

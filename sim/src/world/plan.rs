@@ -9,7 +9,7 @@ use stator_storage::log::LogOptions;
 
 use crate::faults::BlackoutTrigger;
 use crate::rng::Rng;
-use crate::world::layout::{Layout, NODES};
+use crate::world::layout::{FOUNDERS, Layout};
 use crate::world::time::{MS, Ns, SECOND};
 
 /// The minimum length of the safety phase.
@@ -62,6 +62,7 @@ impl Plan {
         let log = log_options(rng, large_per_mille == 0);
         let config = within_log(config, &log);
         config.validate().expect("the simulator's limits are valid");
+        let moves = scenario_rng.chance(400);
         Self {
             config,
             log,
@@ -86,8 +87,10 @@ impl Plan {
             quiet,
             flush_every: rng.pick(&[100 * MS, 500 * MS, 2 * SECOND]),
             layout: Layout {
-                small: scenario_rng.chance(400),
-                late: scenario_rng.chance(300),
+                moves,
+                spare_nodes: if moves { scenario_rng.pick(&[0, 1, 1, 1, 2]) } else { 0 },
+                small: scenario_rng.chance(if moves { 500 } else { 300 }),
+                late: !moves && scenario_rng.chance(300),
                 rank_seed: scenario_rng.next(),
             },
             blackout: scenario_rng.pick(&[
@@ -98,7 +101,7 @@ impl Plan {
                 BlackoutTrigger::Installation,
             ]),
             late_at: scenario_rng.between(2 * SECOND, 20 * SECOND),
-            slowest_clock: scenario_rng.chance(300).then(|| scenario_rng.index(NODES)),
+            slowest_clock: scenario_rng.chance(300).then(|| scenario_rng.index(FOUNDERS)),
         }
     }
 

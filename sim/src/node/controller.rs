@@ -1,0 +1,106 @@
+//! Runs the controller that moves the replicas of the catalog's tables (`stator_catalog::moves`) over simulated calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_catalog::moves::{
+    ComparisonState, Controller, Groups, NodeReport, Progress, ReplicaReport, ReplicaState, Step,
+};
+use stator_catalog::records::{CATALOG_GROUP, TableRecord};
+use stator_consensus::{Configuration, GroupId, NodeId};
+use stator_replicas::lifecycle::MemberChange;
+
+use crate::node::endpoint::Endpoint;
+use crate::world::World;
+use crate::world::layout::{Layout, initial_table, node_id, node_index};
+use crate::world::tasks::WorldHandle;
+use crate::world::time::{MS, SECOND};
+
+/// Shorter than many downtimes, so that nodes return while they are being replaced.
+const REPLACE_AFTER: Duration = Duration::from_millis(700);
+
+impl Endpoint {
+    /// Runs passes of the controller while this node believes that it leads the catalog.
+    pub(crate) async fn move_replicas(self: Arc<Self>) {
+        let mut controller = None;
+        loop {
+            let mut progress = Progress::Waiting;
+            if self.replica(CATALOG_GROUP).is_ok_and(|replica| replica.view.serves()) {
+                let now = Duration::from_nanos(self.resources.runtime.clock.monotonic_ns());
+                let controller =
+                    controller.get_or_insert_with(|| Controller::new(Some(REPLACE_AFTER)));
+                progress = controller.pass(&self.world, &self.world, now).await.unwrap_or(progress);
+            } else {
+                controller = None;
+            }
+            let pause_max = match progress {
+                Progress::Advanced => 20 * MS,
+                Progress::Waiting => 300 * MS,
+                Progress::Settled => SECOND,
+            };
+            self.world.delay_between(MS, pause_max).await;
+        }
+    }
+}
+
+impl Groups for WorldHandle {
+    /// Has no partition, because the operators move the catalog.
+    fn catalog(&self) -> TableRecord {
+        TableRecord { partitions: Vec::new(), ..initial_table(CATALOG_GROUP, Layout::default()) }
+    }
+
+    async fn report(&self, of: NodeId) -> Option<NodeReport> {
+        let node = node_index(of);
+        let serve =
+            |to: Arc<Endpoint>| async move { to.world.with(move |it| it.report(node)).await };
+        self.call(node, serve).await?
+    }
+
+    async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
+        let change = |Step { group, expected, change }| MemberChange { group, expected, change };
+        let changes = steps.iter().cloned().map(change).collect();
+        let serve = |to: Arc<Endpoint>| async move { to.change_members(changes).await };
+        let after = self.call(node_index(at), serve).await.unwrap_or_default();
+        after.into_iter().map(|(group, it)| (group, Arc::unwrap_or_clone(it))).collect()
+    }
+
+    /// No fault damages data silently, and the invariants compare the replicas all the time.
+    fn compare(&self, _: NodeId, _: GroupId, _: u64) -> ComparisonState {
+        ComparisonState::Passed
+    }
+}
+
+impl World {
+    /// The state of a node and its replicas. It has heard from all nodes that are up.
+    fn report(&self, node: usize) -> Option<NodeReport> {
+        let process = self.nodes[node].process.as_ref()?;
+        let resources = &process.resources;
+        let replicas = resources.replicas.all().into_iter().filter_map(|replica| {
+            let status = process.status(replica.spec.group)?;
+            let state = match resources.is_complete(&replica) {
+                false => ReplicaState::LacksData,
+                true if status.leads => ReplicaState::Leads,
+                true => ReplicaState::Follows,
+            };
+            let configuration = Arc::unwrap_or_clone(replica.configuration());
+            let report = ReplicaReport {
+                replica: status.replica,
+                state,
+                term: status.term,
+                applied: replica.view.applied(),
+                configuration: Some(configuration).filter(|it| it.index >= replica.spec.added_at()),
+                ..ReplicaReport::default()
+            };
+            Some((replica.spec.group, report))
+        });
+        let down = self.nodes.iter().enumerate().filter(|(_, other)| other.process.is_none());
+        let silences =
+            down.map(|(at, it)| (node_id(at), Duration::from_nanos(self.now - it.crashed_at)));
+        Some(NodeReport {
+            replicas: replicas.collect(),
+            silences: silences.collect(),
+            free_bytes: None,
+            refuses_entries: resources.disk_space.full().is_some(),
+        })
+    }
+}

@@ -1,0 +1,65 @@
+//! A client that makes work for the controller: it changes the number of copies, and drains nodes.
+
+use stator_catalog::nodes::{NodeRecord, NodeState};
+use stator_model::Result;
+
+use crate::rng::Rng;
+use crate::world::World;
+use crate::world::layout::{Layout, node_id};
+use crate::world::tasks::WorldHandle;
+use crate::world::time::{MS, SECOND};
+
+impl World {
+    pub(crate) fn start_copies_client(&mut self) {
+        let world = self.tasks.handle(None);
+        world.start(run(world.clone(), self.plan.layout, self.rng.fork()));
+    }
+}
+
+async fn run(world: WorldHandle, layout: Layout, mut rng: Rng) {
+    activate_nodes(&world, layout).await;
+    while world.with(|world| world.starts_moves()).await {
+        // Ignore errors: injected faults make many changes fail.
+        let _ = change(&world, layout, &mut rng).await;
+        world.delay_between(200 * MS, 4 * SECOND).await;
+    }
+    activate_nodes(&world, layout).await;
+}
+
+/// Stores the record of each node, and cancels its drain.
+async fn activate_nodes(world: &WorldHandle, layout: Layout) {
+    let catalog = world.catalog();
+    for id in (0..layout.nodes()).map(node_id) {
+        let [address, zone, version] = Default::default();
+        let state = NodeState::Active;
+        let record = NodeRecord { id, address, zone, version, incarnation: 1, state }.to_item();
+        while catalog.put(&record).await.is_err()
+            || catalog.set_node_state(id, state).await.is_err()
+        {
+            world.delay(|_| 50 * MS).await;
+        }
+    }
+}
+
+async fn change(world: &WorldHandle, layout: Layout, rng: &mut Rng) -> Result<()> {
+    let catalog = world.catalog();
+    let copies = rng.pick(if layout.small { &[1, 3, 1, 3, 5] } else { &[3, 3, 3, 3, 5] });
+    match rng.below(4) {
+        0 => catalog.set_copies(copies).await?,
+        1 => {
+            if let Some(table) = catalog.tables().await?.first() {
+                catalog.set_table_copies(table, rng.chance(700).then_some(copies)).await?;
+            }
+        }
+        _ => {
+            let nodes = catalog.nodes().await?;
+            let (node, state) = match nodes.iter().find(|it| it.state == NodeState::Draining) {
+                Some(draining) => (draining.id, NodeState::Active),
+                None => (node_id(rng.index(layout.nodes())), NodeState::Draining),
+            };
+            catalog.set_node_state(node, state).await?;
+            world.count("drains begun or cancelled");
+        }
+    }
+    Ok(())
+}
