@@ -126,7 +126,9 @@ impl Disk {
                 terms: log.entries.values().map(|entry| entry.term).collect(),
                 applied: (0, 0),
                 configuration: None,
-                configuration_entries: Vec::new(),
+                configuration_entries: (log.entries.values())
+                    .filter_map(|it| (it.kind == LogEntry::CONFIGURATION).then_some(it.index))
+                    .collect(),
             })
         })
     }

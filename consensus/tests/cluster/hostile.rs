@@ -9,7 +9,7 @@ use crate::helpers::{GROUP, await_lease, put, put_and_wait};
 use crate::history::OpResult;
 use crate::world::{Conditions, MS, Rng, SECOND, World};
 
-fn wrap(from: u64, to: u64, message: &mut Message) -> PeerMessage {
+pub(crate) fn wrap(from: u64, to: u64, message: &mut Message) -> PeerMessage {
     (message.from, message.to) = (100 + from, 100 + to);
     PeerMessage {
         group: GROUP,
@@ -20,23 +20,23 @@ fn wrap(from: u64, to: u64, message: &mut Message) -> PeerMessage {
     }
 }
 
-fn message(kind: MessageType, term: u64) -> Message {
+pub(crate) fn message(kind: MessageType, term: u64) -> Message {
     let mut message = Message::default();
     message.set_msg_type(kind);
     message.term = term;
     message
 }
 
-fn inject(world: &mut World, to: u64, message: PeerMessage) {
+pub(crate) fn inject(world: &mut World, to: u64, message: PeerMessage) {
     world.send_event(to, Event::Message(message));
     world.run(5 * MS);
 }
 
-fn term(world: &World) -> u64 {
+pub(crate) fn term(world: &World) -> u64 {
     world.status(1, GROUP).expect("the replica exists").term
 }
 
-fn settled(seed: u64) -> World {
+pub(crate) fn settled(seed: u64) -> World {
     let config = Config { sleep_ticks: 0, ..Config::default() };
     let mut world = World::with_group(3, seed, config);
     put_and_wait(&mut world, 1);

@@ -5,8 +5,9 @@
 //!   and whether it is linearizable.
 //! - `helpers`: steps that the tests share.
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`, `sleeping`,
-//!   `hostile`, `random`, `golden`: the tests.
+//!   `hostile`, `configurations`, `random`, `golden`: the tests.
 
+mod configurations;
 mod disk;
 mod failures;
 mod full_log;

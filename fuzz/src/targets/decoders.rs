@@ -12,6 +12,7 @@ use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::json as as_json;
 use stator_proto::operation::{decode_answer, decode_request, encode_answer, encode_request};
 use stator_proto::peer::v1::Operation;
+use stator_storage::configuration::{Configuration, Role};
 use stator_storage::engine::Change;
 use stator_storage::item::Region;
 use stator_storage::key::EngineKey;
@@ -301,6 +302,17 @@ pub fn applied_records(data: &[u8]) {
         &|| record.mark.index < record.mark.term,
         &|| record.mark.voters.iter().any(|voter| *voter > 1 << 40),
     ]);
+}
+
+/// The members of a group, as log entries and peers carry them.
+pub fn configurations(data: &[u8]) {
+    let Some(configuration) = Configuration::decode(data) else { return };
+    assert_eq!(configuration.encode(), data);
+    let left = configuration.after_joint(configuration.index);
+    assert_eq!(Configuration::decode(&left.encode()).as_ref(), Some(&left));
+    planted::bug(&[&|| configuration.index > 1 << 40, &|| !configuration.is_joint(), &|| {
+        configuration.with_role(|role| role == Role::Retired).count() > 0
+    }]);
 }
 
 /// Change log records.

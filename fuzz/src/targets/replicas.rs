@@ -149,7 +149,8 @@ impl Replica {
         self.host = Host::new(self.config, Arc::new(self.log.clone()));
         let mut recovered = self.log.recover(GROUP).expect("its first records are synced");
         let mark = self.applier.record().expect("valid").mark;
-        recovered.applied = (mark.index, mark.term);
+        (recovered.applied, recovered.configuration) =
+            ((mark.index, mark.term), mark.configuration);
         self.start(recovered, false);
     }
 

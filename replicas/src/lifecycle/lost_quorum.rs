@@ -169,3 +169,6 @@ pub fn skip_lost_entries(
     applier.skip_to(mark.clone())?;
     engine.flush().map(|()| mark)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,3 +1,6 @@
+mod returning;
+
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -6,7 +9,7 @@ use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{Member, NodeId, ReplicaId};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
-use stator_storage::disk::CrashDisk;
+use stator_storage::disk::{Crash, CrashDisk};
 use stator_storage::engine::memory::MemoryEngine;
 use stator_storage::log::{Log, LogOptions};
 use stator_storage::partition::Deletion;
@@ -17,6 +20,7 @@ use super::*;
 use crate::clock::RealClock;
 use crate::disk_space::DiskSpace;
 use crate::host::NoPeers;
+use crate::inventory::Inventory;
 use crate::recorder::NoRecorder;
 use crate::runtime::{Executor, Runtime};
 use crate::wiring::{BatchSizes, LoopOptions, connect};
@@ -40,14 +44,43 @@ impl Executor for Tokio {
 }
 
 /// A node in memory, without peers. Its host and its applier run until it is dropped.
-pub(super) struct TestNode(Lifecycle);
+pub(super) struct TestNode {
+    lifecycle: Arc<Lifecycle>,
+    engine: Arc<MemoryEngine>,
+    disk: CrashDisk,
+    threads: Vec<JoinHandle<()>>,
+}
 
 impl TestNode {
     pub(super) fn start() -> Self {
         Self::start_on(Arc::new(MemoryEngine::volatile()))
     }
 
-    fn start_on(engine: Arc<MemoryEngine>) -> Self {
+    pub(super) fn start_on(engine: Arc<MemoryEngine>) -> Self {
+        Self::open(engine, CrashDisk::new())
+    }
+
+    /// A copy of what the log has synced.
+    pub(super) fn synced_log(&self) -> CrashDisk {
+        self.disk.crash(Crash::LoseAll)
+    }
+
+    /// Cuts the power, and starts the node again.
+    pub(super) fn restart(self) -> Self {
+        let disk = self.synced_log();
+        self.restart_with(disk)
+    }
+
+    /// Like [`TestNode::restart`], with an earlier copy of the log.
+    pub(super) fn restart_with(mut self, disk: CrashDisk) -> Self {
+        let (engine, threads) = (self.engine.clone(), std::mem::take(&mut self.threads));
+        drop(self);
+        threads.into_iter().for_each(|thread| thread.join().expect("no panic"));
+        engine.crash(engine.unflushed() as u64);
+        Self::open(engine, disk)
+    }
+
+    fn open(engine: Arc<MemoryEngine>, disk: CrashDisk) -> Self {
         let clock = Arc::new(RealClock);
         let log_options = LogOptions {
             segment_bytes: 1 << 20,
@@ -57,11 +90,12 @@ impl TestNode {
             spare_segments: 2,
             salt: 1,
         };
-        let (log, _) = Log::open(Arc::new(CrashDisk::new()), &log_options).expect("a new log");
+        let (log, recovery) = Log::open(Arc::new(disk.clone()), &log_options).expect("a log");
+        let inventory = Inventory::take(engine.as_ref(), &recovery).expect("an inventory");
         let node = Arc::new(Resources {
             own: NodeId(1),
             runtime: Runtime { executor: Arc::new(Tokio), clock: clock.clone() },
-            engine,
+            engine: engine.clone(),
             log: Arc::new(log),
             replicas: Arc::default(),
             disk_space: Arc::new(DiskSpace::new(None, 0, clock.clone())),
@@ -78,17 +112,21 @@ impl TestNode {
             is_engine_damaged: false,
         };
         let (loops, handles) = connect(&node, &options, Arc::new(NoPeers));
-        loops.host.spawn(loops.host_inbox, clock.clone()).expect("a thread");
-        loops.applier.spawn(loops.apply_inbox, clock).expect("a thread");
-        Self(Lifecycle::new(node, &handles, KnownItems::new(256, [1, 2]), |_| ()))
+        let threads = vec![
+            loops.host.spawn(loops.host_inbox, clock.clone()).expect("a thread"),
+            loops.applier.spawn(loops.apply_inbox, clock).expect("a thread"),
+        ];
+        let lifecycle = Lifecycle::new(node, &handles, KnownItems::new(256, [1, 2]), |_| ());
+        lifecycle.resume(inventory, false);
+        Self { lifecycle: lifecycle.into(), engine, disk, threads }
     }
 }
 
 impl std::ops::Deref for TestNode {
-    type Target = Lifecycle;
+    type Target = Arc<Lifecycle>;
 
-    fn deref(&self) -> &Lifecycle {
-        &self.0
+    fn deref(&self) -> &Arc<Lifecycle> {
+        &self.lifecycle
     }
 }
 
@@ -96,6 +134,14 @@ impl Drop for TestNode {
     fn drop(&mut self) {
         self.host.close();
         self.applier.0.close();
+    }
+}
+
+pub(super) async fn wait_for(what: &str, holds: impl Fn() -> bool) {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
+    while !holds() {
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

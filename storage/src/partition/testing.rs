@@ -11,6 +11,7 @@ use stator_model::write::PreparedWrite;
 use stator_model::{AttributeValue, EncodedItem, Item};
 
 use super::*;
+use crate::configuration::{Change, Configuration, NodeId};
 use crate::engine::memory::MemoryEngine;
 use crate::engine::{Direction, Engine, KeyRange, Reader};
 use crate::item::Region;
@@ -48,6 +49,12 @@ pub(super) fn spec() -> PartitionSpec {
 
 pub(super) fn first_mark() -> AppliedMark {
     AppliedMark::new(FIRST, FIRST_TERM, vec![1, 2, 3])
+}
+
+/// The configuration of an entry at `index` that adds a learner on node 9.
+pub(super) fn grown_configuration(index: u64) -> Configuration {
+    let change = Change::SetLearners(vec![NodeId(9)]);
+    spec().first_configuration().changed(&change, index).expect("a possible change")
 }
 
 /// Two memory engines: one with snapshots and one without.

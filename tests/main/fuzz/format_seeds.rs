@@ -10,6 +10,7 @@ use stator_model::schema::{KeyAttribute, KeySchema, KeyType, StreamView};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::lane;
 use stator_proto::operation::{encode_answer, encode_request};
+use stator_storage::configuration::{Change, NodeId};
 use stator_storage::item::{Region, Stamp, StoredItem};
 use stator_storage::key::EngineKey;
 use stator_storage::machine::{AppliedMark, GroupId};
@@ -117,7 +118,10 @@ pub(super) fn all() -> Vec<Seed> {
         highest_stamp: 1 << 40,
         counters,
     };
+    let grown = spec.first_configuration().changed(&Change::SetLearners(vec![NodeId(9)]), 20);
+    let joint = grown.and_then(|it| it.changed(&Change::SetVoters(vec![NodeId(9)]), 21));
     let mut seeds = vec![
+        ("configurations", "joint", joint.expect("possible changes").encode().to_vec()),
         ("items", "every-type", encoded.as_bytes().to_vec()),
         ("values", "map", value.to_vec()),
         ("keys", "text-number", key.bytes().to_vec()),

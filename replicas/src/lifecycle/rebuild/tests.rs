@@ -4,12 +4,10 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::group::FIRST_MARK;
 use stator_storage::log::{HardState, LogEntry, Mark, Record};
 use stator_storage::partition::{Member, PartitionSpec};
-use tokio::time::Instant;
 
 use super::*;
 use crate::ApplyEvent;
-use crate::lifecycle::tests::founding;
-use crate::lifecycle::tests::{self as replicas, TestNode};
+use crate::lifecycle::tests::{self as replicas, TestNode, founding, wait_for};
 
 const GROUP: GroupId = replicas::group(0);
 /// The term of the replica's last vote. No entry has this term.
@@ -44,14 +42,6 @@ fn a_replica_keeps_its_votes_and_its_entries_and_has_data_only_if_its_log_has_al
         assert!(rebuild.lost().keys().eq(&[GROUP]));
         rebuild.remove_lost(GROUP);
         assert!(rebuild.recovered(GROUP, true).is_none() && rebuild.lost().is_empty());
-    }
-}
-
-async fn wait_for(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

@@ -52,6 +52,35 @@ fn small_records_of_many_groups_are_rewritten() {
     assert_eq!(node.entries(1, 211..300).unwrap().len(), 1);
 }
 
+/// The log names the replica of a group for as long as it exists, and accepts only later ones after it (R30).
+#[test]
+fn added_replicas_and_their_tombstones_outlive_their_segments() {
+    let group = GroupId(2);
+    let added = |added_at| Record::Added { group, added_at };
+    let (mut node, _) = Node::open(&CrashDisk::new(), &options()).unwrap();
+    let steps = [
+        (tombstone(2), 0, true),
+        (added(20), 20, false),
+        (Record::Tombstone { group, added_at: 20 }, 20, true),
+        (Record::Tombstone { group, added_at: 30 }, 30, true),
+        (added(31), 31, false),
+    ];
+    let mut indexes = 1..;
+    for (record, added_at, is_removed) in steps {
+        node.core.stage(&[record]).unwrap();
+        for index in indexes.by_ref().take(80) {
+            node.core.stage(&[entry(1, index, 2, vec![0; 20_000]), truncate(1, index, 2)]).unwrap();
+            node.flush().unwrap();
+        }
+        let found;
+        (node, found) = Node::open(&node.crash(Crash::LoseAll), &options()).unwrap();
+        let found = &found.groups[&group];
+        assert_eq!((found.added_at, found.tombstone), (added_at, is_removed));
+        let refused = if is_removed { added_at } else { added_at + 1 };
+        node.core.stage(&[added(refused)]).expect_err("another replica is in the way");
+    }
+}
+
 /// A process that keeps dying soon after its start does not use up the size limit.
 #[test]
 fn repeated_restarts_take_no_space() {

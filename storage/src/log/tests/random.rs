@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::disk::Crash;
 use crate::error::Error;
 use crate::log::tests::node::Node;
-use crate::log::tests::{entry, hard, reset, small, tombstone, truncate};
+use crate::log::tests::{entry, hard, reset, small, truncate};
 use crate::log::{GroupRecovery, LogEntry, Mark, Record, Recovery};
 use crate::machine::GroupId;
 
@@ -39,8 +39,15 @@ enum Step {
         group: u64,
         ahead: u64,
     },
+    /// Removes the group's replica, or one that is `ahead` later.
     Remove {
         group: u64,
+        ahead: u64,
+    },
+    /// Adds a replica of a group that has none. Then appends a configuration entry.
+    Return {
+        group: u64,
+        size: usize,
     },
     Flush,
     /// A write, during which more batches are staged.
@@ -106,7 +113,8 @@ fn staging() -> impl Strategy<Value = Step> {
         6 => (group(), 0..6_u64).prop_map(|(group, keep)| Step::Truncate { group, keep }),
         3 => Just(Step::TruncateAll),
         1 => (group(), 0..20_u64).prop_map(|(group, ahead)| Step::Reset { group, ahead }),
-        1 => (5..9_u64).prop_map(|group| Step::Remove { group }),
+        2 => (5..8_u64, 0..2_u64).prop_map(|(group, ahead)| Step::Remove { group, ahead }),
+        3 => (5..8_u64, size()).prop_map(|(group, size)| Step::Return { group, size }),
     ]
 }
 
@@ -160,12 +168,15 @@ impl Model {
             Record::Added { added_at, .. } => {
                 (group.added_at, group.tombstone) = (*added_at, false)
             }
-            Record::Tombstone { .. } => {
+            Record::Tombstone { added_at, .. } => {
                 entries.clear();
-                *group = GroupRecovery { tombstone: true, ..GroupRecovery::default() };
+                let added_at = *added_at;
+                *group = GroupRecovery { tombstone: true, added_at, ..GroupRecovery::default() };
             }
         }
         group.terms = entries.iter().map(|entry| entry.term).collect();
+        let configurations = entries.iter().filter(|it| it.kind == LogEntry::CONFIGURATION);
+        group.configurations = configurations.map(|entry| entry.index).collect();
     }
 
     fn found(node: &Node, recovery: &Recovery) -> Self {
@@ -265,6 +276,19 @@ impl Run {
                 Some(Record::Truncate { group: *id, mark })
             })
             .collect()
+    }
+
+    /// The expected state of the group's last replica, if it has had one.
+    fn replica(&self, group: u64) -> Option<GroupRecovery> {
+        self.state(self.staged.len()).0.remove(&GroupId(group)).map(|(replica, _)| replica)
+    }
+
+    /// A replica repeats its `Added` record at each start.
+    fn add_replica(&mut self, group: u64, size: usize) {
+        let added_at = self.replica(group).map_or(1, |it| it.added_at + u64::from(it.tombstone));
+        let (index, kind, data) = (self.last(group) + 1, LogEntry::CONFIGURATION, self.data(size));
+        let (entry, group) = (LogEntry { index, term: self.term, kind, data }, GroupId(group));
+        self.stage(&[Record::Added { group, added_at }, Record::Entry { group, entry }]);
     }
 
     fn last(&self, group: u64) -> u64 {
@@ -371,7 +395,11 @@ impl Run {
                 let index = self.last(group) + ahead;
                 self.stage(&[reset(group, index, self.term), hard(group, self.term, 0, index)]);
             }
-            Step::Remove { group } => self.stage(&[tombstone(group)]),
+            Step::Remove { group, ahead } => {
+                let added_at = self.replica(group).map_or(0, |it| it.added_at) + ahead;
+                self.stage(&[Record::Tombstone { group: GroupId(group), added_at }]);
+            }
+            Step::Return { group, size } => self.add_replica(group, size),
             Step::Flush => self.flush(),
             Step::FlushWhile { ref then } => self.flush_while(then),
             Step::FillWhile { ref then, ends } => self.fill_while(then, ends),

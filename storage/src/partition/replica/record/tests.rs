@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::partition::testing::grown_configuration;
 
 fn any_record() -> impl Strategy<Value = AppliedRecord> {
     let state = prop_oneof![
@@ -9,18 +10,22 @@ fn any_record() -> impl Strategy<Value = AppliedRecord> {
         Just(ReplicaState::Deleting),
     ];
     let voters = prop::collection::vec(any::<u64>(), 0..=MEMBERS_MAX);
-    (state, any::<[u64; 8]>(), voters).prop_map(|(state, numbers, voters)| {
-        let [index, term, generation, highest_stamp, item_count, size_bytes, from, steps] = numbers;
-        AppliedRecord {
-            state,
-            mark: AppliedMark::new(index, term, voters),
-            generation,
-            highest_stamp,
-            counters: Counters { item_count, size_bytes },
-            complete_from: from,
-            install_steps: steps,
-        }
-    })
+    let configuration = prop::option::of(Just(grown_configuration(20).into()));
+    (state, any::<[u64; 8]>(), voters, configuration).prop_map(
+        |(state, numbers, voters, configuration)| {
+            let [index, term, generation, highest_stamp, item_count, size_bytes, from, steps] =
+                numbers;
+            AppliedRecord {
+                state,
+                mark: AppliedMark { index, term, voters, configuration },
+                generation,
+                highest_stamp,
+                counters: Counters { item_count, size_bytes },
+                complete_from: from,
+                install_steps: steps,
+            }
+        },
+    )
 }
 
 proptest! {
@@ -29,6 +34,8 @@ proptest! {
     #[test]
     fn encoded_values_can_be_decoded(record in any_record(), at in any::<prop::sample::Index>()) {
         let value = record.encode(GroupId(5));
+        // The released program reads the records of groups that have their founding members.
+        prop_assert_eq!(value[0], if record.mark.configuration.is_some() { 2 } else { 1 });
         prop_assert_eq!(AppliedRecord::decode(GroupId(5), &value), Ok(record));
         prop_assert!(AppliedRecord::decode(GroupId(6), &value).is_err());
         let mut damaged = value.to_vec();
@@ -48,7 +55,7 @@ proptest! {
 fn a_newer_format_is_distinguished_from_damage() {
     let record = AppliedRecord::worthless(ReplicaState::Serving, 1);
     let mut value = record.encode(GroupId(1)).to_vec();
-    value[0] = FORMAT + 1;
+    value[0] = FORMAT_WITH_CONFIGURATION + 1;
     let error = AppliedRecord::decode(GroupId(1), &value.into()).unwrap_err();
-    assert!(matches!(error, Error::Version { found: 2, known: 1, .. }), "{error}");
+    assert!(matches!(error, Error::Version { found: 3, known: 2, .. }), "{error}");
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::engine::memory::MemoryEngine;
 use crate::engine::{Batch, Engine, Isolation, Reader};
 use crate::key::{EngineKey, item_key};
-use crate::machine::Applier;
+use crate::machine::{Applier, Committed};
 use crate::partition::testing::*;
 
 /// A leader with twelve applied items.
@@ -45,6 +45,22 @@ fn a_snapshot_contains_only_the_partitions_data() {
     assert_eq!((header.mark, header.counters), (record.mark.clone(), record.counters));
     assert_eq!(footer.end_index, record.mark.index);
     assert_eq!(footer.pairs, 12);
+}
+
+#[test]
+fn the_header_has_the_second_format_only_after_a_change_of_members() {
+    let mut leader = leader();
+    let founding = frames(&leader.applier, 5, 200);
+    assert!(founding.iter().all(|frame| frame[0] == 1));
+    let mark = leader.applier.mark().unwrap();
+    let (index, configuration) = (mark.index + 1, grown_configuration(mark.index + 1));
+    let entry = Committed { index, term: mark.term, data: configuration.encode() };
+    let misplaced = Committed { data: grown_configuration(index + 1).encode(), ..entry.clone() };
+    leader.applier.apply(&[misplaced]).unwrap_err();
+    leader.applier.apply(&[entry]).unwrap();
+    let grown = frames(&leader.applier, 5, 200);
+    assert_eq!((grown[0][0], &grown[1..grown.len() - 1]), (2, &founding[1..founding.len() - 1]));
+    assert_eq!(read(&grown).unwrap().0.mark.configuration, Some(configuration.into()));
 }
 
 #[test]
