@@ -67,7 +67,12 @@ impl<E: Evaluator, T> Group<E, T> {
             Ok(next) if self.is_ready_for(&next) => self.propose_configuration(cx, next),
             Ok(_) => {}
             Err(why) => {
-                tracing::warn!(group = self.spec.group.0, ?change, why, "cannot change the members")
+                tracing::warn!(
+                    group = self.spec.group.0,
+                    ?change,
+                    why,
+                    "cannot change the members"
+                );
             }
         }
     }
