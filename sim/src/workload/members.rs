@@ -78,15 +78,15 @@ impl World {
         let record = &table.partitions[0];
         for member in former.iter().filter(|it| record.on(it.node) != Some(**it)) {
             let name = ReplicaName { group, added_at: member.replica.added_at() };
-            self.send_order(node_index(member.node), Order::Remove(name));
+            self.send_order(node_index(member.node), &Order::Remove(name));
         }
         for learner in record.learners.iter().filter(|it| !former.contains(it)) {
-            self.send_order(node_index(learner.node), Order::Create(table.clone().into()));
+            self.send_order(node_index(learner.node), &Order::Create(table.clone().into()));
         }
     }
 
     /// Sends an order. While there are faults, it may be lost, and a copy may arrive seconds later.
-    fn send_order(&mut self, node: usize, order: Order) {
+    fn send_order(&mut self, node: usize, order: &Order) {
         let is_sent = !self.has_faults() || self.rng.chance(900);
         let delay = self.rng.between(MS, 8 * SECOND);
         let is_repeated = self.now + delay < SAFETY_NS && self.rng.chance(400);
@@ -163,7 +163,7 @@ async fn step(world: &WorldHandle, group: GroupId, target: &[NodeId]) -> bool {
         world.record_members(group, &configuration);
         if let Some(change) = change {
             let change = MemberChange { group, expected: configuration.index, change };
-            world.send_order(leader, Order::Change(change));
+            world.send_order(leader, &Order::Change(change));
         }
     });
     is_done

@@ -166,7 +166,7 @@ impl Model {
                 group.mark = *mark;
             }
             Record::Added { added_at, .. } => {
-                (group.added_at, group.tombstone) = (*added_at, false)
+                (group.added_at, group.tombstone) = (*added_at, false);
             }
             Record::Tombstone { added_at, .. } => {
                 entries.clear();

@@ -55,7 +55,7 @@ fn the_header_has_the_second_format_only_after_a_change_of_members() {
     let mark = leader.applier.mark().unwrap();
     let (index, configuration) = (mark.index + 1, grown_configuration(mark.index + 1));
     let entry = Committed { index, term: mark.term, data: configuration.encode() };
-    let misplaced = Committed { data: grown_configuration(index + 1).encode(), ..entry.clone() };
+    let misplaced = Committed { data: grown_configuration(index + 1).encode(), ..entry };
     leader.applier.apply(&[misplaced]).unwrap_err();
     leader.applier.apply(&[entry]).unwrap();
     let grown = frames(&leader.applier, 5, 200);
