@@ -131,6 +131,19 @@ impl<T: CatalogTransport> CatalogClient<T> {
         item.map(|item| Fields(&item).copies("copies")).transpose()
     }
 
+    /// The highest id of a table that the catalog may have forgotten when it lost its quorum; 0 if it never has (R33).
+    pub async fn last_forgotten_table(&self) -> Result<u64> {
+        let item = self.get(record_key("setting", "forgotten")).await?;
+        item.map_or(Ok(0), |item| Fields(&item).number("table_id"))
+    }
+
+    /// Records that a table with an id up to this one may exist without a record.
+    pub async fn set_last_forgotten_table(&self, id: u64) -> Result<()> {
+        let mut item = record_key("setting", "forgotten");
+        item.insert("table_id".into(), crate::records::number(id));
+        self.put(&item).await
+    }
+
     /// Sets the cluster's number of copies.
     pub async fn set_copies(&self, copies: u8) -> Result<()> {
         self.put(&requests::copies_item(copies)).await

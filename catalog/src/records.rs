@@ -13,6 +13,7 @@
 //! | `node` | the node's id | [`NodeRecord`] | the node itself, when it starts |
 //! | `node_state` | the node's id | its [`NodeState`](crate::nodes::NodeState), once it has been drained or removed | the operator's commands, a node that takes over its address |
 //! | `setting` | `copies` | the cluster's number of copies | the operator's commands |
+//! | `setting` | `forgotten` | the highest id of a table whose replicas stay although it has no record | the restoration of the catalog's quorum |
 //! | `region` | the region's name | [`RegionRecord`](crate::regions::RegionRecord) | the node that connects its cluster to another |
 
 use std::collections::BTreeMap;

@@ -10,6 +10,7 @@ use crate::nodes::NodeState;
 use crate::records::{
     CATALOG_NAME, PartitionRecord, TableRecord, layout_of, number, partitions_to_value, record_key,
 };
+use crate::regions::RegionRecord;
 
 fn name() -> String {
     CATALOG_NAME.to_owned()
@@ -92,11 +93,11 @@ pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
 }
 
 /// Replaces a table's partitions. The condition fails if they differ from those of `table`, so a record never goes back. It also fails if the table is
-/// not active, so a deletion sees all replicas.
+/// being deleted, so a deletion sees all replicas.
 pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> UpdateItem {
     let values = [
         (":id", table.id_value()),
-        (":active", TableStatus::Active.name().into()),
+        (":deleting", TableStatus::Deleting.name().into()),
         (":old_layout", number(layout_of(&table.partitions))),
         (":layout", number(layout_of(partitions))),
         (":partitions", partitions_to_value(partitions)),
@@ -107,13 +108,22 @@ pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> Up
         key: record_key(kind_of(&table.name), &table.name),
         update_expression: Some("SET #partitions = :partitions, #layout = :layout".into()),
         condition_expression: Some(
-            "table_id = :id AND #status = :active AND \
+            "table_id = :id AND #status <> :deleting AND \
              (#layout = :old_layout OR attribute_not_exists(#layout))"
                 .into(),
         ),
         expression_attribute_names: names.into(),
         expression_attribute_values: values.map(|(name, value)| (name.to_owned(), value)).into(),
         ..UpdateItem::default()
+    }
+}
+
+/// Replaces the record of a region. The condition fails if the region has been removed, or belongs to another cluster.
+pub fn replace_region(region: &RegionRecord) -> PutItem {
+    PutItem {
+        condition_expression: Some("cluster_id = :id".into()),
+        expression_attribute_values: [(":id".to_owned(), region.cluster_id.as_str().into())].into(),
+        ..put(&region.to_item())
     }
 }
 

@@ -56,7 +56,7 @@ impl Inspector {
             return false;
         }
         let Some(DamagedFile { what, .. }) = self.find() else { return false };
-        if self.have_others_data() {
+        if self.replicas.have_others_data() {
             (self.fatal)(with_remedy(&what));
             return true;
         }
@@ -71,16 +71,11 @@ impl Inspector {
     /// Describes the damage, and whether other nodes have the data.
     pub fn describe(&self) -> Option<String> {
         let DamagedFile { what, .. } = self.find()?;
-        Some(if self.have_others_data() {
+        Some(if self.replicas.have_others_data() {
             with_remedy(&what)
         } else {
             format!("{what}; no other node has the data")
         })
-    }
-
-    /// Whether other nodes have replicas of partitions on this node.
-    fn have_others_data(&self) -> bool {
-        self.replicas.all().iter().any(|replica| replica.has_other_voters())
     }
 
     /// Reads the engine's files until it finds a damaged one.

@@ -178,6 +178,7 @@ impl Replicas {
 
     pub fn insert(&self, replica: Arc<Replica>) {
         let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        self.failed.write().unwrap_or_else(PoisonError::into_inner).remove(&replica.spec.group);
         running.insert(replica.spec.group, replica);
     }
 
@@ -268,6 +269,12 @@ impl Replicas {
     /// The state of a group, as last reported by its host.
     pub fn state(&self, group: GroupId) -> Option<GroupStatus> {
         self.states.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+    }
+
+    /// Whether other nodes have the data of all replicas here, so that this node can rebuild its engine from them.
+    pub fn have_others_data(&self) -> bool {
+        let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
+        !running.is_empty() && running.values().all(|replica| replica.has_other_voters())
     }
 
     /// Counts the local replicas whose leader is on `node`, except for partitions without other voters.

@@ -181,7 +181,7 @@ impl Controller {
     }
 }
 
-/// Applies `update` to the partitions of all active tables, and stores those that change. A table that cannot be stored stays as it was.
+/// Applies `update` to the partitions of all tables that are not being deleted, and stores those that change. A table that cannot be stored stays as it was.
 /// Returns whether any was stored.
 async fn update_records(
     cluster: &impl Cluster,
@@ -191,7 +191,7 @@ async fn update_records(
     let mut has_stored = false;
     for some in tables.chunks_mut(TABLES_AT_ONCE) {
         let mut writes = Vec::new();
-        for table in some.iter_mut().filter(|table| table.status == TableStatus::Active) {
+        for table in some.iter_mut().filter(|table| table.status != TableStatus::Deleting) {
             let mut partitions = table.partitions.clone();
             partitions.iter_mut().for_each(&update);
             if partitions != table.partitions {

@@ -10,11 +10,14 @@ use std::sync::Arc;
 use stator_consensus::{Configuration, Event, GroupId, Member, Recovered, ReplicaId, Role};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
-use stator_storage::machine::{AppliedMark, Applier as _, Committed};
-use stator_storage::partition::{PartitionApplier, PartitionSpec};
+use stator_storage::machine::{AppliedMark, Applier as _, Committed, Draft, Evaluator as _};
+use stator_storage::partition::{
+    PartitionApplier, PartitionEvaluator, PartitionRequest, PartitionSpec, TableSettings,
+    initialise,
+};
 use tokio::sync::oneshot;
 
-use super::{Lifecycle, NewReplica, create};
+use super::{Lifecycle, NewReplica};
 use crate::ApplyEvent;
 
 /// A restored group continues at a multiple of this index.
@@ -44,13 +47,14 @@ pub(crate) fn restored_start(mark: &AppliedMark, last_logged: u64) -> Option<Rec
 
 impl Lifecycle {
     /// Makes each replica the only member of its group, and returns the new configurations. A replica that was added at an
-    /// [`index_after_loss`] and does not exist yet starts without items. The other voters must have been removed from the cluster.
+    /// [`index_after_loss`] and does not exist yet starts without items, and with the table's `settings`. The other voters must have been removed from the cluster.
     ///
     /// # Errors
     /// A replica has no complete data, or the engine or the log failed. The call can be repeated.
     pub async fn restore_quorums(
         self: &Arc<Self>,
         replicas: Vec<NewReplica>,
+        settings: TableSettings,
     ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
         // A caller that stops waiting must not leave a replica stopped.
         let (lifecycle, (answer, answered)) = (self.clone(), oneshot::channel());
@@ -59,7 +63,7 @@ impl Lifecycle {
             let restore_all = async {
                 let mut restored = Vec::new();
                 for NewReplica { spec, .. } in replicas {
-                    restored.push((spec.group, lifecycle.restore_quorum(spec).await?));
+                    restored.push((spec.group, lifecycle.restore_quorum(spec, &settings).await?));
                 }
                 Ok(restored)
             };
@@ -68,7 +72,11 @@ impl Lifecycle {
         answered.await.map_err(|_| "the node is stopping")?
     }
 
-    async fn restore_quorum(&self, wanted: PartitionSpec) -> Result<Arc<Configuration>, String> {
+    async fn restore_quorum(
+        &self,
+        wanted: PartitionSpec,
+        settings: &TableSettings,
+    ) -> Result<Arc<Configuration>, String> {
         let (group, engine, log) = (wanted.group, self.node.engine.clone(), self.node.log.clone());
         let own = Member { replica: ReplicaId(wanted.replica), node: self.node.own };
         let (spec, stored) = match self.node.replicas.get(group) {
@@ -93,9 +101,10 @@ impl Lifecycle {
                     return Err(format!("this node has no such replica of group {}", group.0));
                 }
                 self.node.replicas.note_added(group, index);
-                let mark = restored_mark(own, index);
-                let new = [(wanted.clone(), Some(mark.clone()))];
-                let empty = move || create(engine.as_ref(), &new).map(|()| mark);
+                let (spec, settings) = (Arc::new(wanted.clone()), settings.clone());
+                let evaluator =
+                    PartitionEvaluator::new(engine.clone(), spec.clone(), self.known_items.clone());
+                let empty = move || create_empty(engine, spec, own, evaluator, settings);
                 (wanted, self.node.runtime.run_blocking(empty).await)
             }
         };
@@ -117,7 +126,8 @@ impl Lifecycle {
 
     /// Stops a replica, and waits until the applier has released it.
     async fn pause_replica(&self, group: GroupId) -> Result<(), String> {
-        self.node.replicas.remove(group);
+        // Report the replica as stopped meanwhile. Otherwise a repeated command would take it for lost.
+        self.node.replicas.failed(group, "its quorum is being restored".to_owned());
         self.host.push(Event::Stop { group, reason: "its quorum is being restored".to_owned() });
         // The answer to this read shows that the host has stopped the replica, and sends no more entries to the applier.
         let (answer, refused) = oneshot::channel();
@@ -145,6 +155,25 @@ fn restored_mark(own: Member, index: u64) -> AppliedMark {
     }
 }
 
+/// Creates a replica without items. It gets the settings before it serves, because they decide whether streams and feeds see its writes.
+fn create_empty(
+    engine: Arc<dyn Engine>,
+    spec: Arc<PartitionSpec>,
+    own: Member,
+    mut evaluator: PartitionEvaluator,
+    settings: TableSettings,
+) -> stator_storage::Result<AppliedMark> {
+    let mark = restored_mark(own, spec.added_at());
+    initialise(engine.as_ref(), &spec, Some(&mark))?;
+    let (index, term) = (mark.index + 1, mark.term);
+    let mut draft = Draft::new(index, term, 0);
+    evaluator.begin_leading(term)?;
+    evaluator.evaluate(PartitionRequest::Configure(settings), &mut draft)?;
+    let entry = Committed { index, term, data: evaluator.seal(draft) };
+    PartitionApplier::open(engine.clone(), spec)?.skip_to(&[entry], mark.clone())?;
+    engine.flush().map(|()| mark)
+}
+
 /// Applies the rest of a replica's log, and moves it past all entries that it may lack. The replica must not run.
 ///
 /// # Errors
@@ -166,7 +195,7 @@ pub fn skip_lost_entries(
         applier.apply(&entries)?;
     }
     let mark = restored_mark(own, index_after_loss(applied));
-    applier.skip_to(mark.clone())?;
+    applier.skip_to(&[], mark.clone())?;
     engine.flush().map(|()| mark)
 }
 

@@ -7,6 +7,7 @@
 //! on the leader of each partition       transport       finds the receiving partitions, and calls them
 //! on the node that leads the catalog    index_tables    creates, backfills and deletes global indexes
 //!                                       region_tables   decides in which regions a table is
+//!                                       region_endpoints  follows the nodes of other regions
 //! on any node                           regions         connects clusters as regions
 //!                                       region_updates  adds regions to tables, and removes them
 //!                                       links           connections to other clusters
@@ -18,6 +19,8 @@
 pub(crate) mod index_tables;
 #[cfg(feature = "grpc")]
 pub(crate) mod links;
+#[cfg(feature = "grpc")]
+pub(crate) mod region_endpoints;
 #[cfg(feature = "grpc")]
 pub(crate) mod region_tables;
 #[cfg(feature = "grpc")]

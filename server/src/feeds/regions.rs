@@ -15,7 +15,7 @@ use crate::context::CallContext;
 use crate::serve::Service;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const ENDPOINTS_MAX: usize = 64;
+pub(super) const ENDPOINTS_MAX: usize = 64;
 
 fn describe(record: &RegionRecord) -> v1::RegionDescription {
     v1::RegionDescription {
@@ -27,7 +27,7 @@ fn describe(record: &RegionRecord) -> v1::RegionDescription {
 }
 
 /// Reads the description that another cluster sent of itself.
-fn record_of(described: v1::RegionDescription) -> Result<RegionRecord> {
+pub(super) fn record_of(described: v1::RegionDescription) -> Result<RegionRecord> {
     let v1::RegionDescription { region_name: name, cluster_id, endpoints, .. } = described;
     check_name(&name)?;
     let are_valid = endpoints.iter().all(|endpoint| is_endpoint(endpoint));
@@ -188,7 +188,11 @@ pub(crate) async fn list_regions(
     service: &Service,
     cx: &CallContext,
 ) -> Result<v1::ListRegionsResponse> {
-    let regions = region_records(service, cx).await?;
+    let mut regions = region_records(service, cx).await?;
+    // The record has the nodes from the time when a region was last added.
+    if let Some(own) = regions.iter_mut().find(|region| region.is_own) {
+        *own = own_region(service, cx).await?;
+    }
     Ok(v1::ListRegionsResponse { regions: regions.iter().map(describe).collect() })
 }
 

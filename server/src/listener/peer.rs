@@ -237,8 +237,10 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::RestoreQuorumRequest>,
     ) -> Result<Response<wire::ChangeMembersResponse>, Status> {
-        let replicas = self.new_replicas(request.into_inner().specs)?;
-        let restored = self.node.service.lifecycle.restore_quorums(replicas).await;
+        let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
+        let settings = settings.as_ref().and_then(from_table_settings);
+        let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
+        let restored = self.node.membership.restore_here(self.new_replicas(specs)?, settings).await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 

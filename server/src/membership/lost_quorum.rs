@@ -6,24 +6,27 @@
 mod plan;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_catalog::nodes::NodeState;
-use stator_consensus::{NodeId, ReplicaId};
+use stator_consensus::{Configuration, GroupId, NodeId, ReplicaId};
 use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
-use stator_replicas::lifecycle::ReplicaName;
+use stator_replicas::lifecycle::{NewReplica, ReplicaName};
+use stator_storage::partition::TableSettings;
 use tokio::time::Instant;
 
 use self::plan::{Restoration, plan};
 use super::Membership;
 use crate::catalog::format::WITH_MEMBER_CHANGES;
 use crate::catalog::records::{CATALOG_GROUP, TableRecord};
+use crate::dir::FORMAT;
 use crate::dir::members::KnownNode;
 use crate::peers::CallFailure;
 use crate::routing::unavailable;
-use crate::wire::{from_configurations, to_replica_spec};
+use crate::wire::{from_configurations, to_replica_spec, to_table_settings};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node may take to apply the rest of a replica's log.
@@ -75,7 +78,7 @@ impl Membership {
             lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
             self.store_roster();
             let deadline = Instant::now() + PATIENCE;
-            while let Err(error) = removal.restore_all().await {
+            while let Err(error) = removal.restore_all(&affected).await {
                 if Instant::now() >= deadline {
                     return Err(error);
                 }
@@ -83,6 +86,19 @@ impl Membership {
             }
         }
         Ok(affected)
+    }
+
+    /// Makes replicas on this node the only members of their groups.
+    pub(crate) async fn restore_here(
+        &self,
+        replicas: Vec<NewReplica>,
+        settings: TableSettings,
+    ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
+        // A cluster without a quorum may not have raised its format (R36).
+        if let Some(dir) = &self.dir {
+            dir.remember(|identity| identity.format = FORMAT).map_err(|error| error.to_string())?;
+        }
+        self.service.lifecycle.restore_quorums(replicas, settings).await
     }
 }
 
@@ -122,37 +138,35 @@ impl LostNodes<'_> {
     async fn affected_partitions(&self) -> Result<Vec<LostPartition>> {
         let (service, reports) = (&self.membership.service, self.reports().await?);
         let catalog = service.catalog_table();
-        let of_catalog = plan(&catalog.record, &self.lost, &reports);
-        if of_catalog.iter().any(|restoration| restoration.is_empty) {
-            return Err(Error::validation(
-                "no remaining node has a complete replica of the catalog, so the cluster cannot be restored: start one of the lost nodes, or load a dump into a new cluster",
-            ));
-        }
+        let of_catalog = plan(&catalog.record, &self.lost, &reports)?;
         let cx = service.background_context(CALL_TIMEOUT);
         let records =
             if of_catalog.is_empty() { service.records(&cx) } else { service.stale_records(&cx) };
         let tables = records.tables().await?;
-        let restorations = tables.iter().flat_map(|table| plan(table, &self.lost, &reports));
-        let lost = of_catalog.into_iter().chain(restorations).map(|it| LostPartition {
-            table_name: it.table.name.clone(),
-            group: it.partition.group.0,
-            survivor: (!it.is_empty).then_some(it.node),
-        });
-        Ok(lost.collect())
+        let mut restorations = of_catalog;
+        for table in &tables {
+            restorations.extend(plan(table, &self.lost, &reports)?);
+        }
+        Ok(restorations.iter().map(Restoration::loss).collect())
     }
 
-    async fn restore_all(&self) -> Result<()> {
+    /// Restores all partitions without a quorum. `confirmed` are the losses that the operator has accepted.
+    async fn restore_all(&self, confirmed: &[LostPartition]) -> Result<()> {
         let (service, reports) = (&self.membership.service, self.reports().await?);
-        self.restore_table(&service.catalog_table().record, &reports).await?;
+        self.restore_table(&service.catalog_table().record, &reports, confirmed).await?;
         let cx = service.background_context(CALL_TIMEOUT);
         let records = service.records(&cx);
         // The restored catalog may have forgotten ids that are in use.
         let tables_in_use =
             reports.iter().flat_map(|report| &report.groups).map(|status| status.group >> 32);
+        let last_table = tables_in_use.max().unwrap_or(0);
+        if records.last_id("table").await? < last_table {
+            records.set_last_forgotten_table(last_table).await?;
+        }
         let nodes_in_use = self.lost.union(&self.others).map(|node| node.0);
         let founders = service.catalog.founders.len() as u64;
         for (kind, in_use) in [
-            ("table", tables_in_use.max()),
+            ("table", Some(last_table)),
             ("node", nodes_in_use.max().map(|id| id.saturating_sub(founders))),
         ] {
             while records.last_id(kind).await? < in_use.unwrap_or(0) {
@@ -163,7 +177,7 @@ impl LostNodes<'_> {
             records.set_node_state(*node, NodeState::Removed).await?;
         }
         for table in records.tables().await? {
-            self.restore_table(&table, &reports).await?;
+            self.restore_table(&table, &reports, confirmed).await?;
         }
         Ok(())
     }
@@ -172,8 +186,15 @@ impl LostNodes<'_> {
         &self,
         table: &TableRecord,
         reports: &[wire::ReplicaStatusResponse],
+        confirmed: &[LostPartition],
     ) -> Result<()> {
-        let restorations = plan(table, &self.lost, reports);
+        let restorations = plan(table, &self.lost, reports)?;
+        if restorations.iter().any(|it| it.is_empty && !confirmed.contains(&it.loss())) {
+            return Err(unavailable(&format!(
+                "a partition of table {} has no replica left, which was not confirmed: run the command again",
+                table.name
+            )));
+        }
         if restorations.iter().any(|restoration| restoration.is_empty) && table.settings.version > 0
         {
             self.apply_settings_again(table).await?;
@@ -189,7 +210,7 @@ impl LostNodes<'_> {
         Ok(())
     }
 
-    /// Makes the controller apply a table's settings again, which an empty partition lacks. It repeats that until all partitions serve.
+    /// Makes the controller apply a table's settings again, in case a node crashes while it creates an empty partition.
     async fn apply_settings_again(&self, table: &TableRecord) -> Result<()> {
         let service = &self.membership.service;
         let mut pending = table.clone();
@@ -208,12 +229,15 @@ impl LostNodes<'_> {
         let Restoration { table, partition, node, is_empty } = restoration;
         let Membership { service, peers, .. } = self.membership;
         let (group, lifecycle) = (partition.group, &service.lifecycle);
-        // An incomplete replica on the node must make way for the empty one.
+        let settings = table.settings.for_partitions();
+        // A learner without data must make way for the empty one.
         let earlier = is_empty.then(|| ReplicaName { group, added_at: partition.version - 1 });
         let restored = match peers.as_ref().filter(|_| *node != service.own) {
             None => {
                 lifecycle.remove_replicas(earlier.into_iter().collect()).await?;
-                lifecycle.restore_quorums(vec![lifecycle.new_replica(table, partition)?]).await?
+                self.membership
+                    .restore_here(vec![lifecycle.new_replica(table, partition)?], settings)
+                    .await?
             }
             Some(peers) => {
                 let text = |failure: CallFailure| failure.to_string();
@@ -225,6 +249,7 @@ impl LostNodes<'_> {
                 peers.remove_replicas(*node, removal, RESTORE_TIMEOUT).await.map_err(text)?;
                 let request = wire::RestoreQuorumRequest {
                     specs: vec![to_replica_spec(table, partition, *node)],
+                    settings: Some(to_table_settings(&settings)),
                 };
                 let restored =
                     peers.restore_quorum(*node, request, RESTORE_TIMEOUT).await.map_err(text)?;

@@ -102,8 +102,14 @@ impl Membership {
                 tracing::warn!(%error, "cannot store the identities of the catalog's nodes");
             }
         }
-        let stored = lifecycle.stored_replicas();
+        let mut stored = lifecycle.stored_replicas();
         let (tables, last_table_id) = (records.tables().await?, records.last_id("table").await?);
+        // A table that the catalog has forgotten was not deleted, so its data stays.
+        let forgotten = 1..=records.last_forgotten_table().await?;
+        stored.retain(|name| {
+            let id = name.group.0 >> 32;
+            !forgotten.contains(&id) || tables.iter().any(|table| u64::from(table.id) == id)
+        });
         let catalog = self.service.catalog_table();
         let partitions =
             tables.iter().flat_map(|table| &table.partitions).chain(catalog.partitions());

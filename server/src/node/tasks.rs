@@ -17,7 +17,7 @@ use crate::catalog::{format, reconcile_loop};
 use crate::feeds::FeedRoutes;
 use crate::feeds::index_tables::IndexTask;
 #[cfg(feature = "grpc")]
-use crate::feeds::region_tables::RegionTask;
+use crate::feeds::{region_endpoints::EndpointTask, region_tables::RegionTask};
 use crate::membership::clocks::ClockWatch;
 use crate::node::rebuild;
 use crate::runtime::fatal_on_panic;
@@ -119,6 +119,11 @@ impl Node {
                     },
                 )
                 .boxed(),
+            ));
+            #[cfg(feature = "grpc")]
+            tasks.push((
+                "the endpoints of regions",
+                reconcile_loop::run(service.clone(), EndpointTask(service.clone())).boxed(),
             ));
             let moves = MoveTask::new(replicas(), node.verify.clone());
             tasks.push((

@@ -133,6 +133,7 @@ impl StatusReader {
             false => wire::ReplicaRole::Lacking,
         };
         let compared = replica.compared.last();
+        let last_index = state.as_ref().map_or(0, |state| state.last_index);
         wire::GroupStatus {
             group: spec.group.0,
             replica_id: spec.replica,
@@ -142,7 +143,8 @@ impl StatusReader {
             commit_index: state.as_ref().map_or(0, |state| state.committed),
             applied_index: replica.view.applied(),
             first_index: state.as_ref().map_or(0, |state| state.first_index),
-            last_index: state.as_ref().map_or(0, |state| state.last_index),
+            last_index,
+            last_term: self.resources.log.term(spec.group, last_index).unwrap_or(0),
             generation: spec.generation,
             item_count: counters.item_count,
             size_bytes: counters.size_bytes,

@@ -46,8 +46,8 @@ impl DamageWatch {
             let Some(dir) = &self.dir else { return };
             while let Some(DamagedFile { what, file }) = self.find().await {
                 tracing::error!(what, "the engine is damaged");
-                // A single node keeps the data that it can still read.
-                if !self.resources.replicas.all().iter().any(|replica| replica.has_other_voters()) {
+                // A node with the only copy of a partition keeps the data that it can still read.
+                if !self.resources.replicas.have_others_data() {
                     break;
                 }
                 loop {

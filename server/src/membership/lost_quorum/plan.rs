@@ -4,11 +4,14 @@ use std::collections::BTreeSet;
 
 use stator_consensus::{Configuration, Member, NodeId, ReplicaId};
 use stator_model::schema::TableStatus;
+use stator_model::{Error, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::ReplicaRole;
 use stator_replicas::lifecycle::lost_quorum::index_after_loss;
 
-use crate::catalog::records::{PartitionRecord, TableRecord};
+use super::LostPartition;
+use crate::catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use crate::routing::unavailable;
 
 /// Where a partition without a quorum continues.
 #[derive(Debug)]
@@ -21,14 +24,28 @@ pub(super) struct Restoration<'a> {
     pub(super) is_empty: bool,
 }
 
+impl Restoration<'_> {
+    /// Describes the loss for the operator.
+    pub(super) fn loss(&self) -> LostPartition {
+        LostPartition {
+            table_name: self.table.name.clone(),
+            group: self.partition.group.0,
+            survivor: (!self.is_empty).then_some(self.node),
+        }
+    }
+}
+
 /// Plans the restoration of a table's partitions that have no quorum without the `lost` nodes. `reports` are those of all other nodes.
 ///
 /// The result depends only on the arguments, so two operators who run the command at once choose the same replica.
+///
+/// # Errors
+/// A remaining voter cannot be read at the moment, or nothing is left of the catalog.
 pub(super) fn plan<'a>(
     table: &'a TableRecord,
     lost: &BTreeSet<NodeId>,
     reports: &[wire::ReplicaStatusResponse],
-) -> Vec<Restoration<'a>> {
+) -> Result<Vec<Restoration<'a>>> {
     let partitions = table.partitions.iter().filter(|_| table.status != TableStatus::Deleting);
     partitions
         .filter_map(|partition| plan_partition(table, partition.clone(), lost, reports))
@@ -40,7 +57,7 @@ fn plan_partition<'a>(
     mut partition: PartitionRecord,
     lost: &BTreeSet<NodeId>,
     reports: &[wire::ReplicaStatusResponse],
-) -> Option<Restoration<'a>> {
+) -> Option<Result<Restoration<'a>>> {
     let group = partition.group.0;
     let replicas = reports.iter().filter_map(|report| {
         Some((NodeId(report.node_id), report.groups.iter().find(|status| status.group == group)?))
@@ -57,21 +74,44 @@ fn plan_partition<'a>(
         return None;
     }
     partition.update(&newest);
-    let complete = replicas.iter().filter(|(node, status)| {
+    let is_complete = |status: &wire::GroupStatus| {
         matches!(status.role(), ReplicaRole::Leader | ReplicaRole::Follower | ReplicaRole::Learner)
+    };
+    // Such a replica may have the only copy: it is being restored, or its engine is being reopened.
+    let may_have_data = |(node, status): &&(NodeId, &wire::GroupStatus)| {
+        !is_complete(status)
+            && (status.role() == ReplicaRole::Stopped
+                || newest.on(*node).is_some_and(|(_, role)| role.votes()))
+    };
+    if let Some((node, _)) = replicas.iter().find(may_have_data) {
+        return Some(Err(unavailable(&format!(
+            "node {node} cannot read its replica of table {} now: wait, or restart that node, or stop it and name it as lost too",
+            table.name
+        ))));
+    }
+    let complete = replicas.iter().filter(|(node, status)| {
+        is_complete(status)
             && partition.on(*node).is_some_and(|member| member.replica.0 == status.replica_id)
     });
     let best = complete.max_by_key(|(node, status)| {
         let is_sound = !status.suspect_replicas.contains(&status.replica_id);
-        (is_sound, status.term, status.last_index.max(status.applied_index), *node)
+        (is_sound, status.last_term, status.last_index, *node)
     });
     if let Some((node, _)) = best {
-        return Some(Restoration { table, partition, node: *node, is_empty: false });
+        return Some(Ok(Restoration { table, partition, node: *node, is_empty: false }));
+    }
+    if partition.group == CATALOG_GROUP {
+        return Some(Err(Error::validation(
+            "no remaining node has a complete replica of the catalog, so the cluster cannot be restored: start one of the lost nodes, or load a dump into a new cluster",
+        )));
     }
     let node =
         NodeId(reports.get(usize::try_from(group).ok()?.checked_rem(reports.len())?)?.node_id);
     partition.version = index_after_loss(partition.version);
     partition.members = vec![Member { replica: ReplicaId::added(partition.version, node)?, node }];
     partition.learners.clear();
-    Some(Restoration { table, partition, node, is_empty: true })
+    Some(Ok(Restoration { table, partition, node, is_empty: true }))
 }
+
+#[cfg(test)]
+mod tests;

@@ -29,7 +29,7 @@ use crate::support::cluster::{Cluster, call, get, put};
 const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The configuration of a node that joins `cluster`.
-fn joiner(cluster: &Cluster, directory: &Path) -> NodeConfig {
+pub(crate) fn joiner(cluster: &Cluster, directory: &Path) -> NodeConfig {
     NodeConfig {
         data_dir: directory.to_owned(),
         listen: ([127, 0, 0, 1], 0).into(),
@@ -42,7 +42,7 @@ fn joiner(cluster: &Cluster, directory: &Path) -> NodeConfig {
     }
 }
 
-async fn start(mut config: NodeConfig) -> Result<Node, String> {
+pub(crate) async fn start(mut config: NodeConfig) -> Result<Node, String> {
     let sockets = Sockets::bind(&config).await.map_err(|error| error.to_string())?;
     config.listen = sockets.address().map_err(|error| error.to_string())?;
     Node::serve(config, sockets).await.map_err(|error| error.to_string())

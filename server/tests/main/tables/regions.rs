@@ -11,6 +11,7 @@ use stator_proto::v1::stator_client::StatorClient;
 use stator_server::Node;
 use tokio::time::{Instant, sleep};
 
+use crate::membership::joining::{joiner, start};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 use crate::tables::changes::call_with_retry;
 
@@ -268,4 +269,24 @@ async fn no_region_can_delete_the_last_copy_in_another_region() {
     }
     wait_for_table(&us.any(), Result::is_err).await;
     assert_eq!(all(&eu.any()).await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_learns_the_new_nodes_of_another_one() {
+    let (eu, us) = (region("eu", 1, 1).await, region("us", 1, 1).await);
+    add_region(&eu, "us", &us).await.expect("added");
+    let directory = tempfile::tempdir().expect("a directory");
+    let joined = start(joiner(&us, directory.path())).await.expect("joins");
+    let new = format!("http://{}", joined.listening().expect("it listens"));
+    let mut client = StatorClient::connect(endpoint(&eu)).await.expect("connected");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
+        let listed =
+            client.list_regions(v1::ListRegionsRequest {}).await.expect("listed").into_inner();
+        if listed.regions.iter().any(|it| it.region_name == "us" && it.endpoints.contains(&new)) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{listed:?}");
+        sleep(Duration::from_millis(50)).await;
+    }
 }

@@ -130,14 +130,14 @@ impl PartitionApplier {
         AppliedRecord::expect(self.engine.as_ref(), self.spec.group)
     }
 
-    /// Moves the applied position to `mark` without applying the entries before it, which are lost (R33).
+    /// Applies `entries`, and sets the applied position to `mark` in the same batch, because the entries before that are lost (R33).
     ///
     /// # Errors
-    /// A fault of the engine, or a corrupt record.
-    pub fn skip_to(&mut self, mark: AppliedMark) -> Result<()> {
-        self.cached = None;
+    /// As for [`Applier::apply`].
+    pub fn skip_to(&mut self, entries: &[Committed], mark: AppliedMark) -> Result<()> {
         let mut batch = Batch::default();
-        AppliedRecord { mark, ..self.record()? }.put(self.spec.group, &mut batch);
+        let Staged(record) = self.stage(entries, &mut batch)?;
+        AppliedRecord { mark, ..record }.put(self.spec.group, &mut batch);
         self.engine.write(&batch)
     }
 

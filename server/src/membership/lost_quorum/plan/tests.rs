@@ -1,0 +1,73 @@
+use stator_consensus::GroupId;
+
+use super::*;
+use crate::catalog::table::Table;
+
+const GROUP: u64 = 7 << 32;
+
+/// A table whose only partition has a replica on each of the nodes 1 to `copies`.
+fn table(copies: u64) -> TableRecord {
+    let mut record = Table::catalog(&(1..=copies).map(NodeId).collect::<Vec<_>>()).record;
+    record.partitions[0].group = GroupId(GROUP);
+    record
+}
+
+/// The report of a node whose replica's log ends at `last`, as term and index.
+fn report(
+    node: u64,
+    role: ReplicaRole,
+    term: u64,
+    last: (u64, u64),
+) -> wire::ReplicaStatusResponse {
+    let (last_term, last_index) = last;
+    let status = wire::GroupStatus {
+        group: GROUP,
+        replica_id: node,
+        role: role.into(),
+        term,
+        last_term,
+        last_index,
+        ..Default::default()
+    };
+    wire::ReplicaStatusResponse { node_id: node, groups: vec![status], ..Default::default() }
+}
+
+fn survivors(
+    table: &TableRecord,
+    lost: &[u64],
+    reports: &[wire::ReplicaStatusResponse],
+) -> Result<Vec<Option<u64>>> {
+    let planned = plan(table, &lost.iter().copied().map(NodeId).collect(), reports)?;
+    Ok(planned.iter().map(|it| it.loss().survivor.map(|node| node.0)).collect())
+}
+
+#[test]
+fn a_partition_with_a_quorum_is_left_alone() {
+    let reports = [2, 3].map(|node| report(node, ReplicaRole::Follower, 6, (6, 20)));
+    assert_eq!(survivors(&table(3), &[1], &reports).unwrap(), []);
+}
+
+#[test]
+fn the_newest_log_survives_and_not_the_highest_term_or_the_longest_log() {
+    let reports = [
+        report(4, ReplicaRole::Follower, 7, (7, 30)),
+        report(5, ReplicaRole::Follower, 9, (6, 50)),
+    ];
+    assert_eq!(survivors(&table(5), &[1, 2, 3], &reports).unwrap(), [Some(4)]);
+}
+
+#[test]
+fn a_voter_that_cannot_be_read_is_not_given_up() {
+    for role in [ReplicaRole::Stopped, ReplicaRole::Lacking] {
+        let error = survivors(&table(3), &[1, 2], &[report(3, role, 6, (6, 20))]).unwrap_err();
+        assert!(error.to_string().contains("node 3 cannot read"), "{error}");
+    }
+}
+
+#[test]
+fn only_a_table_starts_without_items() {
+    let reports = [wire::ReplicaStatusResponse { node_id: 2, ..Default::default() }];
+    assert_eq!(survivors(&table(1), &[1], &reports).unwrap(), [None]);
+    let error = survivors(&Table::catalog(&[NodeId(1)]).record, &[1], &reports).unwrap_err();
+    assert!(error.to_string().contains("cannot be restored"), "{error}");
+}
