@@ -205,13 +205,15 @@ fn a_node_that_cannot_start_is_restarted_until_it_can() {
     let cluster = Cluster::start(&["--dir", "data"]);
     cluster.create_table();
     let pids = cluster.pids();
-    set_format(&cluster, "node-2", "format = 1", "format = 2");
+    // Pause the node, so that it does not write the file itself. A leading 9 makes any version a newer one.
+    signal(pids[1], Signal::STOP);
+    set_format(&cluster, "node-2", "format = ", "format = 9");
     signal(pids[1], Signal::KILL);
     let log = cluster.data().join("node-2/node.log");
     let refusals = || fs::read_to_string(&log).expect("read").matches("newer version").count();
     assert!(eventually(|| refusals() > 4));
     cluster.put("a");
-    set_format(&cluster, "node-2", "format = 2", "format = 1");
+    set_format(&cluster, "node-2", "format = 9", "format = ");
     let alive = || {
         let output = cluster.database.run(&["status", "--output", "json"]);
         output.code == Some(0)

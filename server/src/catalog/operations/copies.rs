@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, copies_wanted};
-use stator_model::api::{CreateTableAnswer, CreateTableWithCopies, check_copies};
+use stator_model::api::{CreateTableAnswer, CreateTableWithCopies, DescribeTable, check_copies};
 use stator_model::error::ErrorCode;
 use stator_model::schema::TableStatus;
 use stator_model::{Error, ErrorKind, Result};
@@ -11,7 +11,6 @@ use stator_proto::v1;
 
 use super::{TableOperations, busy};
 use crate::catalog::format::WITH_MEMBER_CHANGES;
-use crate::catalog::indexes::kind_of;
 use crate::catalog::placement::{self, Candidate};
 use crate::catalog::records::TableRecord;
 use crate::context::CallContext;
@@ -26,7 +25,11 @@ impl TableOperations {
         request: &CreateTableWithCopies,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
-        let copies = Some(self.storable_copies(request.copies, cx).await?);
+        // An embedded database has one copy of everything, and its format has no place for the setting.
+        let copies = match self.service.router.peers {
+            Some(_) => Some(self.storable_copies(request.copies, cx).await?),
+            None => None,
+        };
         let record = self.create_record(&request.table, |first| first, None, copies, cx).await?;
         Ok(CreateTableAnswer { table: record.describe() })
     }
@@ -48,10 +51,7 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<v1::SetTableCopiesResponse> {
         let name = request.table_name;
-        stator_model::api::DescribeTable { table_name: name.clone() }.validate()?;
-        if kind_of(&name) != "table" {
-            return Err(Error::validation("a global index has the copies of its table"));
-        }
+        DescribeTable { table_name: name.clone() }.validate()?;
         let copies = match request.copies {
             Some(copies) => Some(self.storable_copies(copies, cx).await?),
             None => None,
@@ -116,9 +116,9 @@ impl TableOperations {
             Some(setting) => setting,
             None => self.service.records(cx).copies().await?.unwrap_or(COPIES_DEFAULT),
         };
-        let wanted = copies_wanted(setting, candidates.len(), 0);
-        // A table whose replicas have no quorum would never become active. It starts with fewer, and the controller adds the rest.
-        let answering = candidates.iter().filter(|candidate| candidate.answers).count();
-        Ok(if answering > wanted / 2 { wanted } else { answering.max(1) })
+        Ok(copies_wanted(setting, candidates.len(), 0))
     }
 }
+
+#[cfg(test)]
+mod tests;
