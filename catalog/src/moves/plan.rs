@@ -165,7 +165,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let is_in_progress = if !added.is_empty() {
-            self.add_learners(partition, leader, kept, &added)
+            self.add_learners(partition, leader, &kept, &added)
         } else {
             goal != partition.voters && self.set_voters(partition, leader, goal, &kept)
         };
@@ -268,7 +268,7 @@ impl<'a> Planner<'a> {
         &mut self,
         partition: &Partition<'a>,
         leader: Leader<'a>,
-        kept: Vec<NodeId>,
+        kept: &[NodeId],
         added: &[NodeId],
     ) -> bool {
         // A node must first remove its previous replica of the group (R30).
@@ -285,7 +285,7 @@ impl<'a> Planner<'a> {
             ComparisonState::Failed => return false,
             ComparisonState::Passed if has_slots => {
                 added.iter().for_each(|node| self.reserve(*node, partition));
-                let learners = [&kept, added].concat();
+                let learners = [kept, added].concat();
                 let copies = partition.voters.len() + learners.len();
                 if partition.voters.len() < usize::from(partition.copies) {
                     let copies = copies.min(partition.copies.into());
