@@ -218,11 +218,12 @@ async fn compare(
     Ok(())
 }
 
-/// Checks that the catalog and the table with its index have three copies, and no other replicas.
+/// Checks that the catalog and all tables have three copies, and no other replicas.
 async fn count_copies(transport: &GrpcTransport) -> Result<(), String> {
     let cluster = transport.describe_cluster().await.map_err(|error| error.to_string())?;
-    let copies = cluster.copies.iter().flat_map(|all| all.catalog.iter().chain(&all.tables));
-    let are_complete = copies.filter(|table| table.copies == 3).count() == 2;
+    let copies = cluster.copies.clone().unwrap_or_default();
+    let are_complete = copies.tables_known
+        && copies.catalog.iter().chain(&copies.tables).all(|table| table.copies == 3);
     match are_complete && cluster.partitions.iter().all(|partition| partition.replicas.len() == 3) {
         true => Ok(()),
         false => Err(format!("{cluster:?}")),

@@ -59,6 +59,18 @@ pub(crate) async fn describe_cluster(cluster: &Cluster, number: usize) -> Descri
     reported.expect("the node answers").into_inner()
 }
 
+/// Describes the cluster again until the node has read the catalog in time.
+async fn describe_with_tables(cluster: &Cluster, number: usize) -> DescribeClusterResponse {
+    let deadline = Instant::now() + crate::support::cluster::TEST_TIMEOUT;
+    loop {
+        let seen = describe_cluster(cluster, number).await;
+        if seen.copies.as_ref().is_some_and(|copies| copies.tables_known) {
+            return seen;
+        }
+        assert!(Instant::now() < deadline, "{seen:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_gone_gets_no_new_replicas_and_only_then_gives_up_its_address() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -78,7 +90,7 @@ async fn a_node_that_is_gone_gets_no_new_replicas_and_only_then_gives_up_its_add
 
     // Three other nodes are alive, so the stopped node gets no replicas of a new table.
     cluster.create_table("after").await;
-    let seen = describe_cluster(&cluster, 1).await;
+    let seen = describe_with_tables(&cluster, 1).await;
     assert_eq!(seen.nodes.len(), 4);
     for partition in seen.partitions.iter().filter(|it| it.table_name == "after") {
         assert!(partition.replicas.iter().all(|replica| replica.node_id != 4), "{partition:?}");
@@ -88,7 +100,7 @@ async fn a_node_that_is_gone_gets_no_new_replicas_and_only_then_gives_up_its_add
     (config.listen, config.data_dir) = (address, directory.path().join("second"));
     let _replacement = start(config).await.expect("joins");
     let ids: Vec<u64> =
-        describe_cluster(&cluster, 1).await.nodes.iter().map(|it| it.node_id).collect();
+        describe_with_tables(&cluster, 1).await.nodes.iter().map(|it| it.node_id).collect();
     assert_eq!(ids, [1, 2, 3, 5]);
 }
 
@@ -191,7 +203,7 @@ async fn check_serving_through(cluster: &Cluster, numbers: &[usize], value: &str
 async fn a_node_that_joined_holds_and_serves_its_part_of_a_new_table() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = with_a_joined_node(&directory.path().join("fourth")).await;
-    let seen = describe_cluster(&cluster, 1).await;
+    let seen = describe_with_tables(&cluster, 1).await;
     let of_table = seen.partitions.iter().filter(|partition| partition.table_name == "after");
     let mut replica_counts = BTreeMap::<u64, usize>::new();
     for replica in of_table.flat_map(|partition| &partition.replicas) {
