@@ -89,7 +89,7 @@ impl Lifecycle {
                 }
                 self.pause_replica(group).await?;
                 let spec = replica.spec.clone();
-                let skip = move || skip_lost_entries(engine, &log, spec, own);
+                let skip = move || skip_lost_entries(&engine, &log, spec, own);
                 ((*replica.spec).clone(), self.node.runtime.run_blocking(skip).await)
             }
             _ => {
@@ -104,7 +104,7 @@ impl Lifecycle {
                 let (spec, settings) = (Arc::new(wanted.clone()), settings.clone());
                 let evaluator =
                     PartitionEvaluator::new(engine.clone(), spec.clone(), self.known_items.clone());
-                let empty = move || create_empty(engine, spec, own, evaluator, settings);
+                let empty = move || create_empty(&engine, spec, own, evaluator, settings);
                 (wanted, self.node.runtime.run_blocking(empty).await)
             }
         };
@@ -157,7 +157,7 @@ fn restored_mark(own: Member, index: u64) -> AppliedMark {
 
 /// Creates a replica without items. It gets the settings before it serves, because they decide whether streams and feeds see its writes.
 fn create_empty(
-    engine: Arc<dyn Engine>,
+    engine: &Arc<dyn Engine>,
     spec: Arc<PartitionSpec>,
     own: Member,
     mut evaluator: PartitionEvaluator,
@@ -179,7 +179,7 @@ fn create_empty(
 /// # Errors
 /// The engine or the log failed.
 pub fn skip_lost_entries(
-    engine: Arc<dyn Engine>,
+    engine: &Arc<dyn Engine>,
     log: &Log,
     spec: Arc<PartitionSpec>,
     own: Member,

@@ -135,7 +135,7 @@ pub(super) async fn accept(
     let repaired = move |it: &Resources| {
         for spec in only_copies {
             let own = Member { replica: ReplicaId(spec.replica), node: it.own };
-            skip_lost_entries(it.engine.clone(), &it.log, Arc::new(spec), own)?;
+            skip_lost_entries(&it.engine, &it.log, Arc::new(spec), own)?;
         }
         Inventory::take(it.engine.as_ref(), &recovery)
     };

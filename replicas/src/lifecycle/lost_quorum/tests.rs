@@ -62,10 +62,19 @@ async fn survivor() -> TestNode {
     node
 }
 
+async fn restore_quorum(
+    node: &TestNode,
+    replica: NewReplica,
+) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
+    let expires_by = Some("ends".to_owned());
+    let settings = TableSettings { version: 1, expires_by, ..TableSettings::default() };
+    node.restore_quorums(vec![replica], settings).await
+}
+
 /// Restores the quorum, and checks that the replica is the only member.
 async fn restore(node: &TestNode, spec: PartitionSpec) {
     let own = Member { replica: ReplicaId(spec.replica), node: NodeId(1) };
-    let restored = node.restore_quorums(vec![founding(spec)]).await.expect("restored");
+    let restored = restore_quorum(node, founding(spec)).await.expect("restored");
     let alone = Configuration { index: RESTORED_AT, members: vec![(own, Role::Voter)] };
     assert_eq!(restored, [(GROUP, alone.into())]);
 }
@@ -75,6 +84,7 @@ async fn the_survivor_keeps_its_unapplied_entries_and_serves_alone() {
     let node = survivor().await;
     restore(&node, spec()).await;
     write(&node, "later").await;
+    assert_eq!(node.node.replicas.failures(), []);
     restore(&node, spec()).await;
     let node = node.restart();
     restore(&node, spec()).await;
@@ -102,7 +112,7 @@ async fn a_group_without_a_survivor_starts_empty() {
     };
     let node = TestNode::start_on(Arc::new(MemoryEngine::new()));
     for missing in [spec(), with_replica(20)] {
-        let why = node.restore_quorums(vec![founding(missing)]).await.expect_err("no survivor");
+        let why = restore_quorum(&node, founding(missing)).await.expect_err("no survivor");
         assert!(why.contains("no such replica"), "{why}");
     }
     let log_before = node.synced_log();
@@ -113,6 +123,8 @@ async fn a_group_without_a_survivor_starts_empty() {
     restore(&node, with_replica(RESTORED_AT)).await;
     write(&node, "second").await;
     assert!(has_item(&node, "first"));
+    let settings = partition::Settings::read(node.node.engine.as_ref(), GROUP).expect("readable");
+    assert!(settings.expiry.is_some(), "it has the table's settings");
 }
 
 #[tokio::test]
@@ -120,6 +132,6 @@ async fn a_replica_without_data_cannot_restore_a_quorum() {
     let node = TestNode::start();
     let empty = NewReplica { spec: spec(), has_founders: false };
     node.create_replicas(vec![empty.clone()], false).await.expect("created");
-    let why = node.restore_quorums(vec![empty]).await.expect_err("it has no data");
+    let why = restore_quorum(&node, empty).await.expect_err("it has no data");
     assert!(why.contains("no complete data"), "{why}");
 }
