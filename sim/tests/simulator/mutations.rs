@@ -10,7 +10,7 @@ use stator_sim::mutation::{Mutation, plant};
 use stator_sim::{Violation, run};
 
 /// The number of seeds to search for each bug.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 400;
 
 const STORED: &str = include_str!("mutations.seeds");
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/mutations.seeds");
