@@ -104,8 +104,7 @@ impl IndexRecord {
 }
 
 impl IndexOf {
-    /// Builds the region settings for the index's partitions, which treat the indexed table as another region that
-    /// sends them entries.
+    /// Returns settings that name the indexed table as the sending region. An index is filled by the same mechanism as a region.
     pub fn for_partitions(self) -> Option<Regions> {
         let table = OtherRegion { name: Region::new(ITEMS)?, epoch: self.begun_ms, is_new: false };
         Some(Regions { own: Region::new(ENTRIES)?, is_new: false, others: vec![table] })

@@ -1,10 +1,9 @@
 //! The records of a cluster's nodes, and the number of copies that its partitions should have.
 
 use stator_consensus::NodeId;
-use stator_model::schema::TableStatus;
 use stator_model::{Item, Result};
 
-use crate::records::{Fields, PartitionRecord, TableRecord, malformed, number, record_key};
+use crate::records::{Fields, TableRecord, malformed, number, record_key};
 
 /// The number of copies of each partition, unless the cluster or the table has another setting.
 pub const COPIES_DEFAULT: u8 = 3;
@@ -123,21 +122,4 @@ pub fn table_copies<'a>(
 /// The setting for the catalog's number of copies, given the `cluster`'s. Every table depends on the catalog, so it has at least three if it can.
 pub fn catalog_copies(cluster: u8, active_nodes: usize) -> u8 {
     if active_nodes >= usize::from(COPIES_DEFAULT) { cluster.max(COPIES_DEFAULT) } else { cluster }
-}
-
-/// The partitions that have a voter on `node`, and no quorum without it. `is_up` says which of the other nodes count.
-pub fn without_quorum<'a>(
-    tables: impl Iterator<Item = &'a TableRecord>,
-    node: NodeId,
-    is_up: impl Fn(NodeId) -> bool,
-) -> Vec<(&'a TableRecord, &'a PartitionRecord)> {
-    let needs_node = |(_, partition): &(_, &PartitionRecord)| {
-        let voters = || partition.members.iter().map(|member| member.node);
-        voters().any(|voter| voter == node)
-            && voters().filter(|voter| *voter != node && is_up(*voter)).count()
-                <= voters().count() / 2
-    };
-    let tables = tables.filter(|table| table.status != TableStatus::Deleting);
-    let partitions = tables.flat_map(|table| table.partitions.iter().map(move |it| (table, it)));
-    partitions.filter(needs_node).collect()
 }

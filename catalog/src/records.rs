@@ -62,8 +62,8 @@ pub struct PartitionRecord {
     pub members: Vec<Member>,
     /// The replicas without a vote: new ones that catch up, and old ones that are about to be removed.
     pub learners: Vec<Member>,
-    /// The index of the configuration entry that `members` and `learners` are a copy of; 0 for the founding members. The group's log
-    /// may be further (R26).
+    /// The log index of the configuration that `members` and `learners` were copied from; 0 for the founders. The group may already have
+    /// a newer one (R26).
     pub version: u64,
     /// The lowest number of voters that a controller may have requested for the next configuration, if that is fewer than `members`.
     pub shrinks_to: Option<u8>,

@@ -90,9 +90,8 @@ impl<'a> Converter<'a> {
         item.map_err(|error| error.message().to_owned())
     }
 
-    /// Checks a plain JSON item for values that look like DynamoDB JSON, such as `{"S": "x"}`. Such a value is an error
-    /// in a key, which cannot be a map, and causes a warning elsewhere. `plain` names an untyped attribute for the
-    /// message.
+    /// Checks a plain JSON item for values that look like DynamoDB JSON, such as `{"S": "x"}`. In a key this is an error, and elsewhere a
+    /// warning. `plain` is the name of an attribute without a type, which the message gives as the reason.
     fn check_types(&mut self, item: &Object, plain: &str) -> Result<(), String> {
         for (name, value) in item {
             let Some(kind) = type_of(value) else { continue };

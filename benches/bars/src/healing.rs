@@ -38,17 +38,26 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
     let mut rounds = Vec::new();
     for round in 0..scale.of(3, 1) {
         wait_for(&transport, SPREAD_PATIENCE, |cluster| is_spread(cluster, 3)).await;
-        let before = put_until(&client, items, tokio::time::sleep(Duration::from_secs(scale.of(10, 1)))).await;
+        let before =
+            put_until(&client, items, tokio::time::sleep(Duration::from_secs(scale.of(10, 1))))
+                .await;
         let lost = nodes.pop().expect("three nodes").ready["node"].to_string();
         // The failover has a bar of its own.
-        wait_for(&transport, PATIENCE, |it| it.partitions.iter().all(|it| it.leader_node_id.is_some())).await;
+        wait_for(&transport, PATIENCE, |it| {
+            it.partitions.iter().all(|it| it.leader_node_id.is_some())
+        })
+        .await;
         let mut remove = stator(dir.path(), scale);
-        remove.args(["node", "remove", &lost, "--no-wait", "--endpoints", &endpoint(&nodes[0])]);
+        remove.args(["node", "remove", &lost, "--endpoints", &endpoint(&nodes[0])]);
         finish(remove, "").ok();
         let (begun, mut took) = (Instant::now(), Duration::ZERO);
         nodes.push(start(dir.path(), scale, 3 + round, nodes.first()));
         let healed = async {
-            while !transport.describe_cluster().await.is_ok_and(|cluster| has_three_copies(&cluster)) {
+            while !transport
+                .describe_cluster()
+                .await
+                .is_ok_and(|cluster| has_three_copies(&cluster))
+            {
                 assert!(begun.elapsed() < SPREAD_PATIENCE, "the node is not replaced");
                 tokio::time::sleep(Duration::from_millis(250)).await;
             }
@@ -56,25 +65,49 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
         };
         let during = put_until(&client, items, healed).await;
         let shown = |[p50, p99]: [Duration; 2]| format!("median {p50:.1?}, p99 {p99:.1?}");
-        let figure = format!("{}; puts before: {}; meanwhile: {}", seconds(took), shown(before), shown(during));
+        let figure = format!(
+            "{}; puts before: {}; meanwhile: {}",
+            seconds(took),
+            shown(before),
+            shown(during)
+        );
         outcome.figure(format!("round {}", round + 1), figure);
-        rounds.push((took, [0, 1].map(|at| during[at].as_nanos() * 100 / before[at].as_nanos().max(1))));
+        rounds.push((
+            took,
+            [0, 1].map(|at| during[at].as_nanos() * 100 / before[at].as_nanos().max(1)),
+        ));
     }
     let took = median(&rounds.iter().map(|(took, _)| *took).collect::<Vec<_>>()).expect("rounds");
     outcome.figure("replacement", seconds(took));
-    outcome.require_in_full(scale, took <= Duration::from_secs(20), "the replacement took over 20 s");
+    outcome.require_in_full(
+        scale,
+        took <= Duration::from_secs(20),
+        "the replacement took over 20 s",
+    );
     for (at, name, percent_max) in [(0, "median", 150), (1, "p99", 400)] {
-        let percent = median(&rounds.iter().map(|(_, ratios)| ratios[at]).collect::<Vec<_>>()).expect("rounds");
-        outcome.figure(format!("{name} of puts meanwhile"), format!("{}.{:02}x", percent / 100, percent % 100));
-        outcome.require_in_full(scale, percent <= percent_max, format!("the {name} of puts grew too much"));
+        let percent = median(&rounds.iter().map(|(_, ratios)| ratios[at]).collect::<Vec<_>>())
+            .expect("rounds");
+        outcome.figure(
+            format!("{name} of puts meanwhile"),
+            format!("{}.{:02}x", percent / 100, percent % 100),
+        );
+        outcome.require_in_full(
+            scale,
+            percent <= percent_max,
+            format!("the {name} of puts grew too much"),
+        );
     }
 
     let begun = Instant::now();
     nodes.push(start(dir.path(), scale, 9, nodes.first()));
     wait_for(&transport, SPREAD_PATIENCE, |cluster| is_spread(cluster, 4)).await;
     let cluster = transport.describe_cluster().await.expect("the cluster answers");
-    let shares: Vec<_> = cluster.nodes.iter().map(|it| format!("{}/{}", it.replicas, it.partitions_led)).collect();
-    outcome.figure("replicas/leaders of four nodes", format!("{} after {}", shares.join(", "), seconds(begun.elapsed())));
+    let shares: Vec<_> =
+        cluster.nodes.iter().map(|it| format!("{}/{}", it.replicas, it.partitions_led)).collect();
+    outcome.figure(
+        "replicas/leaders of four nodes",
+        format!("{} after {}", shares.join(", "), seconds(begun.elapsed())),
+    );
     outcome
 }
 
@@ -96,17 +129,20 @@ fn endpoint(node: &Running) -> String {
 async fn put_until(client: &Client, items: u64, end: impl Future<Output = ()>) -> [Duration; 2] {
     let (mut puts, mut ticks) = (JoinSet::new(), tokio::time::interval(PUT_EVERY));
     let mut end = std::pin::pin!(end);
-    let first = u64::from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos());
+    let first =
+        u64::from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().subsec_nanos());
     for number in first.. {
         tokio::select! {
             () = &mut end => break,
             _ = ticks.tick() => {}
         }
-        let put = client.put_item().table_name(TABLE).item("id", id(number.wrapping_mul(7919) % items));
+        let put =
+            client.put_item().table_name(TABLE).item("id", id(number.wrapping_mul(7919) % items));
         let (put, begun) = (put.item("v", AttributeValue::B(value(number).into())), Instant::now());
         puts.spawn(async move { put.send().await.map(|_| begun.elapsed()) });
     }
-    let mut times: Vec<_> = puts.join_all().await.into_iter().map(|time| time.expect("the put succeeds")).collect();
+    let mut times: Vec<_> =
+        puts.join_all().await.into_iter().map(|time| time.expect("the put succeeds")).collect();
     times.sort_unstable();
     [50, 99].map(|percent| times.get(times.len() * percent / 100).copied().unwrap_or_default())
 }

@@ -26,7 +26,7 @@ const COMPARED_AHEAD: usize = 16;
 /// The decisions of a pass.
 #[derive(Default)]
 pub(super) struct Plan {
-    /// The steps to request, by the node of their leader.
+    /// The steps to request, grouped by the node that leads each partition.
     pub(super) steps: BTreeMap<NodeId, Vec<Step>>,
     /// The groups that are about to get fewer voters, and how many. Their records must say so first.
     pub(super) shrinks: BTreeMap<GroupId, u8>,

@@ -39,17 +39,21 @@ impl GrpcTransport {
         call!(self.set_node_state(request), TIMEOUT).map(drop)
     }
 
-    /// Lists the partitions that have no quorum without these nodes. If `is_confirmed` is true, also removes the nodes, and continues
-    /// these partitions with the replicas that are left. **This can lose data.**
+    /// Lists the partitions that have no quorum without these nodes. If you pass that list as `accepted_losses`, also removes the nodes,
+    /// and continues these partitions with the replicas that are left. **This can lose data.**
     ///
     /// # Errors
-    /// The cluster refuses if one of the nodes answers. `UnavailableException` if no node is reachable.
+    /// The cluster refuses if one of the nodes answers, or if more would be lost than you accept. `UnavailableException` if no node is reachable.
     pub async fn remove_lost_nodes(
         &self,
         node_ids: &[u64],
-        is_confirmed: bool,
+        accepted_losses: Option<&[v1::LostPartition]>,
     ) -> Result<Vec<v1::LostPartition>> {
-        let request = v1::RemoveLostNodesRequest { node_ids: node_ids.to_vec(), is_confirmed };
+        let request = v1::RemoveLostNodesRequest {
+            node_ids: node_ids.to_vec(),
+            is_confirmed: accepted_losses.is_some(),
+            accepted_losses: accepted_losses.unwrap_or_default().to_vec(),
+        };
         call!(self.remove_lost_nodes(request), LOST_TIMEOUT).map(|answer| answer.partitions)
     }
 

@@ -51,7 +51,7 @@ fn invalid_configuration_entries_are_refused() {
     let invalid = [
         valid.encode().slice(..20),
         Configuration { index: last + 2, ..valid.clone() }.encode(),
-        Configuration { members: Vec::new(), ..valid.clone() }.encode(),
+        Configuration { members: Vec::new(), ..valid }.encode(),
         twice.encode(),
     ];
     for (count, data) in (1..).zip(invalid) {

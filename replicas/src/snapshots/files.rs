@@ -127,8 +127,10 @@ impl SnapshotFiles {
         self.discard_if(|name, _| name.group == group);
     }
 
-    /// Deletes the snapshot files that the flushed indexes in `applied` cover, and old files that are incomplete or
-    /// were never accepted by the host. `accepted` returns the index after which a group's log starts.
+    /// Deletes snapshot files that are no longer needed, after a flush of the engine.
+    ///
+    /// A file goes if its group's index in `applied` has reached it. An idle file also goes if it is incomplete, or if the host never
+    /// accepted it. `accepted` returns the index after which a group's log starts.
     pub fn flushed(&self, applied: &[(GroupId, u64)], accepted: impl Fn(GroupId) -> Option<u64>) {
         let applied: BTreeMap<GroupId, u64> = applied.iter().copied().collect();
         let now_ns = self.clock.monotonic_ns();

@@ -88,11 +88,7 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
             held.len()
         )));
     }
-    let votes = |node, members: &stator_consensus::Configuration| {
-        members.on(node).is_some_and(|(_, role)| role.votes())
-    };
-    let lost = held.iter().filter(|it| votes(node, &it.members) && !it.has_quorum(Some(node)));
-    let lost: Vec<_> = lost.collect();
+    let lost: Vec<_> = held.iter().filter(|partition| partition.needs(node)).collect();
     if lost.is_empty() {
         return Ok(());
     }
@@ -110,8 +106,8 @@ fn check_removal(cluster: &ClusterState, node: NodeId) -> Result<()> {
     let silent: BTreeSet<NodeId> = voters.filter(is_silent).collect();
     let silent = silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ");
     Err(in_use(format!(
-        "removing node {node} would leave {names} without a quorum. Start the nodes that do not answer ({silent}). If they are lost \
-         for good, run `stator node remove {silent} --lost`, which can lose data"
+        "removing node {node} would leave {names} without a quorum. Repair stopped replicas (see `stator status`), or start the nodes that \
+         do not answer ({silent}). If they are lost for good, run `stator node remove {silent} --lost`, which can lose data"
     )))
 }
 
@@ -134,7 +130,10 @@ pub(crate) async fn remove_lost_nodes(
     if nodes.is_empty() {
         return Err(Error::validation("no node is given: name the nodes that are lost"));
     }
-    let lost = membership.remove_lost(&Vec::from_iter(nodes), request.is_confirmed).await?;
+    let accepted =
+        request.accepted_losses.iter().map(|it| (it.group, it.survivor_node_id.map(NodeId)));
+    let accepted = request.is_confirmed.then(|| accepted.collect());
+    let lost = membership.remove_lost(&Vec::from_iter(nodes), accepted).await?;
     let partitions = lost.into_iter().map(|partition| v1::LostPartition {
         table_name: partition.table_name,
         group: partition.group,

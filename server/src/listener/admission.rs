@@ -254,7 +254,8 @@ fn check_own_directory(node: &Inner, call: &Request<Body>, from: NodeId) -> Resu
         }
     }
     let known = known_run(call.headers(), peers.identity().incarnation);
-    if known.is_some_and(|known| !known.is_within(&peers.runs.own())) {
+    // A removed node may know a run that was given up when a loss of data was accepted.
+    if !peers.is_removed(from) && known.is_some_and(|known| !known.is_within(&peers.runs.own())) {
         peers.runs.enter(Phase::Refused(from));
         return Err(Rejection::Recovering);
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use stator_catalog::nodes::{NodeState, without_quorum};
+use stator_catalog::nodes::NodeState;
 use stator_consensus::NodeId;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
@@ -18,6 +18,7 @@ use crate::context::CallContext;
 use crate::dir::Lengths;
 use crate::dir::members::KnownNode;
 use crate::peers::grpc;
+use crate::status::state::ClusterState;
 
 /// The timeout of a join request to one member. Retrying is safe, because the joining node gets the same id again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,7 +125,7 @@ impl Membership {
             node.address == request.address && node.incarnation != request.incarnation
         };
         if let Some(former) = members().find(is_taken) {
-            self.remove_former_node(former, members().map(|node| node.id), cx).await?;
+            self.remove_former_node(former, cx).await?;
         }
         let id = self.id_for(request.incarnation, cx).await?;
         let record = NodeRecord {
@@ -153,34 +154,27 @@ impl Membership {
     ///
     /// # Errors
     /// That node still answers, or a partition cannot do without it. The empty directory may be a mistake, such as a disk that is not mounted.
-    async fn remove_former_node(
-        &self,
-        former: &NodeRecord,
-        members: impl Iterator<Item = NodeId>,
-        cx: &CallContext,
-    ) -> Result<()> {
+    async fn remove_former_node(&self, former: &NodeRecord, cx: &CallContext) -> Result<()> {
         let NodeRecord { id, address, .. } = former;
-        let answering = self.status.answering_nodes(members).await;
-        if answering.contains(id) {
+        let cluster = ClusterState::read(self, cx).await;
+        cluster.records.as_ref().map_err(Error::clone)?;
+        if cluster.answers(*id) {
             let what = format!(
                 "the address {address} belongs to node {id}, which still runs: join with another address (advertise)"
             );
             return Err(Error::new(ErrorKind::Validation, what));
         }
-        let (catalog, tables) =
-            (self.service.catalog_table(), self.service.records(cx).tables().await?);
-        let tables = || std::iter::once(&catalog.record).chain(&tables);
-        if let Some((table, _)) =
-            without_quorum(tables(), *id, |node| answering.contains(&node)).first()
-        {
+        if let Some(partition) = cluster.partitions().find(|partition| partition.needs(*id)) {
             let what = format!(
                 "the address {address} belongs to node {id}, and table {} has no quorum without that node: start it with its data \
                  directory, or if that is lost, run `stator node remove {id} --lost` first",
-                table.name
+                partition.table.name
             );
             // Waiting may help if only other nodes are missing.
-            let is_final =
-                !without_quorum(tables(), *id, |node| self.address_of(node).is_some()).is_empty();
+            let may_return = |node| node != *id && cluster.state_of(node) != NodeState::Removed;
+            let is_final = cluster
+                .partitions()
+                .any(|it| it.needs(*id) && !it.members.has_quorum(|voter| may_return(voter.node)));
             return Err(Error::new(
                 if is_final { ErrorKind::Validation } else { ErrorKind::Unavailable },
                 what,

@@ -5,7 +5,7 @@
 
 mod plan;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,15 +44,24 @@ pub(crate) struct LostPartition {
     pub(crate) survivor: Option<NodeId>,
 }
 
+/// The losses that the operator has confirmed: the surviving node of each group.
+pub(crate) type AcceptedLosses = BTreeMap<u64, Option<NodeId>>;
+
+impl LostPartition {
+    fn is_accepted(&self, accepted: &AcceptedLosses) -> bool {
+        accepted.get(&self.group).is_some_and(|shown| shown.is_none() || *shown == self.survivor)
+    }
+}
+
 impl Membership {
-    /// Returns the partitions that have no quorum without `nodes`. If `is_confirmed`, removes these nodes and restores the partitions.
+    /// Returns the partitions that have no quorum without `nodes`. With `accepted` losses, removes these nodes and restores the partitions.
     ///
     /// # Errors
-    /// One of `nodes` is unknown or answers, another node does not answer, or no replica of the catalog is left.
+    /// One of `nodes` is unknown or answers, another node does not answer, no replica of the catalog is left, or more would be lost than is accepted.
     pub(crate) async fn remove_lost(
         &self,
         nodes: &[NodeId],
-        is_confirmed: bool,
+        accepted: Option<AcceptedLosses>,
     ) -> Result<Vec<LostPartition>> {
         let known = self.roster().nodes;
         let is_known = |node: &NodeId| known.iter().any(|it| it.node_id == node.0);
@@ -74,7 +83,13 @@ impl Membership {
         };
         let removal = LostNodes { membership: self, others: ids(&others), lost: ids(&lost) };
         let affected = removal.affected_partitions().await?;
-        if is_confirmed {
+        if let Some(accepted) = accepted {
+            if let Some(more) = affected.iter().find(|it| !it.is_accepted(&accepted)) {
+                return Err(Error::validation(format!(
+                    "table {} would lose more than was confirmed, so nothing was changed",
+                    more.table_name
+                )));
+            }
             lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
             self.store_roster();
             let deadline = Instant::now() + PATIENCE;
@@ -260,5 +275,21 @@ impl LostNodes<'_> {
             service.catalog.update(configuration);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_confirmation_covers_only_the_losses_that_were_shown() {
+        let lost = |group, survivor| LostPartition { table_name: String::new(), group, survivor };
+        let accepted = AcceptedLosses::from([(1, Some(NodeId(3))), (2, None)]);
+        assert!(lost(1, Some(NodeId(3))).is_accepted(&accepted));
+        assert!(lost(2, Some(NodeId(3))).is_accepted(&accepted), "less is lost");
+        for more in [lost(1, None), lost(1, Some(NodeId(4))), lost(3, Some(NodeId(3)))] {
+            assert!(!more.is_accepted(&accepted), "{more:?}");
+        }
     }
 }

@@ -134,7 +134,7 @@ impl Membership {
             match members.write(dir.path()) {
                 Ok(()) => *stored = members,
                 Err(error) => {
-                    tracing::debug!(%error, "cannot store the members of the cluster: will retry")
+                    tracing::debug!(%error, "cannot store the members of the cluster: will retry");
                 }
             }
         }

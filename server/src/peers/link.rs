@@ -209,6 +209,6 @@ pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageB
         refuses_entries: full.is_some(),
         log_full: full == Some(Full::Log),
         wall_ms: peers.clock.machine_ms(),
-        run: peers.runs.current().map(Into::into),
+        run: peers.runs.announced().map(Into::into),
     }
 }

@@ -105,6 +105,12 @@ impl Runs {
         self.current.get().map(|run| Run { synced: self.synced.get(), ..*run })
     }
 
+    /// The run that other nodes should remember. `None` until this node serves: if they remembered the run of an old copy that is
+    /// refused a moment later, they would refuse the current directory.
+    pub(super) fn announced(&self) -> Option<Run> {
+        self.current().filter(|_| self.is_serving())
+    }
+
     /// The runs of this node, oldest first.
     pub(crate) fn own(&self) -> Vec<Run> {
         let history = lock(&self.history);
@@ -130,12 +136,10 @@ impl Runs {
         incarnation: u64,
         runs: &[Run],
     ) -> Result<(), Rejection> {
-        let Some(last) = runs.last() else { return Ok(()) };
         let known = self.of(node).filter(|known| known.incarnation == incarnation);
-        if known.is_some_and(|known| !known.run.is_within(runs)) {
+        if !runs.is_empty() && known.is_some_and(|known| !known.run.is_within(runs)) {
             return Err(Rejection::Stale(node));
         }
-        self.record(node, incarnation, *last);
         Ok(())
     }
 
@@ -252,6 +256,8 @@ mod tests {
         let runs = Runs::default();
         let latest = run(2, 22, 50);
         assert_eq!(runs.admit(NODE, 7, &[run(1, 11, 10), latest]), Ok(()));
+        assert_eq!(runs.of(NODE), None, "another node may still refuse it");
+        runs.record(NODE, 7, latest);
         let other_branch = [run(1, 11, 10), run(2, 33, 90), run(3, 44, 99)];
         assert_eq!(runs.admit(NODE, 7, &other_branch), Err(Rejection::Stale(NODE)));
         // A virtual machine that resumes from a snapshot is still in the same run.
@@ -262,6 +268,7 @@ mod tests {
         assert_eq!(runs.of(NODE).map(|known| known.run), Some(latest));
         // A founder may replace its directory before the cluster exists.
         assert_eq!(runs.admit(NODE, 8, &[run(1, 55, 1)]), Ok(()));
+        runs.record(NODE, 8, run(1, 55, 1));
         assert_eq!(runs.of(NODE).map(|known| known.run.id), Some(55));
     }
 
@@ -274,6 +281,9 @@ mod tests {
         runs.begin(dir.path()).expect("written");
         let stored = History::read(dir.path()).expect("read").runs;
         assert_eq!((runs.current(), runs.is_stored()), (Some(stored[0]), true));
+        assert_eq!(runs.announced(), None);
+        runs.enter(Phase::Serving);
+        assert_eq!(runs.announced(), Some(stored[0]));
     }
 
     #[test]

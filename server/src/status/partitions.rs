@@ -96,9 +96,14 @@ impl PartitionState<'_> {
         setting.map_or(voters, |setting| copies_wanted(setting, active, voters))
     }
 
-    /// Whether the voters on answering nodes are a quorum, apart from the one on `without`.
-    pub(crate) fn has_quorum(&self, without: Option<NodeId>) -> bool {
-        self.members.has_quorum(|it| Some(it.node) != without && self.cluster.answers(it.node))
+    /// Whether the voters that run are a quorum, apart from the one on `without`.
+    pub(super) fn has_quorum(&self, without: Option<NodeId>) -> bool {
+        self.members.has_quorum(|it| Some(it.node) != without && self.running(it).is_some())
+    }
+
+    /// Whether the partition has a voter on `node`, and no quorum without it.
+    pub(crate) fn needs(&self, node: NodeId) -> bool {
+        self.members.voters().any(|voter| voter.node == node) && !self.has_quorum(Some(node))
     }
 
     pub(super) fn describe(&self) -> v1::PartitionDescription {

@@ -65,7 +65,7 @@ pub(crate) enum Action {
     Heal(Fault),
     /// An empty replica joins a group that is already running.
     StartLateReplica { group: GroupId, node: usize },
-    /// The initial groups get their final members.
+    /// After the faults have ended, each initial group gets its original number of voters back.
     FinishMoves,
     /// A node starts again.
     Restart { node: usize, incarnation: u64 },

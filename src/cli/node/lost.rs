@@ -14,12 +14,13 @@ pub(super) async fn remove(
     nodes: &[u64],
     is_confirmed: bool,
 ) -> Result<(), Failure> {
-    let request = async |is_confirmed| {
-        let lost = connection.transport.remove_lost_nodes(nodes, is_confirmed).await;
+    let request = async |accepted: Option<&[LostPartition]>| {
+        let lost = connection.transport.remove_lost_nodes(nodes, accepted).await;
         lost.map_err(|error| connection.cluster_failure(error))
     };
     let names = list_nodes(nodes);
-    losses(&request(false).await?).into_iter().try_for_each(print)?;
+    let shown = request(None).await?;
+    losses(&shown).into_iter().try_for_each(print)?;
     if !is_confirmed {
         let question = Question {
             text: format!("A removed node can never return with its data. Remove {names}?"),
@@ -28,7 +29,7 @@ pub(super) async fn remove(
         };
         question.ask()?;
     }
-    let restored = request(true).await;
+    let restored = request(Some(&shown)).await;
     let restored = restored.map_err(|failure| failure.and("The command can be repeated."))?;
     print(format_args!("removed {names}, and restored {} partitions", restored.len()))?;
     for node in nodes {

@@ -33,6 +33,15 @@ fn a_silent_node_is_removed_only_if_all_partitions_keep_a_quorum() {
 }
 
 #[test]
+fn a_stopped_replica_is_no_part_of_a_quorum() {
+    let mut cluster = cluster(3, &[table("music", 1, 3)]);
+    cluster.silence(3);
+    let report = cluster.reports.get_mut(&NodeId(2)).expect("node 2 answers");
+    report.groups[1].set_role(stator_proto::peer::v1::ReplicaRole::Stopped);
+    assert!(refusal(&cluster, 3, Removed).contains("leave partition 1 of music without a quorum"));
+}
+
+#[test]
 fn both_majorities_of_a_joint_configuration_count() {
     let mut cluster = cluster(4, &[table("pair", 1, 2)]);
     cluster.change(1, SetLearners, &[3]);

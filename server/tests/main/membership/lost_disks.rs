@@ -53,7 +53,7 @@ async fn all_founders_are_replaced_and_their_list_keeps_working() {
     for number in 0..3 {
         cluster.crash(number).await;
         cluster.set_up(number, |config| {
-            (config.initial_nodes, config.join) = (founders.clone(), Vec::new())
+            (config.initial_nodes, config.join) = (founders.clone(), Vec::new());
         });
     }
     for number in 0..3 {
