@@ -40,6 +40,8 @@ pub(crate) struct Callers {
     slots: Vec<ItemSlot>,
     contended: usize,
     large_per_mille: u64,
+    /// The limit for the padding of a long batch, whose new and old items share one record of the small log.
+    batch_pad_max: usize,
     pub(crate) items: Vec<TrackedItem>,
     pub(crate) callers: Vec<Option<u64>>,
     pub(crate) calls: BTreeMap<u64, Call>,
@@ -101,6 +103,7 @@ impl Callers {
             slots: Vec::new(),
             contended: plan.contended,
             large_per_mille: plan.large_per_mille,
+            batch_pad_max: plan.log.segment_bytes as usize / 9,
             items: Vec::new(),
             callers: vec![None; plan.callers],
             calls: BTreeMap::new(),
@@ -254,8 +257,10 @@ impl Callers {
         let group = self.items[parts[0].0].name.group;
         let mut writes = Vec::new();
         let mut begun = Vec::new();
+        let mut pad_left = if parts.len() > 4 { self.batch_pad_max } else { usize::MAX };
         for (item, input) in parts.iter().copied() {
-            let pad = self.pad();
+            let pad = self.pad().min(pad_left);
+            pad_left -= pad;
             let tick = self.tick();
             let tracked = &mut self.items[item];
             writes.extend(tracked.name.write(input, pad));
