@@ -79,7 +79,7 @@ async fn wait_until_empty(node: &Node) {
     }
 }
 
-async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
+pub(super) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
     let request = v1::SetNodeStateRequest { node_id, state: state.into() };
     let deadline = Instant::now() + TEST_TIMEOUT;
     // The catalog may be between two leaders.

@@ -72,7 +72,7 @@ impl Sender {
     }
 
     /// Sets or replaces one metadata value.
-    fn with(mut self, name: &'static str, value: &str) -> Self {
+    pub(super) fn with(mut self, name: &'static str, value: &str) -> Self {
         self.metadata.retain(|(key, _)| *key != name);
         self.metadata.push((name, value.to_owned()));
         self
@@ -99,7 +99,7 @@ impl Interceptor for Sender {
     }
 }
 
-fn refusal<T>(answer: Result<T, Status>) -> (Code, String) {
+pub(super) fn refusal<T>(answer: Result<T, Status>) -> (Code, String) {
     let Err(status) = answer else { panic!("the call was accepted") };
     let name = status.metadata().get(PEER_REFUSED).expect("a reason");
     (status.code(), name.to_str().expect("a text").to_owned())

@@ -4,13 +4,17 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use stator_proto::v1::SetTableCopiesRequest;
+use stator_proto::metadata::PEER_TO_RUN;
+use stator_proto::peer::v1::ReplicaStatusRequest;
+use stator_proto::v1::{NodeState, SetTableCopiesRequest};
 use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
 use stator_server::{Node, Sockets};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::healing::set_state;
 use super::joining::{client, describe_cluster};
+use super::peers::{self, Sender};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item `song`.
@@ -300,4 +304,17 @@ async fn the_only_copy_survives_with_the_loss_and_reuses_no_index() {
         put(&other, "music", "song", after).await;
         cluster.crash(holder).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_node_cannot_refuse_a_member() {
+    let mut cluster = start().await;
+    cluster.crash(2).await;
+    set_state(&cluster, 3, NodeState::Removed).await;
+    let unknown_run = format!("{:x}-99-99-99", Sender::of(&cluster, 0).hello().incarnation);
+    let removed = Sender::of(&cluster, 2).with(PEER_TO_RUN, &unknown_run);
+    let mut client = removed.client(&cluster.node(0)).await;
+    let answer = client.replica_status(ReplicaStatusRequest::default()).await;
+    assert_eq!(peers::refusal(answer).1, "removed");
+    put(&cluster.node(0), "music", "song", "new").await;
 }
