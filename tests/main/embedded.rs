@@ -75,3 +75,19 @@ fn a_program_without_tokio_can_write_and_read() {
     assert!(database.wait(get.send()).expect("read").item.is_some());
     assert!(stator::blocking::open(&path).is_err(), "the directory is locked");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_reads_do_not_block_other_reads() {
+    let database = stator::in_memory().await.expect("opens");
+    let client = database.client();
+    let create = client.create_table().table_name("music").partition_key("artist", KeyType::S);
+    create.send().await.expect("created");
+    client.wait_until_active("music").await.expect("active");
+    let scan = || Box::pin(client.scan().table_name("music").send());
+    scan().await.expect("the table is known");
+    // More reads than there are threads for them, each polled only once.
+    let mut paused: Vec<_> = (0..64).map(|_| scan()).collect();
+    paused.retain_mut(|scan| futures::FutureExt::now_or_never(scan).is_none());
+    scan().await.expect("a thread is free");
+    futures::future::try_join_all(paused).await.expect("the paused reads continue");
+}

@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
 use stator_storage::log::SyncedPosition;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use super::introduction::Rejection;
 use crate::dir::DirError;
@@ -43,7 +43,9 @@ pub(crate) struct Runs {
     others: Mutex<BTreeMap<NodeId, PeerRun>>,
     /// The content of `peer-runs.toml`. Locked while the file is written.
     stored: Mutex<PeerRuns>,
-    phase: watch::Sender<Phase>,
+    phase: Mutex<Phase>,
+    /// Not a `watch` channel, which wakes its tasks in random order, so that a simulation could not be replayed.
+    phase_changed: Notify,
     /// Whether `phase` is `Serving`. Every request checks this flag, which needs no lock.
     is_serving: AtomicBool,
 }
@@ -61,7 +63,8 @@ impl Runs {
             synced,
             others: Mutex::new(others.collect()),
             stored: Mutex::new(stored),
-            phase: watch::channel(Phase::Asking(BTreeSet::new())).0,
+            phase: Mutex::new(Phase::Asking(BTreeSet::new())),
+            phase_changed: Notify::new(),
             is_serving: AtomicBool::new(false),
         }
     }
@@ -188,36 +191,36 @@ impl Runs {
     }
 
     pub(crate) fn phase(&self) -> Phase {
-        self.phase.borrow().clone()
+        lock(&self.phase).clone()
     }
 
     /// Changes the phase, unless this node was refused.
     pub(crate) fn enter(&self, next: Phase) {
-        self.phase.send_modify(|phase| {
-            if !matches!(phase, Phase::Refused(_)) {
-                self.is_serving.store(next == Phase::Serving, Ordering::Release);
-                *phase = next;
-            }
-        });
+        let mut phase = lock(&self.phase);
+        if !matches!(*phase, Phase::Refused(_)) {
+            self.is_serving.store(next == Phase::Serving, Ordering::Release);
+            *phase = next;
+            self.phase_changed.notify_waiters();
+        }
     }
 
     /// Records that an attempt to open a stream to a node has ended.
     pub(super) fn mark_asked(&self, node: NodeId) {
-        self.phase.send_if_modified(|phase| match phase {
-            Phase::Asking(asked) => asked.insert(node),
-            _ => false,
-        });
+        if let Phase::Asking(asked) = &mut *lock(&self.phase) {
+            asked.insert(node);
+            self.phase_changed.notify_waiters();
+        }
     }
 
     /// Waits until `select` returns a value for the phase.
     pub(crate) async fn wait_for<T>(&self, select: impl Fn(&Phase) -> Option<T>) -> T {
-        let mut phase = self.phase.subscribe();
         loop {
-            if let Some(selected) = select(&phase.borrow_and_update()) {
+            // Created before the check, so that no change is missed.
+            let changed = self.phase_changed.notified();
+            if let Some(selected) = select(&self.phase()) {
                 return selected;
             }
-            // Waiting cannot fail, because `self` owns the sender.
-            let _ = phase.changed().await;
+            changed.await;
         }
     }
 }

@@ -24,6 +24,7 @@ use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::{Expired, ReadError};
 use stator_storage::partition::{PartitionSpec, Stop, fill_query, scan};
+use tokio::task::JoinSet;
 
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
@@ -245,13 +246,19 @@ impl Service {
         cx: &CallContext,
         read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
-        let left = cx.left(self.clock.monotonic_ns());
-        let permit = self.admission.long_read(left).await.map_err(ReadError::Refused)?;
-        // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.
-        let (result, _permit) = run_blocking(move || (read(), permit))
-            .await
-            .map_err(|_| ReadError::Refused(Error::internal("a read failed unexpectedly")))?;
-        result
+        let (admission, left) = (self.admission.clone(), cx.left(self.clock.monotonic_ns()));
+        let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
+        // The permit belongs to a task of its own. An embedding program may stop polling this future, as a paused stream does, and must
+        // not block other reads by that.
+        let mut task = JoinSet::new();
+        task.spawn(async move {
+            let permit = admission.long_read(left).await.map_err(ReadError::Refused)?;
+            // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.
+            let (result, _permit) =
+                run_blocking(move || (read(), permit)).await.map_err(|_| failed())?;
+            result
+        });
+        task.join_next().await.and_then(Result::ok).ok_or_else(failed)?
     }
 }
 

@@ -87,9 +87,9 @@ fn data_of_newer_versions_is_refused_and_not_changed() {
         fs::write(file, text.replace(from, to)).expect("written");
     };
     let identity = data.join("node.toml");
-    replace(&identity, "format = 1", "format = 2");
-    refused(dir.path(), &["node.toml", "format 2", "newer version"]);
-    replace(&identity, "format = 2", "format = 1");
+    replace(&identity, "format = 1", "format = 9");
+    refused(dir.path(), &["node.toml", "format 9", "newer version"]);
+    replace(&identity, "format = 9", "format = 1");
 
     let marker = data.join("engine/engine");
     replace(&marker, "engine 1", "engine 7");
