@@ -4,7 +4,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use stator_proto::metadata::PEER_TO_RUN;
 use stator_proto::peer::v1::ReplicaStatusRequest;
 use stator_proto::v1::{NodeState, SetTableCopiesRequest};
 use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
@@ -312,7 +311,7 @@ async fn a_removed_node_cannot_refuse_a_member() {
     cluster.crash(2).await;
     set_state(&cluster, 3, NodeState::Removed).await;
     let unknown_run = format!("{:x}-99-99-99", Sender::of(&cluster, 0).hello().incarnation);
-    let removed = Sender::of(&cluster, 2).with(PEER_TO_RUN, &unknown_run);
+    let removed = Sender::of(&cluster, 2).with("stator-peer-to-run", &unknown_run);
     let mut client = removed.client(&cluster.node(0)).await;
     let answer = client.replica_status(ReplicaStatusRequest::default()).await;
     assert_eq!(peers::refusal(answer).1, "removed");
