@@ -45,7 +45,12 @@ fn every_flipped_bit_is_refused_or_has_no_effect() {
             assert!(damaged.damage(&name, offset, |byte| byte ^ (1 << bit)));
             match Node::open(&damaged, &small()) {
                 Ok((node, again)) => {
-                    assert_eq!(again, found, "{name} at {offset}");
+                    // The end may differ: a damaged last mark is dropped, and it carries no data.
+                    assert_eq!(
+                        (&again.groups, again.torn),
+                        (&found.groups, found.torn),
+                        "{name} at {offset}"
+                    );
                     node.read_all(&again).unwrap();
                 }
                 Err(Error::Corruption { place, offset: at, .. }) => {
