@@ -12,7 +12,7 @@ const TRIES: u64 = 100;
 /// Returns the first seed to try for `bug`. If only a later seed finds the bug, put that seed here to keep the test quick.
 const fn first_seed(bug: PlantedBug) -> u64 {
     match bug {
-        PlantedBug::LostWriteSentAgain => 0,
+        PlantedBug::LostWriteSentAgain => 2,
         PlantedBug::WriteOfReplacedLeaderSentAgain => 19,
     }
 }

@@ -3,7 +3,7 @@
 //! The surviving replica applies its whole log, because it may have the only copy of an acknowledged write. Then it becomes the only member, and
 //! skips billions of indexes and many terms. So the position of a stream consumer or a feed that has seen a lost write never points to another write.
 //!
-//! The engine stores the new position before the log. If the node crashes in between, its next start resets the log ([`restored_start`]).
+//! The engine stores the new position before the log. If the node crashes in between, its next start resets the log (`restored_start`).
 
 use std::sync::Arc;
 
