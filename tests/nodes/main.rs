@@ -14,7 +14,7 @@
 //! ```text
 //! cargo test --workspace --profile sim --test nodes -- seeds 100 1100
 //! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
-//! cargo test --workspace --profile sim --test nodes -- mutations
+//! cargo test --workspace --profile sim --test nodes -- mutations [FIRST_SEED]
 //! ```
 //! The profile `sim` optimizes the code, and keeps its assertions.
 //!
@@ -193,7 +193,8 @@ fn main() -> ExitCode {
             println!("{:?}", outcome.result);
             outcome.result.is_ok()
         }
-        ["mutations"] => mutations::find_all(),
+        ["mutations"] => mutations::find_all(None),
+        ["mutations", from] => mutations::find_all(Some(number(from))),
         // Treat other arguments as a name filter for another test program, and run nothing.
         _ => true,
     };

@@ -17,17 +17,17 @@ const fn first_seed(bug: PlantedBug) -> u64 {
     }
 }
 
-/// Returns whether every planted bug is found.
-pub(crate) fn find_all() -> bool {
+/// Returns whether every planted bug is found. The search starts at `from`, or else at the stored seed.
+pub(crate) fn find_all(from: Option<u64>) -> bool {
     let are_found = AtomicBool::new(true);
     on_all_processors(PlantedBug::ALL.into_iter(), |bug| {
-        are_found.fetch_and(find(bug), Relaxed);
+        are_found.fetch_and(find(bug, from.unwrap_or(first_seed(bug))), Relaxed);
     });
     are_found.into_inner()
 }
 
-fn find(bug: PlantedBug) -> bool {
-    for seed in first_seed(bug)..first_seed(bug) + TRIES {
+fn find(bug: PlantedBug, from: u64) -> bool {
+    for seed in from..from + TRIES {
         plant(Some(bug));
         let result = run(seed, false).result;
         plant(None);
