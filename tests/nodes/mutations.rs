@@ -10,11 +10,10 @@ use crate::{SEEDS, on_all_processors, run};
 const TRIES: u64 = 100;
 
 /// Returns the first seed to try for `bug`. If only a later seed finds the bug, put that seed here to keep the test quick.
-/// `None` if no known seed finds it: such a bug is only searched for by `mutations FIRST_SEED`.
-const fn first_seed(bug: PlantedBug) -> Option<u64> {
+const fn first_seed(bug: PlantedBug) -> u64 {
     match bug {
-        PlantedBug::LostWriteSentAgain => Some(2),
-        PlantedBug::WriteOfReplacedLeaderSentAgain => None,
+        PlantedBug::LostWriteSentAgain => 2,
+        PlantedBug::WriteOfReplacedLeaderSentAgain => 50,
     }
 }
 
@@ -22,10 +21,7 @@ const fn first_seed(bug: PlantedBug) -> Option<u64> {
 pub(crate) fn find_all(from: Option<u64>) -> bool {
     let are_found = AtomicBool::new(true);
     on_all_processors(PlantedBug::ALL.into_iter(), |bug| {
-        let Some(from) = from.or(first_seed(bug)) else {
-            return println!("{bug:?}: NOT CHECKED, because no known seed finds it");
-        };
-        are_found.fetch_and(find(bug, from), Relaxed);
+        are_found.fetch_and(find(bug, from.unwrap_or(first_seed(bug))), Relaxed);
     });
     are_found.into_inner()
 }
