@@ -53,8 +53,8 @@ pub trait Groups {
     async fn report(&self, of: NodeId) -> Option<NodeReport>;
     /// Asks the leaders on a node for steps, and waits a moment for them. Returns the configurations that these groups have then.
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)>;
-    /// The result of a recent comparison of a group's replicas by this leader, in the configuration `version`. If there is none, starts
-    /// one in the background.
+    /// Returns whether the group's replicas were recently found equal. A result is valid only for this `leader` and this `version` of the
+    /// configuration. Without one, starts a comparison in the background.
     fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState;
 }
 
