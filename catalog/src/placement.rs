@@ -19,18 +19,23 @@ pub struct Candidate {
     pub answers: bool,
     pub replicas: usize,
     pub first_ranked: usize,
+    /// Whether one of its replicas is the catalog's.
+    pub has_catalog: bool,
 }
 
-/// Builds a candidate for each `(id, zone, answers)` in `nodes`, with the number of replicas that the node has in
-/// `tables`.
+/// Builds a candidate for each `(id, zone, answers)` in `nodes`, with the number of replicas that the node has of the
+/// `catalog` and of `tables`. The catalog's first rank does not count.
 pub fn candidates(
+    catalog: &[PartitionRecord],
     tables: &[TableRecord],
     nodes: impl Iterator<Item = (NodeId, String, bool)>,
 ) -> Vec<Candidate> {
     let loads = loads(tables.iter().flat_map(|table| &table.partitions));
     let candidates = nodes.map(|(node, zone, answers)| {
         let (replicas, first_ranked) = loads.get(&node).copied().unwrap_or_default();
-        Candidate { node, zone, answers, replicas, first_ranked }
+        let has_catalog = catalog.iter().flat_map(|it| &it.members).any(|it| it.node == node);
+        let replicas = replicas + usize::from(has_catalog);
+        Candidate { node, zone, answers, replicas, first_ranked, has_catalog }
     });
     candidates.collect()
 }
@@ -71,7 +76,10 @@ fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
             chosen.push(index);
         }
     }
-    chosen.sort_by_key(|index| (candidates[*index].first_ranked, candidates[*index].node));
+    chosen.sort_by_key(|index| {
+        let Candidate { first_ranked, has_catalog, node, .. } = candidates[*index];
+        (first_ranked, has_catalog, node)
+    });
     if let Some(first) = chosen.first() {
         candidates[*first].first_ranked += 1;
     }
@@ -112,6 +120,7 @@ mod tests {
                 answers: true,
                 replicas: 0,
                 first_ranked: 0,
+                has_catalog: false,
             })
             .collect()
     }

@@ -30,14 +30,14 @@ impl<'a> Planner<'a> {
         }
         self.spread_over_zones();
         while self.moves.len() < SLOTS_PER_NODE {
-            let next = self.shares.next_move(|at, step| self.may_move_replica(at, step));
+            let next = self.shares.next_move(|at, step| self.may_even_out(at, step));
             let Some((at, step)) = next else { break };
             self.begin_move(at, step);
         }
         if self.plan.is_busy {
             return;
         }
-        match self.shares.next_swap(BURDEN_GAP_MIN, |at, step| self.may_move_replica(at, step)) {
+        match self.shares.next_swap(BURDEN_GAP_MIN, |at, step| self.may_even_out(at, step)) {
             Some(swap) => swap.into_iter().for_each(|(at, step)| self.begin_move(at, step)),
             None => self.spread_first_ranks(),
         }
@@ -77,6 +77,11 @@ impl<'a> Planner<'a> {
             && (!is_taken(to) || is_taken(from))
             && self.can_take(to, partition)
             && self.is_at_rest(partition)
+    }
+
+    /// Whether a replica may move to even out the nodes. The catalog's replicas count but stay, because every table depends on them.
+    fn may_even_out(&self, at: usize, step: Move) -> bool {
+        self.partitions[at].group() != CATALOG_GROUP && self.may_move_replica(at, step)
     }
 
     /// Records a move. The next pass takes its first step.

@@ -79,8 +79,7 @@ pub(super) fn plan<'a>(
 ) -> Plan {
     let holdings = partitions.iter().map(|partition| Holding {
         table: partition.table.id,
-        // The placement of new tables does not count the catalog either.
-        nodes: if partition.group() == CATALOG_GROUP { vec![] } else { partition.voters.clone() },
+        nodes: partition.voters.clone(),
         weight: partition.burden(),
     });
     let nodes = health.active().filter(|node| health.answers(*node));
@@ -148,9 +147,7 @@ impl<'a> Planner<'a> {
     fn plan_partition(&mut self, at: usize, leader: Leader<'a>) {
         let partition = &self.partitions[at];
         let goal = self.goal(partition);
-        if partition.group() != CATALOG_GROUP {
-            self.shares.assign(at, goal.clone());
-        }
+        self.shares.assign(at, goal.clone());
         let new = goal.iter().copied().filter(|node| !partition.voters.contains(node));
         let usable = self.learners(partition);
         let (kept, added): (Vec<_>, Vec<_>) = new.partition(|node| usable.contains(node));

@@ -53,6 +53,15 @@ fn joined_nodes_take_their_share_of_each_table_and_then_the_moves_stop() {
 }
 
 #[test]
+fn the_replicas_of_the_catalog_count_but_stay() {
+    let world = cluster(&["", "", ""], 1);
+    (0..3).for_each(|_| world.state().join(""));
+    world.settle();
+    assert_eq!(layouts(&world), [vec![1, 2, 3], vec![4, 5, 6]].into());
+    assert_eq!([1, 2, 3].map(|node| share(&world, node).0), [0; 3]);
+}
+
+#[test]
 fn a_joined_node_takes_replicas_only_from_its_own_zone() {
     let world = cluster(&["a", "b", "c"], 12);
     world.state().join("a");

@@ -13,7 +13,7 @@ use crate::indexes::IndexOf;
 /// The first partition of the first table.
 const FIRST: GroupId = GroupId(1 << 32);
 
-/// Three nodes with all replicas, and an empty fourth one. One partition is too few to be balanced.
+/// Three nodes with all replicas, and an empty fourth one.
 fn with_spare() -> World {
     let world = cluster(&["", "", ""], 1);
     world.state().join("");
@@ -180,7 +180,8 @@ fn a_learner_is_dropped_if_the_drain_is_cancelled_or_its_node_fails() {
         (0..3).for_each(|_| _ = world.pass(&mut Controller::new(None)));
         assert!(world.state().groups[&FIRST].replicas.contains_key(&NodeId(4)));
         event(&world);
-        world.settle();
+        // Each new controller gives up the moves that only improve the balance.
+        (0..3).for_each(|_| _ = world.pass(&mut Controller::new(Some(REPLACE_AFTER))));
         assert_eq!(layouts(&world), [vec![1, 2, 3]].into());
     }
 }

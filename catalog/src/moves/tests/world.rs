@@ -86,7 +86,8 @@ impl State {
         let id = u32::try_from(self.tables.len()).expect("few tables");
         let nodes = self.nodes.iter().map(|node| (node.id, node.zone.clone(), true));
         let others = self.tables.get(1..).unwrap_or_default();
-        let partitions = place(id, partitions, copies, candidates(others, nodes));
+        let catalog = self.tables.first().map_or(&[][..], |catalog| &catalog.partitions);
+        let partitions = place(id, partitions, copies, candidates(catalog, others, nodes));
         for PartitionRecord { group, members, .. } in &partitions {
             let founded = Group {
                 configuration: Configuration::founding(members.iter().copied()),

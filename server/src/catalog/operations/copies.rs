@@ -102,7 +102,7 @@ impl TableOperations {
         let answering = self.status.answering_nodes(nodes.iter().map(|node| node.id)).await;
         let nodes =
             nodes.into_iter().map(|node| (node.id, node.zone, answering.contains(&node.id)));
-        Ok(placement::candidates(tables, nodes))
+        Ok(placement::candidates(&self.service.catalog_table().record.partitions, tables, nodes))
     }
 
     /// The number of replicas for each partition of a new table with this `setting` of its own.

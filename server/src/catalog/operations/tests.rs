@@ -42,6 +42,7 @@ async fn there_are_2500_tables_and_no_more() {
         answers: true,
         replicas: 0,
         first_ranked: 0,
+        has_catalog: false,
     };
     let record = |n: usize| {
         let CreateTable { table_name, key_schema, .. } = named(&format!("table-{n}"));
