@@ -6,7 +6,8 @@
 //!
 //! # A run
 //! 1. Safety phase: clients run for at least 60 virtual seconds under crashes, power cuts, network faults, pauses, slow and full disks,
-//!    engine failures, and clock drift and jumps. In 40% of the seeds, the members of groups change meanwhile. Invariants are checked throughout.
+//!    engine failures, and clock drift and jumps. In 40% of the seeds, the members of groups change meanwhile, and from seed 100 on,
+//!    12% lose a node for good. Invariants are checked throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability.
 //!
@@ -26,7 +27,7 @@
 //!
 //! # Not covered
 //! - Listeners, routing, forwarding and admission. The simulation of whole nodes in `tests/nodes` covers them.
-//! - Nodes that are lost for good, and moves of the catalog by its controller. `tests/nodes` and `tests/chaos` cover them.
+//! - The loss of a quorum, and the commands that join and remove nodes. The server's tests, `tests/nodes` and `tests/chaos` cover them.
 //! - fjall and sled. They have their own crash tests.
 //! - Clock drift of more than 10%.
 

@@ -3,6 +3,7 @@
 use stator_consensus::{Configuration, GroupId, NodeId, Role};
 
 use crate::faults::{BlackoutTrigger, CrashKind, Fault};
+use crate::node::Presence;
 use crate::world::layout::node_index;
 use crate::world::network::Link;
 use crate::world::time::{MS, Ns, SECOND};
@@ -93,12 +94,17 @@ impl World {
         })
     }
 
-    /// Whether injected faults have deleted the data of half of these voters. No group survives that, and its leader may not know of it yet.
+    /// Whether an injected fault has deleted a node's copy of the group, and the node has not received another one.
+    pub(crate) fn has_lost_copy(&self, node: usize, group: GroupId) -> bool {
+        let state = &self.nodes[node];
+        state.presence == Presence::Lost
+            || state.injected_losses.contains(&group) && !self.has_complete_copy(node, group)
+    }
+
+    /// Whether injected faults have deleted the data of half of these voters. Their leader may not know of it yet. A group does not survive that
+    /// loss, whether it comes before, in or after the joint configuration: only `stator node remove --lost` helps then (R33).
     pub(crate) fn has_lost_half(&self, group: GroupId, voters: &[NodeId]) -> bool {
-        let lost = voters.iter().map(|node| node_index(*node)).filter(|node| {
-            self.nodes[*node].injected_losses.contains(&group)
-                && !self.has_complete_copy(*node, group)
-        });
+        let lost = voters.iter().filter(|node| self.has_lost_copy(node_index(**node), group));
         2 * lost.count() >= voters.len().max(1)
     }
 }

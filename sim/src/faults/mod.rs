@@ -1,6 +1,7 @@
 //! The kinds of faults, and how they are injected and healed.
 
 mod blackout;
+pub(crate) mod loss;
 mod members;
 mod schedule;
 mod targeted;
@@ -314,7 +315,7 @@ impl World {
         }
     }
 
-    /// Ends the faults, and restarts or resumes all nodes.
+    /// Ends the faults, and restarts or resumes all nodes that are present.
     pub(crate) fn heal_all(&mut self) {
         self.blackout = None;
         self.trace.record(self.now, format_args!("all faults healed"));

@@ -19,7 +19,7 @@ impl World {
         let has_converged =
             |group: &GroupId| replicas::check_settled(*group, &self.applied(*group)).is_ok();
         self.groups.iter().all(has_converged)
-            && !self.nodes.iter().any(|node| node.is_rebuilding)
+            && !self.present_nodes().any(|node| self.nodes[node].is_rebuilding)
             && self.check_tables().is_ok()
             && self.check_regions().is_ok()
             && self.check_index().is_ok()
@@ -27,13 +27,14 @@ impl World {
 
     /// Checks, at the end of a run, that replicas have converged and histories are linearizable.
     pub(crate) fn check_final_state(&mut self) {
+        let present: Vec<_> = self.present_nodes().collect();
         for group in self.groups.clone() {
             self.check("liveness", replicas::check_settled(group, &self.applied(group)));
-            for node in self.node_range() {
+            for node in present.iter().copied() {
                 self.compare_replica(node, group);
             }
         }
-        for node in self.node_range() {
+        for node in present {
             if self.nodes[node].is_rebuilding {
                 self.violated("liveness", format!("node {node} still rebuilds its engine"));
             }
@@ -83,15 +84,15 @@ impl World {
         }
     }
 
-    /// If all nodes are up, checks that each initial group's last committed entry is in a quorum of logs.
+    /// If all present nodes are up, checks that each initial group's last committed entry is in a quorum of logs. A lost node may have had it.
     pub(crate) fn check_committed(&mut self) {
-        if self.nodes.iter().any(|node| node.process.is_none()) {
+        if self.present_nodes().any(|node| self.nodes[node].process.is_none()) {
             return;
         }
         for group in initial_groups() {
             let Some((index, term)) = self.invariants.committed.last(group) else { continue };
             let holds = |member: Member| {
-                self.nodes[node_index(member.node)].process.as_ref().is_some_and(|process| {
+                self.nodes[node_index(member.node)].process.as_ref().is_none_or(|process| {
                     let log = &process.resources.log;
                     log.term(group, index) == Some(term)
                         || log.mark(group).is_some_and(|mark| mark.index >= index)

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use stator_catalog::nodes::COPIES_DEFAULT;
 use stator_catalog::records::{CATALOG_GROUP, Fields, PartitionRecord, TableRecord};
-use stator_consensus::GroupId;
+use stator_consensus::{GroupId, Member};
 use stator_model::Item;
 use stator_model::key::KeyRange;
 use stator_model::schema::TableStatus;
@@ -117,12 +117,13 @@ impl World {
         let setting = setting.first().and_then(|item| Fields(item).copies("copies").ok());
         for table in &tables {
             let copies = usize::from(table.copies.or(setting).unwrap_or(COPIES_DEFAULT));
-            let copies = copies.min(self.nodes.len());
+            let copies = copies.min(self.present_nodes().count());
             table.partitions.iter().try_for_each(|it| self.check_copies(it, copies))?;
         }
         initial_groups().try_for_each(|group| self.check_initial_copies(group))?;
         tables.extend(self.initial_tables.values().cloned());
-        for (node, state) in self.nodes.iter().enumerate() {
+        for node in self.present_nodes() {
+            let state = &self.nodes[node];
             let stored = list_specs(state.engine.as_ref()).map_err(|error| error.to_string())?;
             check_assigned(node, &stored, &tables)?;
             check_keys(node, &stored, state.engine.as_ref())?;
@@ -136,11 +137,13 @@ impl World {
         self.check_copies(record, self.plan.layout.members(group).len())
     }
 
-    /// Checks that a group has `copies` voters and no other members, and that its record is up to date.
+    /// Checks that a group has `copies` voters on present nodes and no other members, and that its record is up to date.
     fn check_copies(&self, record: &PartitionRecord, copies: usize) -> CheckResult {
         let latest = self.invariants.configurations.latest(record.group);
         let is_at_rest = !latest.is_joint() && latest.all().eq(record.members.iter().copied());
-        if is_at_rest && record.version == latest.index && record.members.len() == copies {
+        let is_present = |it: &&Member| self.present_nodes().any(|node| node_id(node) == it.node);
+        let counts = [record.members.len(), record.members.iter().filter(is_present).count()];
+        if is_at_rest && record.version == latest.index && counts == [copies; 2] {
             return Ok(());
         }
         Err(format!("{record:?} should have {copies} copies, and its group has {latest:?}"))

@@ -224,7 +224,7 @@ impl World {
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());
         if self.plan.layout.moves {
-            world.start(endpoint.clone().move_replicas());
+            world.start(endpoint.clone().move_replicas(self.plan.loss.is_some()));
         }
         if self.plan.layout.moves || endpoint.lifecycle.is_rebuilding() {
             world.start(endpoint.clone().follow_initial_tables());

@@ -1,4 +1,6 @@
-//! Runs the controller that moves the replicas of the catalog's tables (`stator_catalog::moves`) over simulated calls.
+//! Runs the controller that moves replicas (`stator_catalog::moves`) over simulated calls.
+//!
+//! It moves the tables of the catalog. In a run that loses a node, it also moves the initial groups and the catalog itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +12,7 @@ use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_replicas::lifecycle::MemberChange;
 
+use crate::node::all_tables::AllTables;
 use crate::node::endpoint::Endpoint;
 use crate::world::World;
 use crate::world::layout::{Layout, initial_table, node_id, node_index};
@@ -21,7 +24,7 @@ const REPLACE_AFTER: Duration = Duration::from_millis(700);
 
 impl Endpoint {
     /// Runs passes of the controller while this node believes that it leads the catalog.
-    pub(crate) async fn move_replicas(self: Arc<Self>) {
+    pub(crate) async fn move_replicas(self: Arc<Self>, moves_all: bool) {
         let mut controller = None;
         loop {
             let mut progress = Progress::Waiting;
@@ -29,7 +32,16 @@ impl Endpoint {
                 let now = Duration::from_nanos(self.resources.runtime.clock.monotonic_ns());
                 let controller =
                     controller.get_or_insert_with(|| Controller::new(Some(REPLACE_AFTER)));
-                progress = controller.pass(&self.world, &self.world, now).await.unwrap_or(progress);
+                let world = &self.world;
+                let passed = if moves_all {
+                    let groups = RemoteGroups { world, catalog: self.catalog_table().await };
+                    controller.pass(&AllTables(world), &groups, now).await
+                } else {
+                    let mut catalog = initial_table(CATALOG_GROUP, Layout::default());
+                    catalog.partitions.clear();
+                    controller.pass(world, &RemoteGroups { world, catalog }, now).await
+                };
+                progress = passed.unwrap_or(progress);
             } else {
                 controller = None;
             }
@@ -41,26 +53,45 @@ impl Endpoint {
             self.world.delay_between(MS, pause_max).await;
         }
     }
+
+    /// Returns the catalog's own table. First publishes its members, as a real node does in its roster.
+    async fn catalog_table(&self) -> TableRecord {
+        let members = self.replica(CATALOG_GROUP).ok().map(|replica| replica.configuration());
+        let table = self.world.with(move |world| {
+            let table = world.initial_tables.get_mut(&CATALOG_GROUP).expect("an initial group");
+            if let Some(members) = members.filter(|it| !it.is_joint()) {
+                table.partitions[0].update(&members);
+            }
+            table.clone()
+        });
+        table.await
+    }
 }
 
-impl Groups for WorldHandle {
-    /// Has no partition, because the operators move the catalog.
+/// The groups, as one pass of the controller reaches them.
+struct RemoteGroups<'a> {
+    world: &'a WorldHandle,
+    /// Has no partition if the operators move the catalog.
+    catalog: TableRecord,
+}
+
+impl Groups for RemoteGroups<'_> {
     fn catalog(&self) -> TableRecord {
-        TableRecord { partitions: Vec::new(), ..initial_table(CATALOG_GROUP, Layout::default()) }
+        self.catalog.clone()
     }
 
     async fn report(&self, of: NodeId) -> Option<NodeReport> {
         let node = node_index(of);
         let serve =
             |to: Arc<Endpoint>| async move { to.world.with(move |it| it.report(node)).await };
-        self.call(node, serve).await?
+        self.world.call(node, serve).await?
     }
 
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {
         let change = |Step { group, expected, change }| MemberChange { group, expected, change };
         let changes = steps.iter().cloned().map(change).collect();
         let serve = |to: Arc<Endpoint>| async move { to.change_members(changes).await };
-        let after = self.call(node_index(at), serve).await.unwrap_or_default();
+        let after = self.world.call(node_index(at), serve).await.unwrap_or_default();
         after.into_iter().map(|(group, it)| (group, Arc::unwrap_or_clone(it))).collect()
     }
 

@@ -118,7 +118,9 @@ impl World {
     }
 
     pub(crate) fn restart(&mut self, node: usize, incarnation: u64) {
-        if self.nodes[node].process.is_none() && self.nodes[node].incarnation == incarnation {
+        let state = &self.nodes[node];
+        let is_down = state.process.is_none() && self.is_present(node);
+        if is_down && state.incarnation == incarnation {
             self.trace.record(self.now, format_args!("{node} starts again"));
             self.boot(node);
         }

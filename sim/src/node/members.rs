@@ -144,8 +144,9 @@ impl World {
             return;
         }
         self.coverage.increment(match group.0 {
+            0 if self.plan.loss.is_some() => "voters of the catalog changed by the controller",
             0 => "voters of the catalog changed",
-            id if id >> 32 == 0 => "voters changed by an operator",
+            id if id >> 32 == 0 && self.plan.loss.is_none() => "voters changed by an operator",
             _ => "voters changed by the controller",
         });
         let old = before.with_role(Role::is_old_voter).count();

@@ -1,5 +1,6 @@
 //! A simulated node: its durable state, its process, and the transports that connect it to the world.
 
+mod all_tables;
 mod boot;
 mod catalog;
 mod controller;
@@ -31,11 +32,22 @@ use crate::invariants::durable_log::LogModel;
 use crate::node::drive::{LOOPS, Loop};
 use crate::node::endpoint::Endpoint;
 use crate::node::observed::Observer;
+use crate::rng::Rng;
 use crate::world::Action;
+use crate::world::plan::Plan;
 use crate::world::time::{NodeClock, Ns};
+
+/// Whether a node is part of the cluster. Only a present node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    NotJoined,
+    Present,
+    Lost,
+}
 
 /// The state of a node that outlives its processes.
 pub(crate) struct Node {
+    pub(crate) presence: Presence,
     pub(crate) clock: NodeClock,
     /// The log's directory.
     pub(crate) disk: CrashDisk,
@@ -75,10 +87,50 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    pub(crate) fn new(node: usize, plan: &Plan, rng: &mut Rng) -> Self {
+        let mut clock = NodeClock::draw(rng);
+        if let Some(slowest) = plan.slowest_clock {
+            clock.run_at_limit(node == slowest);
+        }
+        let joins_late =
+            node + 1 == plan.layout.nodes() && plan.loss.is_some_and(|it| it.joins_after.is_some());
+        Self {
+            presence: if joins_late { Presence::NotJoined } else { Presence::Present },
+            clock,
+            disk: CrashDisk::new(),
+            snapshots: CrashDisk::new(),
+            engine: new_engine(plan),
+            log_model: LogModel::default(),
+            process: None,
+            incarnation: 0,
+            crashed_at: 0,
+            paused: false,
+            deferred: Vec::new(),
+            tears_next_write: false,
+            pauses_at_read: None,
+            engine_fails_at_read: false,
+            crashes_when_elected: false,
+            isolate_after_renewal: None,
+            is_rebuilding: false,
+            injected_losses: BTreeSet::new(),
+            disk_full_repeats: 0,
+            free_bytes: Arc::new(u64::MAX.into()),
+            slow_disk_until: 0,
+            slow_engine_until: 0,
+        }
+    }
+
     /// Whether the process with this number still exists.
     pub(crate) const fn runs(&self, incarnation: u64) -> bool {
         self.process.is_some() && self.incarnation == incarnation
     }
+}
+
+pub(crate) fn new_engine(plan: &Plan) -> Arc<MemoryEngine> {
+    Arc::new(match plan.engine_snapshots {
+        true => MemoryEngine::new(),
+        false => MemoryEngine::without_snapshots(),
+    })
 }
 
 /// A process: the loops that a real node runs on threads, and what they share.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use crate::faults::CrashKind;
 use crate::node::endpoint::Endpoint;
+use crate::node::{Presence, new_engine};
+use crate::world::World;
 use crate::world::time::{MS, SECOND};
-use crate::world::{World, new_engine};
 
 impl World {
     /// Deletes a node's engine, but only if the other nodes have complete copies. A real node checks that before it rebuilds.
@@ -22,7 +23,14 @@ impl World {
             })
         };
         let may_lack_copies = self.plan.layout.small || self.plan.layout.late;
-        if may_lack_copies || !self.node_range().all(is_healthy) {
+        let has_lost_member = |other: usize| {
+            self.nodes[other].presence == Presence::Lost && self.group_on(other).is_some()
+        };
+        if may_lack_copies
+            || !self.is_present(node)
+            || !self.present_nodes().all(is_healthy)
+            || self.node_range().any(has_lost_member)
+        {
             return;
         }
         self.coverage.increment("engines lost");

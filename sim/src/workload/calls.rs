@@ -49,8 +49,8 @@ impl World {
         self.callers.attempts.insert(attempt, call);
         // Sometimes pick a random node, so that callers find a new leader while the old one still has requests.
         let node = match self.callers.leaders.get(&group) {
-            Some(node) if !self.callers.rng.chance(100) => *node,
-            _ => self.callers.rng.index(self.nodes.len()),
+            Some(node) if !self.callers.rng.chance(100) && self.is_present(*node) => *node,
+            _ => self.draw_node(),
         };
         let perfect = self.phase == Phase::Liveness;
         if let Some(at) = self.network.draw_rpc_arrival(self.now, perfect) {
@@ -61,6 +61,12 @@ impl World {
         if is_read {
             self.callers.leaders.remove(&group);
         }
+    }
+
+    /// Draws a node to call. Callers do not know the nodes that have not joined, and forget those that are lost.
+    fn draw_node(&mut self) -> usize {
+        let at = self.callers.rng.index(self.present_nodes().count());
+        self.present_nodes().nth(at).expect("a node is present")
     }
 
     /// Serves a request on a node.
@@ -140,7 +146,7 @@ impl World {
             }
             Refusal::Throttled => {}
             _ => {
-                let elsewhere = self.callers.rng.index(self.nodes.len());
+                let elsewhere = self.draw_node();
                 self.callers.leaders.insert(group, elsewhere);
             }
         }

@@ -1,6 +1,6 @@
 //! A client that makes work for the controller: it changes the number of copies, and drains nodes.
 
-use stator_catalog::nodes::{NodeRecord, NodeState};
+use stator_catalog::nodes::{COPIES_DEFAULT, NodeRecord, NodeState};
 use stator_model::Result;
 
 use crate::rng::Rng;
@@ -12,42 +12,60 @@ use crate::world::time::{MS, SECOND};
 impl World {
     pub(crate) fn start_copies_client(&mut self) {
         let world = self.tasks.handle(None);
-        world.start(run(world.clone(), self.plan.layout, self.rng.fork()));
+        world.start(run(
+            world.clone(),
+            self.plan.layout,
+            self.present_nodes().count(),
+            self.plan.loss.is_some(),
+            self.rng.fork(),
+        ));
     }
 }
 
-async fn run(world: WorldHandle, layout: Layout, mut rng: Rng) {
-    activate_nodes(&world, layout).await;
+/// The first `present` nodes run from the start.
+async fn run(world: WorldHandle, layout: Layout, present: usize, loses_node: bool, mut rng: Rng) {
+    activate_nodes(&world, present).await;
     while world.with(|world| world.starts_moves()).await {
         // Ignore errors: injected faults make many changes fail.
-        let _ = change(&world, layout, &mut rng).await;
+        let _ = change(&world, layout, loses_node, &mut rng).await;
         world.delay_between(200 * MS, 4 * SECOND).await;
     }
-    activate_nodes(&world, layout).await;
-}
-
-/// Stores the record of each node, and cancels its drain.
-async fn activate_nodes(world: &WorldHandle, layout: Layout) {
-    let catalog = world.catalog();
-    for id in (0..layout.nodes()).map(node_id) {
-        let [address, zone, version] = Default::default();
-        let state = NodeState::Active;
-        let record = NodeRecord { id, address, zone, version, incarnation: 1, state }.to_item();
-        while catalog.put(&record).await.is_err()
-            || catalog.set_node_state(id, state).await.is_err()
-        {
-            world.delay(|_| 50 * MS).await;
-        }
+    activate_nodes(&world, layout.nodes()).await;
+    // A voter stays until another node can take its place, and too few nodes remain for five copies.
+    while loses_node && world.catalog().set_copies(COPIES_DEFAULT).await.is_err() {
+        world.delay(|_| 50 * MS).await;
     }
 }
 
-async fn change(world: &WorldHandle, layout: Layout, rng: &mut Rng) -> Result<()> {
+async fn activate_nodes(world: &WorldHandle, count: usize) {
+    for node in 0..count {
+        activate_node(world, node).await;
+    }
+}
+
+/// Stores the record of a node, and cancels its drain.
+pub(crate) async fn activate_node(world: &WorldHandle, node: usize) {
+    let (catalog, id, state) = (world.catalog(), node_id(node), NodeState::Active);
+    let [address, zone, version] = Default::default();
+    let record = NodeRecord { id, address, zone, version, incarnation: 1, state }.to_item();
+    while catalog.put(&record).await.is_err() || catalog.set_node_state(id, state).await.is_err() {
+        world.delay(|_| 50 * MS).await;
+    }
+}
+
+async fn change(
+    world: &WorldHandle,
+    layout: Layout,
+    loses_node: bool,
+    rng: &mut Rng,
+) -> Result<()> {
     let catalog = world.catalog();
     let copies = rng.pick(if layout.small { &[1, 3, 1, 3, 5] } else { &[3, 3, 3, 3, 5] });
     match rng.below(4) {
         0 => catalog.set_copies(copies).await?,
         1 => {
             if let Some(table) = catalog.tables().await?.first() {
+                let copies = if loses_node { COPIES_DEFAULT } else { copies };
                 catalog.set_table_copies(table, rng.chance(700).then_some(copies)).await?;
             }
         }

@@ -2,7 +2,7 @@
 
 pub(crate) mod callers;
 mod calls;
-mod copies;
+pub(crate) mod copies;
 mod members;
 mod reads;
 pub(crate) mod settings;

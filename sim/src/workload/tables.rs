@@ -7,6 +7,7 @@ use stator_model::api::PutItem;
 use stator_model::schema::{StreamView, TableStatus};
 use stator_model::{AttributeValue, EncodedItem, Error, ErrorKind, Item, Number, Result};
 
+use crate::node::Presence;
 use crate::rng::Rng;
 use crate::world::World;
 use crate::world::layout::{FOUNDERS, key_schema, node_id};
@@ -52,10 +53,9 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         return Ok(());
     }
     let id = catalog.next_table_id().await?;
-    let nodes = world
-        .with(|world| world.node_range())
-        .await
-        .map(|node| (node_id(node), String::new(), true));
+    let nodes = world.with(|world| world.nodes.iter().map(|it| it.presence).collect::<Vec<_>>());
+    let nodes = nodes.await.into_iter().enumerate().filter(|(_, it)| *it != Presence::NotJoined);
+    let nodes = nodes.map(|(node, it)| (node_id(node), String::new(), it == Presence::Present));
     let record = TableRecord {
         name: name.to_owned(),
         id,
@@ -66,7 +66,7 @@ async fn create(world: &WorldHandle, name: &str, rng: &mut Rng) -> Result<()> {
         settings: first_settings(rng),
         options: None,
         copies: None,
-        partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&tables, nodes)),
+        partitions: place(id, rng.between(1, 2) as u32, FOUNDERS, candidates(&[], &tables, nodes)),
     };
     let partitions = record.partitions.clone();
     world.update(move |world| {

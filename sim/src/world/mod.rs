@@ -10,19 +10,15 @@ pub(crate) mod trace;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 
 use stator_catalog::records::TableRecord;
 use stator_consensus::{GroupId, PeerMessage};
-use stator_storage::disk::CrashDisk;
-use stator_storage::engine::memory::MemoryEngine;
 use tokio::sync::oneshot;
 
 use crate::faults::{BlackoutTrigger, Fault};
-use crate::invariants::durable_log::LogModel;
 use crate::invariants::{CheckResult, Invariants, Violation};
-use crate::node::Node;
 use crate::node::drive::Loop;
+use crate::node::{Node, Presence};
 use crate::rng::Rng;
 use crate::workload::callers::{Callers, Reply};
 use crate::workload::settings::SettingsWorkload;
@@ -31,7 +27,7 @@ use crate::world::layout::{initial_groups, initial_table};
 use crate::world::network::Network;
 use crate::world::plan::{LIVENESS_NS, OPERATIONS_MIN, Plan, SAFETY_NS, SETTLE_NS};
 use crate::world::tasks::Tasks;
-use crate::world::time::{MS, NodeClock, Ns, Queue, SECOND};
+use crate::world::time::{MS, Ns, Queue, SECOND};
 use crate::world::trace::Trace;
 
 /// An event in the queue.
@@ -121,8 +117,8 @@ impl World {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
         let mut rng = Rng::new(seed);
         let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
-        let plan = Plan::draw(&mut rng, &mut scenario_rng);
-        let nodes = (0..plan.layout.nodes()).map(|node| new_node(node, &plan, &mut rng)).collect();
+        let plan = Plan::draw(&mut rng, &mut scenario_rng).with_node_loss(seed);
+        let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
             queue: Queue::new(),
@@ -154,7 +150,7 @@ impl World {
 
     /// Runs both phases and the final checks. Stores the first violation in `failure`.
     pub(crate) fn run(&mut self) {
-        for node in self.node_range() {
+        for node in self.present_nodes().collect::<Vec<_>>() {
             self.bootstrap(node);
         }
         self.plan_faults();
@@ -166,7 +162,10 @@ impl World {
         }
         self.start_table_clients();
         if self.plan.layout.moves {
-            self.start_operators();
+            match self.plan.loss {
+                Some(loss) => self.plan_node_loss(loss),
+                None => self.start_operators(),
+            }
             self.start_copies_client();
         }
         self.queue.push(SECOND, Action::EventualRead);
@@ -179,7 +178,9 @@ impl World {
         }
         self.phase = Phase::Liveness;
         self.heal_all();
-        self.finish_moves();
+        if self.plan.loss.is_none() {
+            self.finish_moves();
+        }
         self.callers.begin_final_calls();
         let deadline = self.now + LIVENESS_NS;
         let is_done = |world: &Self| world.callers.is_done() && world.tasks.clients_have_finished();
@@ -229,6 +230,15 @@ impl World {
     /// The indexes of all nodes.
     pub(crate) const fn node_range(&self) -> Range<usize> {
         0..self.nodes.len()
+    }
+
+    /// Whether a node has joined and is not lost.
+    pub(crate) fn is_present(&self, node: usize) -> bool {
+        self.nodes[node].presence == Presence::Present
+    }
+
+    pub(crate) fn present_nodes(&self) -> impl Iterator<Item = usize> {
+        self.node_range().filter(|node| self.is_present(*node))
     }
 
     /// Whether faults still occur.
@@ -352,42 +362,5 @@ impl World {
     pub(crate) fn schedule_step(&mut self, delay: Ns, node: usize, step: Step) {
         let incarnation = self.nodes[node].incarnation;
         self.queue.push(self.now + delay, Action::Step { node, incarnation, step });
-    }
-}
-
-pub(crate) fn new_engine(plan: &Plan) -> Arc<MemoryEngine> {
-    Arc::new(match plan.engine_snapshots {
-        true => MemoryEngine::new(),
-        false => MemoryEngine::without_snapshots(),
-    })
-}
-
-fn new_node(node: usize, plan: &Plan, rng: &mut Rng) -> Node {
-    let mut clock = NodeClock::draw(rng);
-    if let Some(slowest) = plan.slowest_clock {
-        clock.run_at_limit(node == slowest);
-    }
-    Node {
-        clock,
-        disk: CrashDisk::new(),
-        snapshots: CrashDisk::new(),
-        engine: new_engine(plan),
-        log_model: LogModel::default(),
-        process: None,
-        incarnation: 0,
-        crashed_at: 0,
-        paused: false,
-        deferred: Vec::new(),
-        tears_next_write: false,
-        pauses_at_read: None,
-        engine_fails_at_read: false,
-        crashes_when_elected: false,
-        isolate_after_renewal: None,
-        is_rebuilding: false,
-        injected_losses: BTreeSet::new(),
-        disk_full_repeats: 0,
-        free_bytes: Arc::new(u64::MAX.into()),
-        slow_disk_until: 0,
-        slow_engine_until: 0,
     }
 }

@@ -8,6 +8,7 @@ use stator_replicas::wiring::BatchSizes;
 use stator_storage::log::LogOptions;
 
 use crate::faults::BlackoutTrigger;
+use crate::faults::loss::NodeLoss;
 use crate::rng::Rng;
 use crate::world::layout::{FOUNDERS, Layout};
 use crate::world::time::{MS, Ns, SECOND};
@@ -20,6 +21,9 @@ pub(crate) const OPERATIONS_MIN: u64 = 1000;
 pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
 /// The minimum time that replicas get to converge after the final writes and reads.
 pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
+
+/// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug needs a lost node.
+const FIRST_LOSS_SEED: u64 = 100;
 
 /// The parameters of a run.
 #[derive(Debug)]
@@ -42,6 +46,8 @@ pub(crate) struct Plan {
     /// The interval between engine flushes.
     pub(crate) flush_every: Ns,
     pub(crate) layout: Layout,
+    /// The loss of a node for good. In such a run, the controller moves all groups, and there are no operators.
+    pub(crate) loss: Option<NodeLoss>,
     /// The node state that triggers a power cut of all nodes, if the run has that fault.
     pub(crate) blackout: BlackoutTrigger,
     /// When the empty replica joins its group, if `layout.late` is set.
@@ -86,6 +92,7 @@ impl Plan {
             },
             quiet,
             flush_every: rng.pick(&[100 * MS, 500 * MS, 2 * SECOND]),
+            loss: None,
             layout: Layout {
                 moves,
                 spare_nodes: if moves { scenario_rng.pick(&[0, 1, 1, 1, 2]) } else { 0 },
@@ -103,6 +110,16 @@ impl Plan {
             late_at: scenario_rng.between(2 * SECOND, 20 * SECOND),
             slowest_clock: scenario_rng.chance(300).then(|| scenario_rng.index(FOUNDERS)),
         }
+    }
+
+    /// Adds the loss of a node to some of the plans whose groups can move and always have three voters.
+    pub(crate) fn with_node_loss(mut self, seed: u64) -> Self {
+        let mut rng = Rng::new(seed ^ 0x6c6f_7373);
+        if seed >= FIRST_LOSS_SEED && self.layout.moves && !self.layout.small && rng.chance(600) {
+            self.loss = Some(NodeLoss::draw(&mut rng));
+            self.layout.spare_nodes = self.layout.spare_nodes.max(1);
+        }
+        self
     }
 
     /// The padding, in bytes, of each large write that faults use to fill the log.

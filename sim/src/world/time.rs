@@ -23,48 +23,34 @@ const WALL_BEGIN_MS: u64 = 1_700_000_000_000;
 
 /// Events in time order. Events with equal times keep their insertion order.
 pub(crate) struct Queue<T> {
-    heap: BinaryHeap<Reverse<Scheduled<T>>>,
-    sequence: u64,
-}
-
-struct Scheduled<T> {
-    at: Ns,
-    sequence: u64,
-    event: T,
+    /// The time, sequence number and slot of each event, in one number: it is much faster to compare and to move than the event.
+    heap: BinaryHeap<Reverse<u128>>,
+    slots: Vec<Option<T>>,
+    free_slots: Vec<u32>,
+    sequence: u32,
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn new() -> Self {
-        Self { heap: BinaryHeap::new(), sequence: 0 }
+    pub(crate) const fn new() -> Self {
+        Self { heap: BinaryHeap::new(), slots: Vec::new(), free_slots: Vec::new(), sequence: 0 }
     }
 
     pub(crate) fn push(&mut self, at: Ns, event: T) {
         self.sequence += 1;
-        self.heap.push(Reverse(Scheduled { at, sequence: self.sequence, event }));
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() as u32 - 1
+        });
+        self.slots[slot as usize] = Some(event);
+        let key = u128::from(at) << 64 | u128::from(self.sequence) << 32 | u128::from(slot);
+        self.heap.push(Reverse(key));
     }
 
     pub(crate) fn pop(&mut self) -> Option<(Ns, T)> {
-        self.heap.pop().map(|Reverse(due)| (due.at, due.event))
-    }
-}
-
-impl<T> PartialEq for Scheduled<T> {
-    fn eq(&self, other: &Self) -> bool {
-        (self.at, self.sequence) == (other.at, other.sequence)
-    }
-}
-
-impl<T> Eq for Scheduled<T> {}
-
-impl<T> PartialOrd for Scheduled<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> Ord for Scheduled<T> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.sequence).cmp(&(other.at, other.sequence))
+        let Reverse(key) = self.heap.pop()?;
+        let (at, slot) = ((key >> 64) as Ns, key as u32);
+        self.free_slots.push(slot);
+        Some((at, self.slots[slot as usize].take()?))
     }
 }
 

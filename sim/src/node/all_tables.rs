@@ -1,0 +1,104 @@
+//! Shows the controller the initial groups beside the tables of the catalog, so that it moves them, too.
+
+use stator_catalog::nodes::NodeRecord;
+use stator_catalog::reconcile::{Cluster, Records};
+use stator_catalog::records::{CATALOG_GROUP, PartitionRecord, TableRecord};
+use stator_consensus::{GroupId, NodeId};
+use stator_model::Result;
+
+use crate::world::World;
+use crate::world::tasks::WorldHandle;
+
+/// A cluster whose records include [`World::initial_tables`], except for the catalog's own.
+#[derive(Clone, Copy)]
+pub(crate) struct AllTables<'a>(pub(crate) &'a WorldHandle);
+
+impl World {
+    /// Replaces the partitions of an initial table, unless they have changed. Returns whether it did.
+    fn set_initial_partitions(
+        &mut self,
+        from: &[PartitionRecord],
+        to: Vec<PartitionRecord>,
+    ) -> bool {
+        let table = self.initial_tables.values_mut().find(|table| table.partitions == from);
+        table.map(|table| table.partitions = to).is_some()
+    }
+}
+
+impl Records for AllTables<'_> {
+    async fn tables(&self) -> Result<Vec<TableRecord>> {
+        let initial = self.0.with(|world| {
+            let tables = world.initial_tables.iter().filter(|(group, _)| **group != CATALOG_GROUP);
+            tables.map(|(_, table)| table.clone()).collect::<Vec<_>>()
+        });
+        Ok([initial.await, self.0.records().tables().await?].concat())
+    }
+
+    async fn set_partitions(&self, table: &TableRecord, to: &[PartitionRecord]) -> Result<bool> {
+        if table.partitions.iter().any(|partition| partition.group.0 >> 32 > 0) {
+            return self.0.records().set_partitions(table, to).await;
+        }
+        let (from, to) = (table.partitions.clone(), to.to_vec());
+        self.0.switch_threads().await;
+        Ok(self.0.with(move |world| world.set_initial_partitions(&from, to)).await)
+    }
+
+    async fn dropped(&self) -> Result<Vec<(u32, Vec<PartitionRecord>)>> {
+        self.0.records().dropped().await
+    }
+
+    async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
+        self.0.records().change(from, to).await
+    }
+
+    async fn all_nodes(&self) -> Result<Vec<NodeRecord>> {
+        self.0.records().all_nodes().await
+    }
+
+    async fn copies(&self) -> Result<Option<u8>> {
+        self.0.records().copies().await
+    }
+
+    async fn note_dropped(&self, table: &TableRecord) -> Result<()> {
+        self.0.records().note_dropped(table).await
+    }
+
+    async fn free_name(&self, table: &TableRecord) -> Result<()> {
+        self.0.records().free_name(table).await
+    }
+
+    async fn forget_dropped(&self, id: u32) -> Result<()> {
+        self.0.records().forget_dropped(id).await
+    }
+}
+
+impl Cluster for AllTables<'_> {
+    fn records(&self) -> impl Records {
+        *self
+    }
+
+    async fn outlast_leases(&self) {
+        self.0.outlast_leases().await;
+    }
+
+    async fn ensure(
+        &self,
+        to: NodeId,
+        table: &TableRecord,
+        partitions: &[&PartitionRecord],
+    ) -> Result<(), String> {
+        self.0.ensure(to, table, partitions).await
+    }
+
+    async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String> {
+        self.0.remove(at, partitions).await
+    }
+
+    async fn served(&self, at: NodeId, groups: &[u64]) -> Vec<GroupId> {
+        self.0.served(at, groups).await
+    }
+
+    async fn configure(&self, at: NodeId, table: &TableRecord, groups: &[u64]) -> Vec<GroupId> {
+        self.0.configure(at, table, groups).await
+    }
+}
