@@ -12,7 +12,7 @@ use crate::world::{MS, SECOND, World};
 fn isolated_follower() -> (World, u64, u64) {
     let mut world = settled(1);
     world.isolate(3);
-    // The toy state machine knows no configurations.
+    // The toy state machine does not store configurations.
     world.node(3).applier_busy = true;
     let (term, last) = (term(&world), last_index(&world));
     (world, term, last)

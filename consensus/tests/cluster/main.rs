@@ -5,7 +5,7 @@
 //!   and whether it is linearizable.
 //! - `helpers`: steps that the tests share.
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`, `sleeping`,
-//!   `hostile`, `configurations`, `random`, `golden`: the tests.
+//!   `hostile`, `configurations`, `member_changes`, `random`, `golden`: the tests.
 
 mod configurations;
 mod disk;
@@ -17,6 +17,7 @@ mod history;
 mod hostile;
 mod limits;
 mod log_space;
+mod member_changes;
 mod node;
 mod random;
 mod replica_faults;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use stator_consensus::ReplicaView;
+use stator_consensus::{Configuration, ReplicaView};
 use stator_storage::machine::{Committed, Draft, Evaluated, Evaluator};
 use stator_storage::{Error, Result};
 
@@ -118,7 +118,7 @@ impl Engine {
         for entry in entries {
             assert_eq!(entry.index, self.data.applied.0 + 1, "entries are applied without a gap");
             self.data.applied = (entry.index, entry.term);
-            if entry.data.is_empty() {
+            if entry.data.is_empty() || Configuration::is_entry(&entry.data) {
                 continue;
             }
             let mut numbers = entry
