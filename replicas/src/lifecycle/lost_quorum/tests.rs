@@ -1,10 +1,10 @@
 use stator_consensus::group::FIRST_MARK;
-use stator_consensus::{Answer, NodeId};
+use stator_consensus::{Answer, Change, NodeId};
 use stator_model::api::PutItem;
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, Item};
 use stator_storage::engine::memory::MemoryEngine;
-use stator_storage::log::{LogEntry, Record};
+use stator_storage::log::{HardState, LogEntry, Record};
 use stator_storage::machine::{Draft, Evaluator as _};
 use stator_storage::partition::{self, PartitionEvaluator, PartitionRequest};
 
@@ -41,10 +41,25 @@ async fn write(node: &TestNode, id: &str) {
 
 /// A follower whose log ends with the item `tail`. It does not know that the entry is committed.
 async fn survivor() -> TestNode {
+    survivor_with(None).await
+}
+
+/// Like [`survivor`]. With `new_voters`, the entry before the item is a committed joint configuration.
+async fn survivor_with(new_voters: Option<Vec<NodeId>>) -> TestNode {
     let node = TestNode::start_on(Arc::new(MemoryEngine::new()));
     node.create_replicas(vec![founding(spec())], false).await.expect("created");
     wait_for("the first records", || node.node.log.mark(GROUP).is_some()).await;
-    let (index, term) = (FIRST_MARK.0 + 1, FIRST_MARK.1 + 1);
+    let (mut index, term) = (FIRST_MARK.0 + 1, FIRST_MARK.1 + 1);
+    let mut records = Vec::new();
+    if let Some(voters) = new_voters {
+        let joint = spec().first_configuration().changed(&Change::SetVoters(voters), index);
+        let data = joint.expect("a possible change").encode();
+        let entry = LogEntry { index, term, kind: LogEntry::CONFIGURATION, data };
+        let state = HardState { term, vote: 0, commit: index };
+        records =
+            vec![Record::Entry { group: GROUP, entry }, Record::HardState { group: GROUP, state }];
+        index += 1;
+    }
     let (engine, known) = (node.node.engine.clone(), node.known_items.clone());
     let mut evaluator = PartitionEvaluator::new(engine, spec().into(), known);
     evaluator.begin_leading(term).expect("it leads");
@@ -52,7 +67,7 @@ async fn survivor() -> TestNode {
     evaluator.evaluate(PartitionRequest::Write(put("tail")), &mut draft).expect("evaluated");
     let entry = LogEntry { index, term, kind: 0, data: evaluator.seal(draft) };
     let (done, synced) = oneshot::channel();
-    let records = [Record::Entry { group: GROUP, entry }];
+    records.push(Record::Entry { group: GROUP, entry });
     node.node.log.append(&records, move |result| drop(done.send(result))).expect("accepted");
     synced.await.expect("an answer").expect("synced");
     let node = node.restart();
@@ -91,6 +106,22 @@ async fn the_survivor_keeps_its_unapplied_entries_and_serves_alone() {
     write(&node, "after a restart").await;
     assert!(has_item(&node, "tail") && has_item(&node, "later"));
     assert_eq!(node.node.log.mark(GROUP).map(|mark| mark.index), Some(RESTORED_AT));
+}
+
+#[tokio::test]
+async fn a_survivor_in_a_joint_configuration_serves_alone() {
+    // It is either an outgoing voter, or the only new one.
+    for new_voter in [3, 1] {
+        let node = survivor_with(Some(vec![NodeId(new_voter)])).await;
+        let replica = node.node.replicas.get(GROUP).expect("it is stored");
+        wait_for("the joint configuration", || replica.configuration().is_joint()).await;
+        drop(replica);
+        restore(&node, spec()).await;
+        write(&node, "later").await;
+        let node = node.restart();
+        write(&node, "after a restart").await;
+        assert!(has_item(&node, "tail") && has_item(&node, "later"));
+    }
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-use stator_consensus::GroupId;
+use stator_consensus::{Change, GroupId};
 
 use super::*;
 use crate::catalog::table::Table;
@@ -45,6 +45,31 @@ fn survivors(
 fn a_partition_with_a_quorum_is_left_alone() {
     let reports = [2, 3].map(|node| report(node, ReplicaRole::Follower, 6, (6, 20)));
     assert_eq!(survivors(&table(3), &[1], &reports).unwrap(), []);
+}
+
+/// The record lists only the old voters, because the controller copies no joint configuration.
+#[test]
+fn a_joint_configuration_needs_a_quorum_of_the_old_and_of_the_new_voters() {
+    let survivors_in = |copies, new_voters: &[u64], lost: &[u64]| {
+        let table = table(copies);
+        let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect();
+        let learners: Vec<_> = new_voters.iter().copied().filter(|id| *id > copies).collect();
+        let joint = Configuration::founding(table.partitions[0].members.iter().copied())
+            .changed(&Change::SetLearners(nodes(&learners)), 20)
+            .and_then(|it| it.changed(&Change::SetVoters(nodes(new_voters)), 30))
+            .expect("possible changes");
+        let reports = joint.all().filter(|it| !lost.contains(&it.node.0)).map(|member| {
+            let mut report = report(member.node.0, ReplicaRole::Follower, 6, (6, 30));
+            report.groups[0].replica_id = member.replica.0;
+            report.groups[0].configuration = joint.encode().to_vec().into();
+            report
+        });
+        survivors(&table, lost, &reports.collect::<Vec<_>>()).unwrap()
+    };
+    assert_eq!(survivors_in(3, &[3], &[3]), [Some(2)], "an outgoing voter continues");
+    assert_eq!(survivors_in(1, &[1, 2, 3], &[1]), [Some(3)], "an incoming voter continues");
+    assert_eq!(survivors_in(3, &[1, 2, 4], &[1, 4]), [Some(3)]);
+    assert_eq!(survivors_in(3, &[1, 2, 4], &[3, 4]), []);
 }
 
 #[test]
