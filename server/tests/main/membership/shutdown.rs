@@ -11,7 +11,10 @@ use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 const TABLE: &str = "music";
 
 /// The status of a node's replicas, by group.
-async fn replica_statuses(cluster: &Cluster, number: usize) -> BTreeMap<u64, wire::GroupStatus> {
+pub(super) async fn replica_statuses(
+    cluster: &Cluster,
+    number: usize,
+) -> BTreeMap<u64, wire::GroupStatus> {
     let mut client = Sender::of(cluster, (number + 1) % 3).client(&cluster.node(number)).await;
     let statuses = client.replica_status(wire::ReplicaStatusRequest::default()).await;
     let groups = statuses.expect("an answer").into_inner().groups;

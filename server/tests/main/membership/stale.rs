@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::healing::set_state;
 use super::joining::{client, describe_cluster};
 use super::peers::{self, Sender};
+use super::shutdown::replica_statuses;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item `song`.
@@ -232,6 +233,34 @@ async fn a_node_that_accepts_the_loss_catches_up_with_leaders_that_count_on_forg
     write(&cluster, "newer").await;
     restore(&mut cluster, 2, &again).await;
     assert_eq!(refusal(&cluster, 2).await, refusal(&cluster, 2).await);
+}
+
+/// The node has forgotten its votes, so it must not take part in a term in which it may have voted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_accepts_the_loss_starts_in_a_term_that_no_node_has_reached() {
+    let mut cluster = start().await;
+    let [backup] = back_up(&mut cluster, [2]).await;
+    write(&cluster, "new").await;
+    cluster.crash(2).await;
+    // These need leaders on the other nodes, which then have no reason to begin another term.
+    put(&cluster.node(0), "music", "song", "newer").await;
+    cluster.create_table("films").await;
+    let before = replica_statuses(&cluster, 0).await;
+    cluster.set_up(2, |config| config.data_dir = backup.path().to_owned());
+    accept_loss(&mut cluster, 2).await;
+    cluster.restart(2).await;
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    let after = loop {
+        let after = replica_statuses(&cluster, 2).await;
+        if before.keys().all(|group| after.get(group).is_some_and(|it| it.term > 0)) {
+            break after;
+        }
+        assert!(Instant::now() < deadline, "{after:#?}");
+        sleep(Duration::from_millis(10)).await;
+    };
+    for (group, before) in before {
+        assert!(after[&group].term > before.term, "{before:#?} {:#?}", after[&group]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
