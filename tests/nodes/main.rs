@@ -14,7 +14,7 @@
 //! ```text
 //! cargo test --workspace --profile sim --test nodes -- seeds 100 1100
 //! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
-//! cargo test --workspace --profile sim --test nodes -- mutations [FIRST_SEED]
+//! cargo test --workspace --profile sim --test nodes -- mutations
 //! ```
 //! The profile `sim` optimizes the code, and keeps its assertions.
 //!
@@ -58,8 +58,8 @@ thread_local! {
 }
 
 /// The result of a seed.
-pub(crate) struct Outcome {
-    pub(crate) result: Result<usize, String>,
+struct Outcome {
+    result: Result<usize, String>,
     hash: u64,
     trace: Vec<String>,
     ms: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Outcome {
 }
 
 /// Runs a seed.
-pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
+fn run(seed: u64, keeps_trace: bool) -> Outcome {
     let dir = tempfile::tempdir().expect("a directory");
     let world = World::new(seed, keeps_trace);
     let mut cluster = Cluster::start(&world, seed, dir.path());
@@ -102,10 +102,7 @@ pub(crate) fn run(seed: u64, keeps_trace: bool) -> Outcome {
 }
 
 /// Calls `run` for each value in parallel, with one thread per processor.
-pub(crate) fn on_all_processors<T: Send>(
-    values: impl Iterator<Item = T> + Send,
-    run: impl Fn(T) + Sync,
-) {
+fn on_all_processors<T: Send>(values: impl Iterator<Item = T> + Send, run: impl Fn(T) + Sync) {
     let values = Mutex::new(values);
     let next = || lock(&values).next();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -193,8 +190,7 @@ fn main() -> ExitCode {
             println!("{:?}", outcome.result);
             outcome.result.is_ok()
         }
-        ["mutations"] => mutations::find_all(None),
-        ["mutations", from] => mutations::find_all(Some(number(from))),
+        ["mutations"] => mutations::find_all(),
         // Treat other arguments as a name filter for another test program, and run nothing.
         _ => true,
     };

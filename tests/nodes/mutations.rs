@@ -1,44 +1,134 @@
-//! Checks that ordinary seeds find the bugs that can be planted in routing and forwarding.
+//! Checks that a forwarded write is never applied twice, and that each bug that can be planted in routing and forwarding breaks this.
+//!
+//! Each bug has a scenario without random faults, so no change of the schedule can hide it:
+//!
+//! ```text
+//!  client ──▶ follower ──▶ leader ──▶ third node     the write is committed,
+//!                      ◀─╳─                          but its answer is held up; then the scenario's fault follows
+//! ```
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use stator::{Client, GrpcTransport, KeyType};
 use stator_server::{PlantedBug, plant};
+use tokio::time::sleep;
 
-use crate::{SEEDS, on_all_processors, run};
+use crate::cluster::{CLIENTS, Cluster, NODES, address};
+use crate::machine::{Host, World, lock};
+use crate::round::{connect, within};
+use crate::{PANIC, ROUND_MS};
 
-/// How many seeds are tried for a bug.
-const TRIES: u64 = 100;
+const TABLE: &str = "counters";
+/// Long enough to commit a write, and shorter than any timeout.
+const COMMIT_TIME: Duration = Duration::from_millis(150);
 
-/// Returns the first seed to try for `bug`. If only a later seed finds the bug, put that seed here to keep the test quick.
-const fn first_seed(bug: PlantedBug) -> u64 {
-    match bug {
-        PlantedBug::LostWriteSentAgain => 2,
-        PlantedBug::WriteOfReplacedLeaderSentAgain => 50,
-    }
+/// What became of the write.
+#[derive(Debug)]
+struct Increment {
+    /// The error that the client got.
+    error: Option<String>,
+    /// How often the write was applied.
+    count: u64,
 }
 
-/// Returns whether every planted bug is found. The search starts at `from`, or else at the stored seed.
-pub(crate) fn find_all(from: Option<u64>) -> bool {
-    let are_found = AtomicBool::new(true);
-    on_all_processors(PlantedBug::ALL.into_iter(), |bug| {
-        are_found.fetch_and(find(bug, from.unwrap_or(first_seed(bug))), Relaxed);
-    });
-    are_found.into_inner()
+/// Returns whether each scenario applies the write once without its bug, and twice with it.
+pub(crate) fn find_all() -> bool {
+    PlantedBug::ALL.map(find) == [true; PlantedBug::ALL.len()]
 }
 
-fn find(bug: PlantedBug, from: u64) -> bool {
-    for seed in from..from + TRIES {
-        plant(Some(bug));
-        let result = run(seed, false).result;
+fn find(bug: PlantedBug) -> bool {
+    let [sound, broken] = [None, Some(bug)].map(|planted| {
+        plant(planted);
+        let result = run(bug);
         plant(None);
-        // A failure counts only if the seed passes without the bug. Skip that rerun for `SEEDS`, which `cargo test` already checks.
-        if let Err(why) = result
-            && (SEEDS.contains(&seed) || run(seed, false).result.is_ok())
-        {
-            println!("{bug:?}: found by seed {seed}: {}", why.lines().next().unwrap_or_default());
-            return true;
+        result
+    });
+    let is_found = matches!(
+        (&sound, &broken),
+        (Ok(Increment { error: Some(_), count: 1 }), Ok(Increment { count: 2, .. }))
+    );
+    println!(
+        "{bug:?}: {}\n  without it: {sound:?}\n  with it: {broken:?}",
+        if is_found { "found" } else { "NOT FOUND" }
+    );
+    is_found
+}
+
+/// Runs the scenario for `bug`.
+fn run(bug: PlantedBug) -> Result<Increment, String> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let world = World::new(0, false);
+    let mut cluster = Cluster::start(&world, 0, dir.path());
+    let outcome = Arc::new(Mutex::new(None));
+    let (shared, of_clients) = (outcome.clone(), world.clone());
+    let mut clients = Host::start(&world, CLIENTS, 0, async move {
+        let result = increment(bug, &of_clients).await;
+        *lock(&shared) = Some(result);
+    });
+    let result = (0..ROUND_MS).find_map(|_| {
+        world.tick(cluster.hosts().chain([&mut clients]));
+        PANIC.take().or_else(|| cluster.failure()).map(Err).or_else(|| lock(&outcome).take())
+    });
+    clients.kill();
+    cluster.stop();
+    result.unwrap_or_else(|| Err("the scenario does not end".to_owned()))
+}
+
+/// Adds 1 to a counter through a follower, which does not get the leader's answer.
+async fn increment(bug: PlantedBug, world: &World) -> Result<Increment, String> {
+    let text = |error: stator::Error| error.to_string();
+    let leader = create_table().await?;
+    let (follower, third) = (leader % NODES + 1, (leader + 1) % NODES + 1);
+    let transport = GrpcTransport::builder().endpoint(address(follower)).direct(false).build();
+    let client = Client::builder(transport.map_err(|error| error.to_string())?)
+        .timeout(Duration::from_secs(10))
+        .build();
+    let add = |id: &'static str| {
+        let update = client.update_item().table_name(TABLE).key("id", id);
+        update.update_expression("ADD n :one").expression_attribute_values(":one", 1).send()
+    };
+    // The follower needs the table's record and a connection to the leader before the link is cut.
+    add("first").await.map_err(text)?;
+    world.network.cut((leader, follower), true);
+    let fault = async {
+        sleep(COMMIT_TIME).await;
+        match bug {
+            PlantedBug::LostWriteSentAgain => {
+                world.network.close_all(leader);
+                world.network.cut((leader, follower), false);
+            }
+            PlantedBug::WriteOfReplacedLeaderSentAgain => {
+                for link in [(leader, third), (third, leader), (follower, leader)] {
+                    world.network.cut(link, true);
+                }
+            }
         }
-    }
-    println!("{bug:?}: NOT FOUND by {TRIES} seeds");
-    false
+    };
+    let (answer, ()) = futures::join!(add("counter"), fault);
+    let get = client.get_item().table_name(TABLE).key("id", "counter").consistent_read(true);
+    let item = get.send().await.map_err(text)?.item.unwrap_or_default();
+    let count = item.get("n").and_then(|n| n.as_n()?.to_u64()).unwrap_or(0);
+    Ok(Increment { error: answer.err().map(text), count })
+}
+
+/// Creates a table with one partition, and returns the node that leads it.
+async fn create_table() -> Result<u8, String> {
+    let text = |error: stator::Error| error.to_string();
+    let (transport, client) = connect(&(1..=NODES).map(address).collect::<Vec<_>>())?;
+    within("the table is created", async || {
+        let create = client.create_table().table_name(TABLE).partition_key("id", KeyType::S);
+        match create.partitions(1).send().await {
+            Err(error) if !error.to_string().contains("ResourceInUse") => Err(text(error)),
+            _ => client.wait_until_active(TABLE).await.map_err(text),
+        }
+    })
+    .await?;
+    let cluster = transport.describe_cluster().await.map_err(|error| error.to_string())?;
+    let leader = cluster
+        .partitions
+        .iter()
+        .find(|it| it.table_name == TABLE)
+        .and_then(|it| it.leader_node_id);
+    leader.and_then(|node| u8::try_from(node).ok()).ok_or_else(|| format!("no leader: {cluster:?}"))
 }

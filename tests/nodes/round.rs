@@ -108,7 +108,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
 }
 
 /// Retries `attempt` until it succeeds. Fails after `PATIENCE`, with `what` in the message.
-async fn within<F: Future<Output = Result<(), String>>>(
+pub(crate) async fn within<F: Future<Output = Result<(), String>>>(
     what: &str,
     mut attempt: impl FnMut() -> F,
 ) -> Result<(), String> {
@@ -122,7 +122,7 @@ async fn within<F: Future<Output = Result<(), String>>>(
     }
 }
 
-fn connect(endpoints: &[String]) -> Result<(GrpcTransport, Client), String> {
+pub(crate) fn connect(endpoints: &[String]) -> Result<(GrpcTransport, Client), String> {
     let transport = GrpcTransport::builder().endpoints(endpoints.to_vec()).build();
     let transport = transport.map_err(|error| error.to_string())?;
     let client = Client::builder(transport.clone()).timeout(Duration::from_secs(3)).build();
