@@ -21,7 +21,7 @@ use super::{Lifecycle, NewReplica};
 use crate::ApplyEvent;
 
 /// A restored group continues at a multiple of this index.
-const INDEX_STEP: u64 = 1 << 32;
+pub const INDEX_STEP: u64 = 1 << 32;
 /// How many bytes of entries are read from the log at once.
 const READ_BYTES: u64 = 8 << 20;
 
@@ -125,7 +125,7 @@ impl Lifecycle {
     }
 
     /// Stops a replica, and waits until the applier has released it.
-    async fn pause_replica(&self, group: GroupId) -> Result<(), String> {
+    pub(super) async fn pause_replica(&self, group: GroupId) -> Result<(), String> {
         // Report the replica as stopped meanwhile. Otherwise a repeated command would take it for lost.
         self.node.replicas.failed(group, "its quorum is being restored".to_owned());
         self.host.push(Event::Stop { group, reason: "its quorum is being restored".to_owned() });
@@ -175,15 +175,24 @@ fn create_empty(
 }
 
 /// Applies the rest of a replica's log, and moves it past all entries that it may lack. The replica must not run.
-///
-/// # Errors
-/// The engine or the log failed.
-pub fn skip_lost_entries(
+fn skip_lost_entries(
     engine: &Arc<dyn Engine>,
     log: &Log,
     spec: Arc<PartitionSpec>,
     own: Member,
 ) -> stator_storage::Result<AppliedMark> {
+    let mut applier = apply_whole_log(engine, log, spec)?;
+    let mark = restored_mark(own, index_after_loss(applier.mark()?.index));
+    applier.skip_to(&[], mark.clone())?;
+    engine.flush().map(|()| mark)
+}
+
+/// Applies the rest of a replica's log, whether it is committed or not. The replica must not run.
+pub(super) fn apply_whole_log(
+    engine: &Arc<dyn Engine>,
+    log: &Log,
+    spec: Arc<PartitionSpec>,
+) -> stator_storage::Result<PartitionApplier> {
     let group = spec.group;
     let mut applier = PartitionApplier::open(engine.clone(), spec)?;
     let (mut applied, last) = (applier.mark()?.index, log.last_index(group).unwrap_or(0));
@@ -194,9 +203,7 @@ pub fn skip_lost_entries(
         applied = last_read.index;
         applier.apply(&entries)?;
     }
-    let mark = restored_mark(own, index_after_loss(applied));
-    applier.skip_to(&[], mark.clone())?;
-    engine.flush().map(|()| mark)
+    Ok(applier)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 
 mod create;
 pub mod lost_quorum;
+pub mod lost_writes;
 mod members;
 mod outdated;
 pub mod rebuild;

@@ -16,6 +16,7 @@ pub(crate) mod replicas;
 pub(crate) mod state;
 pub(crate) mod table;
 pub(crate) mod table_cache;
+pub(crate) mod table_ids;
 pub(crate) mod time_to_live;
 
 pub(crate) use stator_catalog::{

@@ -15,7 +15,7 @@ use stator_model::Result;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::Liveness;
 use stator_replicas::lifecycle::MemberChange;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::comparisons::Comparisons;
 use super::format::WITH_MEMBER_CHANGES;
@@ -133,10 +133,10 @@ impl Groups for Nodes {
     }
 
     async fn report(&self, of: NodeId) -> Option<NodeReport> {
-        let ReplicaTask { service, status, peers, .. } = &self.replicas;
+        let ReplicaTask { service, status, .. } = &self.replicas;
+        let report = async || status.report_of(of, &[], CALL_TIMEOUT).await.ok().map(from_report);
         if of == service.own {
-            let report = status.report_here(&[], service.config.newest_format);
-            return timeout(CALL_TIMEOUT, report).await.ok().map(from_report);
+            return report().await;
         }
         // A call to a dead node would delay every pass. The node's own messages show when it is back.
         let (liveness, now_ns) = (&status.liveness, service.clock.monotonic_ns());
@@ -145,13 +145,12 @@ impl Groups for Nodes {
         if has_missed_call && liveness.is_unreachable(of, now_ns) {
             return None;
         }
-        let request = wire::ReplicaStatusRequest::default();
-        let report = peers.as_ref()?.replica_status(of, request, CALL_TIMEOUT).await.ok();
+        let report = report().await;
         match report {
             Some(_) => liveness.record_contact(of, service.clock.monotonic_ns()),
             None => liveness.record_missed_call(of),
         }
-        report.map(from_report)
+        report
     }
 
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)> {

@@ -10,6 +10,7 @@ use stator_proto::v1;
 use super::records::{CATALOG_GROUP, NodeRecord};
 use crate::context::CallContext;
 use crate::dir::members::StoredMembers;
+use crate::membership::JOIN_AGAIN;
 use crate::membership::Membership;
 use crate::status::state::ClusterState;
 
@@ -117,7 +118,7 @@ fn in_use(what: String) -> Error {
 
 fn was_removed(node: NodeId) -> Error {
     Error::validation(format!(
-        "node {node} was removed, which is final. To add its host again, start it with an empty --data-dir and --join"
+        "node {node} was removed, which is final. To add its host again, {JOIN_AGAIN}"
     ))
 }
 

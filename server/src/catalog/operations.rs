@@ -97,7 +97,7 @@ impl TableOperations {
             let error = Error::new(ErrorKind::LimitExceeded, what);
             return Err(error.with_code(ErrorCode::TooManyTables));
         }
-        let id = self.service.records(cx).next_table_id().await?;
+        let id = self.service.new_table_id(cx).await?;
         let candidates = self.candidates(&tables, cx).await?;
         let partitions = request.partitions.unwrap_or(self.service.config.table_partitions);
         // A global index has the copies of its table.

@@ -25,7 +25,7 @@ pub(crate) const RUNS_MAX: usize = 256;
 /// One run of a node, from a start to the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Run {
-    /// Counts the runs of the directory. A copy continues the same count, so the number only orders runs.
+    /// Orders the runs of the directory. It follows the wall clock, so a run from an old copy normally gets a higher number than the runs that the copy lacks.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub(crate) number: u64,
     /// A random number from the start.
@@ -55,6 +55,9 @@ pub(crate) struct History {
     is_running: bool,
     /// The groups that were added to the log when a loss of data was accepted. The engine may not have their replicas yet.
     pub(crate) missing_groups: Vec<u64>,
+    /// The number of the last run that reached a quorum of the catalog; 0 if there is none.
+    #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
+    pub(crate) last_served: u64,
     /// Oldest first.
     pub(crate) runs: Vec<Run>,
 }
@@ -118,7 +121,7 @@ impl PeerRuns {
 pub(crate) struct StaleMarker {
     /// The node that knows a later state of this directory.
     pub(crate) refused_by: u64,
-    /// Whether this node had reached a quorum of the catalog before, so that it may have committed writes that the others do not have.
+    /// Whether this node has reached a quorum of the catalog from this copy, so that it may have committed writes that the others do not have.
     pub(crate) has_served: bool,
     /// The value of `--accept-data-loss` that overrules this refusal.
     pub(crate) code: String,

@@ -26,7 +26,7 @@ use crate::admission::Limit;
 use crate::node::Inner;
 use crate::peers::grpc::known_run;
 use crate::peers::introduction::{CallerIdentity, Rejection};
-use crate::peers::runs::Phase;
+use crate::peers::runs::{Phase, Refusal};
 
 /// Accepts or refuses a call before its body is decoded. Authentication of clients belongs here.
 pub(super) trait Admission: Clone + Send + Sync + 'static {
@@ -255,8 +255,10 @@ fn check_own_directory(node: &Inner, call: &Request<Body>, from: NodeId) -> Resu
     }
     let known = known_run(call.headers(), peers.identity().incarnation);
     // A removed node may know a run that was given up when a loss of data was accepted.
-    if !peers.is_removed(from) && known.is_some_and(|known| !known.is_within(&peers.runs.own())) {
-        peers.runs.enter(Phase::Refused(from));
+    if let Some(lost) =
+        known.filter(|known| !peers.is_removed(from) && !known.is_within(&peers.runs.own()))
+    {
+        peers.runs.enter(Phase::Refused(Refusal { by: from, lost_run: Some(lost.number) }));
         return Err(Rejection::Recovering);
     }
     Ok(())

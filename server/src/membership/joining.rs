@@ -10,8 +10,8 @@ use stator_consensus::NodeId;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
 
-use super::Membership;
 use super::roster::{self, KNOWN_NODES_MAX};
+use super::{JOIN_AGAIN, Membership};
 use crate::catalog::records::{NodeRecord, record_key};
 use crate::config::{is_address, is_name};
 use crate::context::CallContext;
@@ -108,7 +108,7 @@ impl Membership {
         match all.iter().find(|node| node.incarnation == request.incarnation) {
             Some(known) if known.state == NodeState::Removed => {
                 return refusal(format!(
-                    "its data directory belongs to node {}, which was removed: use an empty one",
+                    "its data directory belongs to node {}, which was removed: {JOIN_AGAIN}",
                     known.id
                 ));
             }

@@ -91,7 +91,7 @@ impl Membership {
                 )));
             }
             lost.into_iter().for_each(|node| self.record_node(KnownNode { removed: true, ..node }));
-            self.store_roster();
+            self.store_roster().await;
             let deadline = Instant::now() + PATIENCE;
             while let Err(error) = removal.restore_all(&affected).await {
                 if Instant::now() >= deadline {
@@ -109,11 +109,14 @@ impl Membership {
         replicas: Vec<NewReplica>,
         settings: TableSettings,
     ) -> Result<Vec<(GroupId, Arc<Configuration>)>, String> {
-        // A cluster without a quorum may not have raised its format (R36).
-        if let Some(dir) = &self.dir {
-            dir.remember(|identity| identity.format = FORMAT).map_err(|error| error.to_string())?;
-        }
+        self.raise_format()?;
         self.service.lifecycle.restore_quorums(replicas, settings).await
+    }
+
+    /// Raises the format of the data directory before a replica skips indexes. A cluster without a quorum may not have raised it (R36).
+    pub(crate) fn raise_format(&self) -> Result<(), String> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        dir.remember(|identity| identity.format = FORMAT).map_err(|error| error.to_string())
     }
 }
 
@@ -128,15 +131,9 @@ struct LostNodes<'a> {
 impl LostNodes<'_> {
     /// Asks all remaining nodes for their replicas. A silent node may have a better replica, or a quorum with the others.
     async fn reports(&self) -> Result<Vec<wire::ReplicaStatusResponse>> {
-        let Membership { status, peers, service, .. } = self.membership;
+        let status = &self.membership.status;
         let reports = self.others.iter().map(|node| async move {
-            let report = match peers.as_ref().filter(|_| *node != service.own) {
-                Some(peers) => {
-                    peers.replica_status(*node, Default::default(), CALL_TIMEOUT).await.ok()
-                }
-                None => Some(status.report_here(&[], service.config.newest_format).await),
-            };
-            match report {
+            match status.report_of(*node, &[], CALL_TIMEOUT).await.ok() {
                 Some(report) if report.newest_format >= WITH_MEMBER_CHANGES => Ok(report),
                 Some(_) => Err(Error::validation(format!(
                     "node {node} runs an older version of Stator: upgrade it first"

@@ -26,6 +26,10 @@ use crate::peers::Peers;
 use crate::serve::Service;
 use crate::status::StatusReader;
 
+/// The advice for a node that cannot continue with its data directory, and whose data other nodes have.
+pub(crate) const JOIN_AGAIN: &str =
+    "start the node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
+
 /// This node's membership in its cluster.
 pub(crate) struct Membership {
     /// This node's record for the catalog.

@@ -12,12 +12,13 @@ use stator_catalog::nodes::NodeState;
 use stator_consensus::{Configuration, NodeId};
 use stator_proto::peer::v1 as wire;
 
-use super::Membership;
 use super::joining::NODES_MAX;
+use super::{JOIN_AGAIN, Membership};
 use crate::catalog::format::WITH_MEMBER_CHANGES;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::config::is_address;
 use crate::dir::members::{KnownNode, StoredMembers};
+use crate::runtime::run_on_storage;
 
 /// How often a node asks others for their rosters.
 const EXCHANGE_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +33,7 @@ pub(super) const KNOWN_NODES_MAX: usize = 16 * NODES_MAX;
 pub(crate) struct Roster {
     nodes: Mutex<BTreeMap<NodeId, KnownNode>>,
     /// The content of `members.toml`. Locked while the file is written.
-    stored: Mutex<StoredMembers>,
+    stored: Arc<tokio::sync::Mutex<StoredMembers>>,
 }
 
 impl Roster {
@@ -53,7 +54,7 @@ impl From<&NodeRecord> for KnownNode {
 }
 
 impl Membership {
-    /// Exchanges rosters with the other nodes in turn, until it is cancelled.
+    /// Exchanges rosters with the other nodes in turn, until it is cancelled. Also keeps the cluster's clock informed of the catalog's nodes.
     pub(crate) async fn exchange_rosters(self: Arc<Self>) {
         let Some(peers) = &self.peers else { return };
         for round in 0_usize.. {
@@ -71,7 +72,9 @@ impl Membership {
                     .flatten()
                     .for_each(|members| self.merge_roster(from_wire(members)));
             }
-            self.store_roster();
+            let catalog = self.service.catalog_configuration();
+            self.service.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
+            self.store_roster().await;
         }
     }
 
@@ -99,6 +102,7 @@ impl Membership {
             peers.set_address(id, &node.address);
             peers.set_incarnation(id, node.incarnation);
         } else if id == self.record.id {
+            peers.revoke(id);
             self.state.fail(&self.was_removed());
         } else {
             peers.revoke(id);
@@ -108,9 +112,9 @@ impl Membership {
     }
 
     /// The error message for a node that has been removed from its cluster.
-    pub(super) fn was_removed(&self) -> String {
+    pub(crate) fn was_removed(&self) -> String {
         format!(
-            "node {} was removed from its cluster. To add this host again, start it with an empty --data-dir and --join",
+            "node {} was removed from its cluster. To add this host again, {JOIN_AGAIN}",
             self.record.id
         )
     }
@@ -118,7 +122,6 @@ impl Membership {
     /// The roster, with the newest configuration of the catalog that this node knows.
     pub(crate) fn roster(&self) -> StoredMembers {
         let catalog = self.service.catalog_configuration();
-        self.service.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
         StoredMembers {
             catalog: (catalog.index > 0).then(|| (*catalog).clone()),
             nodes: self.roster.nodes().values().cloned().collect(),
@@ -126,17 +129,16 @@ impl Membership {
     }
 
     /// Writes `members.toml` if the roster has changed.
-    pub(super) fn store_roster(&self) {
-        let Some(dir) = self.dir.as_ref().filter(|_| self.peers.is_some()) else { return };
-        let mut stored = self.roster.stored.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) async fn store_roster(&self) {
+        let Some(dir) = self.dir.clone().filter(|_| self.peers.is_some()) else { return };
+        let mut stored = self.roster.stored.clone().lock_owned().await;
         let members = self.roster();
-        if members != *stored {
-            match members.write(dir.path()) {
-                Ok(()) => *stored = members,
-                Err(error) => {
-                    tracing::debug!(%error, "cannot store the members of the cluster: will retry");
-                }
-            }
+        if members == *stored {
+            return;
+        }
+        let store = move |_: &_| members.write(dir.path()).map(|()| *stored = members);
+        if let Ok(Err(error)) = run_on_storage(&self.status.resources, store).await {
+            tracing::debug!(%error, "cannot store the members of the cluster: will retry");
         }
     }
 

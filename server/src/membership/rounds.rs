@@ -11,9 +11,10 @@ use stator_model::{Error, Result};
 use stator_storage::partition::query;
 use tokio::time::Instant;
 
-use super::Membership;
+use super::{JOIN_AGAIN, Membership};
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use crate::context::CallContext;
+use crate::runtime::run_on_storage;
 
 /// The timeout of one round of syncing this node with the catalog.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +48,9 @@ impl Membership {
             let cx = self.service.background_context(ROUND_TIMEOUT);
             let pause = match self.round(&cx).await {
                 Ok(()) => {
+                    if !self.state.has_joined() {
+                        self.store_serving().await;
+                    }
                     if self.state.join() {
                         tracing::info!(
                             node = self.record.id.0,
@@ -76,6 +80,18 @@ impl Membership {
         }
     }
 
+    /// Stores that this run has reached the catalog, for a later refusal of the data directory (R34).
+    pub(crate) async fn store_serving(&self) {
+        let Some((peers, dir)) = self.peers.clone().zip(self.dir.clone()) else { return };
+        if peers.runs.is_serving_stored() {
+            return;
+        }
+        let store = move |_: &_| peers.runs.store_serving(dir.path());
+        if let Ok(Err(error)) = run_on_storage(&self.status.resources, store).await {
+            tracing::debug!(%error, "cannot record that this run serves: will retry");
+        }
+    }
+
     /// Resolves when an unknown node calls this one, so that the next round can look it up in the catalog early.
     async fn unknown_caller(&self) {
         match &self.peers {
@@ -97,7 +113,7 @@ impl Membership {
         let records = self.service.records(cx);
         if self.peers.is_some() {
             records.all_nodes().await?.iter().for_each(|record| self.record_node(record.into()));
-            self.store_roster();
+            self.store_roster().await;
             if let Err(error) = self.store_identities(self.lengths()) {
                 tracing::warn!(%error, "cannot store the identities of the catalog's nodes");
             }
@@ -154,9 +170,8 @@ impl Membership {
             ". Only if the cluster never contained data, delete the data directories of all nodes and start them again"
         };
         format!(
-            "node {} had another data directory before: start it with that one. If it is lost, start this node with an empty \
-             --data-dir and with --join instead of --initial-nodes. Do not delete the data directories of the other nodes: they have the \
-             data{advice}",
+            "node {} had another data directory before: start it with that one. If it is lost, {JOIN_AGAIN}. Do not delete the data \
+             directories of the other nodes: they have the data{advice}",
             self.record.id
         )
     }

@@ -23,7 +23,7 @@ use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::data_loss::StoredLogs;
+use super::data_loss::logs::StoredLogs;
 use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
 use super::start::{StartError, refused};
@@ -258,6 +258,7 @@ pub(super) fn assemble_node(
         disk_pace,
         lifecycle: service.lifecycle.clone(),
         resources: resources.clone(),
+        newest_format: config.newest_format,
     });
     let membership = Arc::new(Membership {
         record,

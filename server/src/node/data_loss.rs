@@ -7,103 +7,38 @@
 //! - A replica that lacks the newest committed entry continues after it, without data. It waits for a snapshot, and votes only for candidates with that entry.
 //!   So the newest copy of each partition wins, even if all nodes were restored from backups of different moments.
 //!
-//! A partition without another replica continues from the old copy, at a much higher index: streams and feeds may have seen the lost entries (R33).
+//! Before that, each group that may have lost committed entries [`skips`] their indexes, because streams and feeds may have seen them.
 //! All steps can be repeated until the marker of the refusal is deleted.
 
+pub(crate) mod logs;
+mod skips;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use stator_consensus::{Configuration, GroupId, Member, NodeId, ReplicaId};
+use stator_consensus::{GroupId, NodeId, ReplicaId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
-use stator_replicas::inventory::{FoundReplica, Inventory};
-use stator_replicas::lifecycle::lost_quorum::skip_lost_entries;
+use stator_replicas::inventory::Inventory;
+use stator_replicas::lifecycle::lost_writes::skip_stored;
 use stator_storage::log::{GroupRecovery, HardState, Log, Mark, Record, Recovery};
-use stator_storage::partition::PartitionSpec;
 use tokio::time::Instant;
 
+use self::logs::ClusterLogs;
+use self::skips::Skip;
 use super::Inner;
-use super::stale::JOIN_AGAIN;
-use crate::catalog::records::CATALOG_GROUP;
 use crate::dir::runs::StaleMarker;
-use crate::membership::roster;
-use crate::peers::{CallFailure, Peers};
+use crate::membership::JOIN_AGAIN;
+use crate::peers::Peers;
 use crate::runtime::run_on_storage;
 
-const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long another node may take to apply the rest of a replica's log.
+const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// How often to log which nodes are missing.
+/// How often to log why the node waits.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// How many records are appended at once.
 const RECORDS_AT_ONCE: usize = 1024;
-
-/// The state of a node's replicas at its start. A node reports this for replicas that do not run yet.
-#[derive(Default)]
-pub(crate) struct StoredLogs(BTreeMap<GroupId, StoredLog>);
-
-struct StoredLog {
-    term: u64,
-    commit: u64,
-    configuration: Option<Arc<Configuration>>,
-}
-
-impl StoredLogs {
-    pub(super) fn of(recovery: &Recovery, inventory: &Inventory) -> Self {
-        let in_use = recovery.groups.iter().filter(|(_, log)| !log.tombstone);
-        let logs = in_use.map(|(group, log)| {
-            let commit = log.hard_state.commit.min(log.last_index()).max(log.mark.index);
-            let term = log.terms.last().copied().unwrap_or(log.mark.term).max(log.hard_state.term);
-            (*group, StoredLog { term, commit, configuration: None })
-        });
-        let mut logs: BTreeMap<_, _> = logs.collect();
-        for found in &inventory.start {
-            let Some(log) = logs.get_mut(&found.spec.group) else { continue };
-            log.commit = log.commit.max(found.recovered.applied.0);
-            let first = || Arc::new(found.spec.first_configuration());
-            log.configuration = Some(found.recovered.configuration.clone().unwrap_or_else(first));
-        }
-        Self(logs)
-    }
-}
-
-/// Describes this node's logs for `caller`.
-pub(crate) async fn describe_logs(node: &Inner, caller: NodeId) -> wire::DescribeLogsResponse {
-    let (log, replicas) = (&node.resources.log, &node.resources.replicas);
-    let report = node.status.report_here(&[], node.config.newest_format).await;
-    let running: BTreeMap<_, _> = report.groups.iter().map(|it| (GroupId(it.group), it)).collect();
-    let stored = &node.stored_logs.0;
-    let groups = running.keys().chain(stored.keys().filter(|group| !running.contains_key(group)));
-    let groups = groups.filter_map(|group| {
-        let (now, start) = (running.get(group), stored.get(group));
-        let committed = [
-            now.map(|it| it.commit_index),
-            now.map(|it| it.applied_index),
-            start.map(|it| it.commit),
-            log.mark(*group).map(|mark| mark.index),
-        ];
-        let with_term = |index| Some((index, log.term(*group, index)?));
-        let (commit_index, commit_term) =
-            committed.into_iter().flatten().filter_map(with_term).max()?;
-        let configuration = replicas.get(*group).map(|replica| replica.configuration());
-        let configuration = configuration.or_else(|| start?.configuration.clone());
-        Some(wire::GroupLog {
-            group: group.0,
-            term: now.map(|it| it.term).max(start.map(|it| it.term)).unwrap_or(0),
-            commit_index,
-            commit_term,
-            caller_replica_id: configuration
-                .and_then(|it| it.on(caller))
-                .map_or(0, |(it, _)| it.replica.0),
-        })
-    });
-    let known = node.peers.as_ref().and_then(|peers| peers.runs.of(caller));
-    wire::DescribeLogsResponse {
-        groups: groups.collect(),
-        caller_run_number: known.map_or(0, |known| known.run.number),
-    }
-}
 
 /// Repairs the log, makes the other nodes accept this one, and returns the replicas to start. Waits until all other nodes answer.
 ///
@@ -116,30 +51,18 @@ pub(super) async fn accept(
     inventory: &Inventory,
 ) -> Result<Inventory, String> {
     let peers = node.peers.clone().ok_or("this node has no peers")?;
-    let answers = ask_all(node, &peers).await?;
-    let witness = NodeId(marker.refused_by);
-    if !peers.nodes().contains(&witness) && !peers.is_removed(witness) {
-        return Err(format!(
-            "cannot accept the loss of data: the data directory was copied before node {witness} joined; {JOIN_AGAIN}"
-        ));
-    }
-    let last_run = answers.iter().map(|answer| answer.caller_run_number).max().unwrap_or(0);
-    let only_copies = only_copies(node, inventory, &answers);
-    let logs = answers.into_iter().flat_map(|answer| answer.groups);
-    let Repairs { records, missing_groups } = plan(node, &mut recovery, inventory, logs)?;
+    let mut answers = skip_lost_writes(node, &peers, NodeId(marker.refused_by)).await?;
+    answers.remove(&node.id());
+    let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
+    let logs = answers.into_values().flat_map(|answer| answer.groups);
+    let Repairs { records, missing_groups } = plan(node, &mut recovery, inventory, logs);
     let (dir, runs) = (node.config.data_dir.clone(), peers.clone());
     on_storage(node, move |_| runs.runs.start_over(&dir, last_run, &missing_groups)).await?;
     for batch in records.chunks(RECORDS_AT_ONCE) {
         append(&node.resources.log, batch).await?;
     }
-    let repaired = move |it: &Resources| {
-        for spec in only_copies {
-            let own = Member { replica: ReplicaId(spec.replica), node: it.own };
-            skip_lost_entries(&it.engine, &it.log, Arc::new(spec), own)?;
-        }
-        Inventory::take(it.engine.as_ref(), &recovery)
-    };
-    let inventory = on_storage(node, repaired).await?;
+    let inventory =
+        on_storage(node, move |it| Inventory::take(it.engine.as_ref(), &recovery)).await?;
     let dir = node.config.data_dir.clone();
     on_storage(node, move |_| StaleMarker::delete(&dir)).await?;
     tracing::warn!(
@@ -149,49 +72,101 @@ pub(super) async fn accept(
     Ok(inventory)
 }
 
-/// Reads the logs of all other nodes, including those that joined after the copy was made.
-async fn ask_all(node: &Inner, peers: &Peers) -> Result<Vec<wire::DescribeLogsResponse>, String> {
-    let ask = async |other| {
-        let members = peers.describe_members(other, CALL_TIMEOUT).await?;
-        node.membership.merge_roster(roster::from_wire(members));
-        peers.describe_logs(other, CALL_TIMEOUT).await
-    };
+/// Waits until all groups that may have lost writes have skipped their indexes. Returns the logs of all nodes after that.
+async fn skip_lost_writes(
+    node: &Inner,
+    peers: &Peers,
+    witness: NodeId,
+) -> Result<ClusterLogs, String> {
+    let (mut last_plan, mut done) = (None, BTreeSet::new());
     let mut logged: Option<Instant> = None;
     loop {
-        let others = peers.nodes();
-        let answers = join_all(others.iter().map(|other| ask(*other))).await;
+        let answers = logs::ask_all(node, peers).await;
         if node.state.has_failed() || peers.is_removed(node.id()) {
-            return Err(format!("node {} was removed from its cluster: {JOIN_AGAIN}", node.id()));
+            return Err(node.state.failure().unwrap_or_else(|| node.membership.was_removed()));
         }
-        match answers.into_iter().collect::<Result<Vec<_>, CallFailure>>() {
-            Ok(answers) if others == peers.nodes() => return Ok(answers),
-            Err(why) if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) => {
-                logged = Some(Instant::now());
-                tracing::warn!(%why, "waiting for all other nodes before the loss of data is accepted");
+        let step = match answers {
+            Ok(answers) => {
+                check_history(node, peers, witness, &answers)?;
+                let plan = skips::plan(node.id(), &answers);
+                // The nodes answer at different moments. Only a second round shows that none of them has started its replicas in between.
+                if last_plan.take_if(|last| *last == plan).is_none() {
+                    last_plan = Some(plan);
+                    Ok(())
+                } else if plan.is_empty() {
+                    skips::warn_about_old_versions(&answers);
+                    return Ok(answers);
+                } else {
+                    carry_out(node, peers, &plan, &answers, &mut done).await
+                }
             }
-            _ => {}
+            Err(why) => Err(why),
+        };
+        if let Err(why) = step
+            && logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL)
+        {
+            logged = Some(Instant::now());
+            tracing::warn!(why, "waiting for all other nodes before the loss of data is accepted");
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
-/// The complete replicas of tables that are the only voters of their groups, and that no other node has.
-fn only_copies(
+/// Checks that this node's data directory is an earlier state of the cluster that the other nodes describe.
+fn check_history(
     node: &Inner,
-    inventory: &Inventory,
-    answers: &[wire::DescribeLogsResponse],
-) -> Vec<PartitionSpec> {
-    let shared: BTreeSet<u64> =
-        answers.iter().flat_map(|it| &it.groups).map(|log| log.group).collect();
-    let only = inventory.start.iter().filter(|FoundReplica { spec, recovered, .. }| {
-        let configuration =
-            node.stored_logs.0.get(&spec.group).and_then(|it| it.configuration.as_ref());
-        configuration.is_some_and(|it| it.is_only_voter(ReplicaId(spec.replica)))
-            && recovered.applied.0 >= recovered.mark.0
-            && spec.group != CATALOG_GROUP
-            && !shared.contains(&spec.group.0)
+    peers: &Peers,
+    witness: NodeId,
+    answers: &ClusterLogs,
+) -> Result<(), String> {
+    let refuse = |why| Err(format!("cannot accept the loss of data: {why}; {JOIN_AGAIN}"));
+    if !answers.contains_key(&witness) && !peers.is_removed(witness) {
+        return refuse(format!("the data directory was copied before node {witness} joined"));
+    }
+    let others = answers.iter().filter(|(id, _)| **id != node.id());
+    let conflict = others.flat_map(|(_, answer)| &answer.groups).find(|other| {
+        let group = GroupId(other.group);
+        let own_term = |index| node.resources.log.term(group, index);
+        node.stored_logs.get(group).is_some_and(|own| conflicts(own.commit, own_term, other))
     });
-    only.map(|found| found.spec.clone()).collect()
+    conflict.map_or(Ok(()), |other| {
+        refuse(format!(
+            "this node has committed other writes than the other nodes in group {}",
+            other.group
+        ))
+    })
+}
+
+/// Carries out the skips in their order, except those that are `done` and those of other recovering nodes.
+async fn carry_out(
+    node: &Inner,
+    peers: &Peers,
+    plan: &[Skip],
+    answers: &ClusterLogs,
+    done: &mut BTreeSet<GroupId>,
+) -> Result<(), String> {
+    for &Skip { group, node: at, index } in plan {
+        let is_serving = answers.get(&at).is_some_and(|answer| !answer.is_recovering);
+        let skipped = if done.contains(&group) {
+            continue;
+        } else if at == node.id() {
+            let spec = node.stored_logs.get(group).and_then(|own| own.spec.clone());
+            let spec = spec.ok_or("the replica is damaged")?;
+            node.membership.raise_format()?;
+            on_storage(node, move |it| skip_stored(it, spec, index).map(drop)).await
+        } else if is_serving {
+            let request = wire::SkipLostWritesRequest { group: group.0, index };
+            let answer = peers.skip_lost_writes(at, request, SKIP_TIMEOUT).await;
+            answer.map(drop).map_err(|failure| failure.to_string())
+        } else {
+            continue;
+        };
+        skipped.map_err(|why| {
+            format!("node {at} cannot skip the lost writes of group {}: {why}", group.0)
+        })?;
+        done.insert(group);
+    }
+    Ok(())
 }
 
 /// The changes to the log.
@@ -208,22 +183,16 @@ fn plan(
     recovery: &mut Recovery,
     inventory: &Inventory,
     logs: impl Iterator<Item = wire::GroupLog>,
-) -> Result<Repairs, String> {
+) -> Repairs {
     let mut by_group = BTreeMap::<_, Vec<_>>::new();
     logs.for_each(|log| by_group.entry(GroupId(log.group)).or_default().push(log));
     let mut repairs = Repairs::default();
     for (group, others) in by_group {
         let Some(newest) = others.iter().max_by_key(|log| log.commit_index) else { continue };
         let mark = Mark { index: newest.commit_index, term: newest.commit_term };
-        let own = node.stored_logs.0.get(&group);
+        let own = node.stored_logs.get(group);
         let own_term = |index| node.resources.log.term(group, index);
         let has_entry = match own {
-            Some(own) if others.iter().any(|other| conflicts(own.commit, own_term, other)) => {
-                return Err(format!(
-                    "cannot accept the loss of data: this node has committed other writes than the other nodes in group {}; {JOIN_AGAIN}",
-                    group.0
-                ));
-            }
             Some(own) => own.commit >= mark.index || own_term(mark.index) == Some(mark.term),
             None => {
                 let added_at = ReplicaId(newest.caller_replica_id).added_at();
@@ -249,7 +218,7 @@ fn plan(
         log.hard_state = HardState { term, vote: 0, ..log.hard_state };
         repairs.records.push(Record::HardState { group, state: log.hard_state });
     }
-    Ok(repairs)
+    repairs
 }
 
 /// Whether a log that is committed up to `commit`, and has the terms `term_of`, contradicts the committed entry of another replica.

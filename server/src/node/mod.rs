@@ -82,7 +82,7 @@ pub(crate) struct Inner {
     pub(crate) verify: Arc<Verify>,
     pub(crate) snapshots: ReceivedSnapshots,
     pub(crate) loops: LoopHandles,
-    stored_logs: data_loss::StoredLogs,
+    stored_logs: data_loss::logs::StoredLogs,
     pub(crate) resources: Arc<Resources>,
     pub(crate) dir: Option<Arc<DataDir>>,
 }
@@ -241,5 +241,11 @@ impl Node {
     /// Resolves with the reason when the node cannot continue.
     pub async fn failed(&self) -> String {
         self.inner.state.failed().await
+    }
+
+    /// Whether the node's cluster has removed it, which makes it fail.
+    #[must_use]
+    pub fn was_removed(&self) -> bool {
+        self.inner.peers.as_ref().is_some_and(|peers| peers.is_removed(self.inner.id()))
     }
 }

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::NodeId;
 use stator_machine::random;
 
 use super::Inner;
@@ -15,17 +14,14 @@ use super::start::{StartError, refused};
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
 use crate::dir::runs::StaleMarker;
-use crate::peers::runs::Phase;
+use crate::membership::JOIN_AGAIN;
+use crate::peers::runs::{Phase, Refusal};
 use crate::runtime::run_on_storage;
 
 /// How long a starting node waits for a node that accepts the connection and does not answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the runs of the other nodes are stored, if they have changed.
 const STORE_EVERY: Duration = Duration::from_secs(1);
-
-/// The remedy for a node whose data other nodes have.
-pub(super) const JOIN_AGAIN: &str =
-    "start this node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
 
 /// Reads the marker of an earlier refusal, and returns it if the operator accepts the loss of data.
 ///
@@ -94,7 +90,7 @@ pub(super) async fn ask_peers(node: &Inner) -> Result<(), StartError> {
     }
     peers.runs.enter(Phase::Serving);
     match peers.runs.phase() {
-        Phase::Refused(by) => Err(refused(store_refusal(node, by).await)),
+        Phase::Refused(refusal) => Err(refused(store_refusal(node, refusal).await)),
         _ => Ok(()),
     }
 }
@@ -104,11 +100,11 @@ pub(super) async fn watch(node: Arc<Inner>) {
     let Some(peers) = &node.peers else { return };
     loop {
         let refusal = peers.runs.wait_for(|phase| match phase {
-            Phase::Refused(by) => Some(*by),
+            Phase::Refused(refusal) => Some(*refusal),
             _ => None,
         });
         match tokio::time::timeout(STORE_EVERY, refusal).await {
-            Ok(by) => return node.state.fail(&store_refusal(&node, by).await),
+            Ok(refusal) => return node.state.fail(&store_refusal(&node, refusal).await),
             Err(_) => store_runs(&node).await,
         }
     }
@@ -117,6 +113,9 @@ pub(super) async fn watch(node: Arc<Inner>) {
 /// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node must run on a full disk.
 pub(super) async fn store_runs(node: &Inner) {
     let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
+    if node.state.has_joined() {
+        node.membership.store_serving().await;
+    }
     if peers.runs.is_stored() || !peers.runs.is_serving() {
         return;
     }
@@ -128,9 +127,11 @@ pub(super) async fn store_runs(node: &Inner) {
 }
 
 /// Marks the data directory as refused, because the refusing node may be down at the next start. Returns the error message.
-async fn store_refusal(node: &Inner, by: NodeId) -> String {
+async fn store_refusal(node: &Inner, refusal: Refusal) -> String {
     let code = format!("{:08x}", random() >> 32);
-    let marker = StaleMarker { refused_by: by.0, has_served: node.state.has_joined(), code };
+    let has_served = node.state.has_joined()
+        || node.peers.as_ref().is_some_and(|peers| peers.runs.has_served_after(refusal));
+    let marker = StaleMarker { refused_by: refusal.by.0, has_served, code };
     let dir = node.config.data_dir.clone();
     let why = describe(&dir, &marker);
     if let Ok(Err(error)) = run_on_storage(&node.resources, move |_| marker.write(&dir)).await {

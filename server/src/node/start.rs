@@ -22,18 +22,29 @@ use crate::membership::join_check;
 
 /// Why a node cannot start, in one line for an operator.
 #[derive(Debug)]
-pub struct StartError(String);
+pub struct StartError {
+    why: String,
+    was_removed: bool,
+}
+
+impl StartError {
+    /// Whether the node's cluster has removed it, so that no later start can succeed.
+    #[must_use]
+    pub const fn was_removed(&self) -> bool {
+        self.was_removed
+    }
+}
 
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.why)
     }
 }
 
 impl std::error::Error for StartError {}
 
 pub(crate) fn refused(why: impl fmt::Display) -> StartError {
-    StartError(why.to_string())
+    StartError { why: why.to_string(), was_removed: false }
 }
 
 impl Node {
@@ -119,7 +130,8 @@ impl Node {
             node.inner.membership.merge_roster(identity.members.clone());
             node.listen(sockets.take())?;
             let repaired = data_loss::accept(&node.inner, marker, recovery, &inventory).await;
-            inventory = repaired.map_err(refused)?;
+            inventory =
+                repaired.map_err(|why| StartError { why, was_removed: node.was_removed() })?;
         }
         resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
         if let Err(error) =

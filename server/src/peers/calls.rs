@@ -44,6 +44,8 @@ pub(crate) struct Failed {
     pub(crate) message: String,
     /// The reason why the called node rejects this node's identity, as the value of the header `PEER_REFUSED`.
     pub(super) refusal: Option<String>,
+    /// The number of the run that this node's data directory lacks, if that is the reason.
+    pub(super) lost_run: Option<u64>,
     /// Whether a node sent this error, and not a proxy or the connection.
     pub(super) from_stator: bool,
     /// Whether the request was certainly not processed.
@@ -64,6 +66,7 @@ impl Failed {
             shown,
             message,
             refusal: None,
+            lost_run: None,
             from_stator: false,
             never_served: false,
             is_invalid: false,
@@ -251,9 +254,23 @@ impl Peers {
     pub(crate) async fn describe_logs(
         &self,
         node: NodeId,
+        request: wire::DescribeLogsRequest,
         timeout: Duration,
     ) -> Result<wire::DescribeLogsResponse, CallFailure> {
-        self.call(node, timeout, Client::describe_logs).await
+        self.call(node, timeout, |client| client.describe_logs(request)).await
+    }
+
+    /// Makes a replica on a node continue at a higher index.
+    ///
+    /// # Errors
+    /// The call failed. The error says whether the request was sent.
+    pub(crate) async fn skip_lost_writes(
+        &self,
+        node: NodeId,
+        request: wire::SkipLostWritesRequest,
+        timeout: Duration,
+    ) -> Result<wire::SkipLostWritesResponse, CallFailure> {
+        self.call(node, timeout, |client| client.skip_lost_writes(request)).await
     }
 
     /// Makes a node remove replicas.

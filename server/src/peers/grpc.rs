@@ -29,6 +29,8 @@ use crate::dir::runs::{PeerRun, Run};
 
 /// The header with the receiver's last run that the sender knows.
 const PEER_TO_RUN: &str = "stator-peer-to-run";
+/// The header of a refusal with the number of the run that the caller lacks.
+const PEER_KNOWN_RUN: &str = "stator-peer-known-run";
 
 /// The largest message between nodes: a forwarded request, or a batch of entries.
 pub(crate) const PEER_MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
@@ -117,8 +119,18 @@ impl Client {
         into_result(self.0.describe_members(request).await)
     }
 
-    pub(super) async fn describe_logs(mut self) -> Result<wire::DescribeLogsResponse, Failed> {
-        into_result(self.0.describe_logs(wire::DescribeLogsRequest {}).await)
+    pub(super) async fn describe_logs(
+        mut self,
+        request: wire::DescribeLogsRequest,
+    ) -> Result<wire::DescribeLogsResponse, Failed> {
+        into_result(self.0.describe_logs(request).await)
+    }
+
+    pub(super) async fn skip_lost_writes(
+        mut self,
+        request: wire::SkipLostWritesRequest,
+    ) -> Result<wire::SkipLostWritesResponse, Failed> {
+        into_result(self.0.skip_lost_writes(request).await)
     }
 
     pub(super) async fn remove_replicas(
@@ -255,6 +267,7 @@ impl From<Status> for Failed {
             shown: format!("{:?}: {}", status.code(), status.message()),
             message: status.message().to_owned(),
             refusal: reason.map(|reason| reason.to_str().unwrap_or_default().to_owned()),
+            lost_run: number(status.metadata().as_ref(), PEER_KNOWN_RUN, 16),
             from_stator: received.from_stator,
             never_served: never_served(&status),
             is_invalid: status.code() == Code::InvalidArgument,
@@ -288,6 +301,11 @@ impl From<Rejection> for Status {
         };
         let mut status = Self::new(code, rejection.to_string());
         status.metadata_mut().insert(PEER_REFUSED, MetadataValue::from_static(rejection.name()));
+        if let Rejection::Stale { lost_run, .. } = rejection
+            && let Ok(value) = format!("{lost_run:x}").parse()
+        {
+            status.metadata_mut().insert(PEER_KNOWN_RUN, value);
+        }
         status
     }
 }

@@ -100,8 +100,8 @@ pub(crate) enum Rejection {
     NotAMember(NodeId),
     /// The sender was removed from the cluster.
     Removed(NodeId),
-    /// The sender's data directory is an old copy.
-    Stale(NodeId),
+    /// The sender's data directory is an old copy, which lacks the run with this number.
+    Stale { node: NodeId, lost_run: u64 },
     /// The receiver's data directory is an old copy, and the receiver is stopping or repairing its log.
     Recovering,
     /// The call is for another node, or for another data directory with this node's id.
@@ -121,7 +121,7 @@ impl Rejection {
             Self::Twin(_) => "twin",
             Self::NotAMember(_) => "not-a-member",
             Self::Removed(_) => REMOVED,
-            Self::Stale(_) => STALE,
+            Self::Stale { .. } => STALE,
             Self::Recovering => "recovering",
             Self::OtherNode { .. } => OTHER_NODE,
             Self::OldFormat(_) => "old-format",
@@ -153,7 +153,9 @@ impl fmt::Display for Rejection {
             ),
             Self::NotAMember(node) => write!(f, "node {node} is not a member of this cluster"),
             Self::Removed(node) => write!(f, "node {node} was removed from this cluster"),
-            Self::Stale(node) => write!(f, "the data directory of node {node} is an old copy"),
+            Self::Stale { node, .. } => {
+                write!(f, "the data directory of node {node} is an old copy")
+            }
             Self::Recovering => f.write_str("the receiver's data directory is an old copy"),
             Self::OtherNode { meant, own } if meant == own => {
                 write!(f, "the request is for node {meant} with another data directory")

@@ -92,7 +92,17 @@ impl Client {
         match self.0 {}
     }
 
-    pub(super) async fn describe_logs(self) -> Result<wire::DescribeLogsResponse, Failed> {
+    pub(super) async fn describe_logs(
+        self,
+        _: wire::DescribeLogsRequest,
+    ) -> Result<wire::DescribeLogsResponse, Failed> {
+        match self.0 {}
+    }
+
+    pub(super) async fn skip_lost_writes(
+        self,
+        _: wire::SkipLostWritesRequest,
+    ) -> Result<wire::SkipLostWritesResponse, Failed> {
         match self.0 {}
     }
 

@@ -30,8 +30,17 @@ pub(crate) enum Phase {
     Asking(BTreeSet<NodeId>),
     /// No node has objected.
     Serving,
-    /// This node has shown that the directory is an old copy. The phase is final.
-    Refused(NodeId),
+    /// Another node has shown that the directory is an old copy. The phase is final.
+    Refused(Refusal),
+}
+
+/// The evidence that this node's data directory is an old copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    /// The node that knows a run that the directory lacks.
+    pub(crate) by: NodeId,
+    /// The number of that run. A node of an older version does not send it.
+    pub(crate) lost_run: Option<u64>,
 }
 
 /// The runs of this node, and the last known run of each other node.
@@ -73,8 +82,35 @@ impl Runs {
     pub(crate) fn begin(&self, dir: &Path) -> Result<(), DirError> {
         match self.current.get() {
             Some(_) => Ok(()),
-            None => self.begin_in(dir, self.history(), 0),
+            None => {
+                let history = self.history();
+                // The first run gets the lowest number, because runs before the oldest one count as forgotten.
+                let after = if history.runs.is_empty() { 0 } else { stator_machine::wall_ms() };
+                self.begin_in(dir, history, after)
+            }
         }
+    }
+
+    /// Stores that the current run has reached a quorum of the catalog, unless that is stored. Blocks on the disk.
+    pub(crate) fn store_serving(&self, dir: &Path) -> Result<(), DirError> {
+        let Some(run) = self.current.get().filter(|_| !self.is_serving_stored()) else {
+            return Ok(());
+        };
+        let mut history = self.history();
+        history.last_served = run.number;
+        history.write(dir)?;
+        lock(&self.history).last_served = run.number;
+        Ok(())
+    }
+
+    /// Whether [`Runs::store_serving`] has nothing to write.
+    pub(crate) fn is_serving_stored(&self) -> bool {
+        self.current.get().is_some_and(|run| run.number == lock(&self.history).last_served)
+    }
+
+    /// Whether a run that began after the lost run of `refusal` has served. Such a run used the old copy.
+    pub(crate) fn has_served_after(&self, refusal: Refusal) -> bool {
+        refusal.lost_run.is_some_and(|lost| lock(&self.history).last_served > lost)
     }
 
     /// Begins a run that replaces the whole history. The other nodes accept it if they know no run with a number above `after`. Blocks on the disk.
@@ -140,10 +176,10 @@ impl Runs {
         runs: &[Run],
     ) -> Result<(), Rejection> {
         let known = self.of(node).filter(|known| known.incarnation == incarnation);
-        if !runs.is_empty() && known.is_some_and(|known| !known.run.is_within(runs)) {
-            return Err(Rejection::Stale(node));
+        match known.filter(|known| !runs.is_empty() && !known.run.is_within(runs)) {
+            Some(lost) => Err(Rejection::Stale { node, lost_run: lost.run.number }),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Remembers the run of an admitted node, unless a later one is known: an old connection can deliver batches late.
@@ -262,9 +298,15 @@ mod tests {
         assert_eq!(runs.of(NODE), None, "another node may still refuse it");
         runs.record(NODE, 7, latest);
         let other_branch = [run(1, 11, 10), run(2, 33, 90), run(3, 44, 99)];
-        assert_eq!(runs.admit(NODE, 7, &other_branch), Err(Rejection::Stale(NODE)));
+        assert_eq!(
+            runs.admit(NODE, 7, &other_branch),
+            Err(Rejection::Stale { node: NODE, lost_run: 2 })
+        );
         // A virtual machine that resumes from a snapshot is still in the same run.
-        assert_eq!(runs.admit(NODE, 7, &[run(2, 22, 49)]), Err(Rejection::Stale(NODE)));
+        assert_eq!(
+            runs.admit(NODE, 7, &[run(2, 22, 49)]),
+            Err(Rejection::Stale { node: NODE, lost_run: 2 })
+        );
         runs.record(NODE, 7, run(1, 11, 10));
         runs.record(NODE, 7, run(2, 22, 40));
         assert_eq!(runs.admit(NODE, 7, &[]), Ok(()));
@@ -292,9 +334,10 @@ mod tests {
     #[test]
     fn a_refusal_is_final() {
         let runs = Runs::default();
-        for phase in [Phase::Serving, Phase::Refused(NODE), Phase::Serving] {
+        let refusal = Refusal { by: NODE, lost_run: None };
+        for phase in [Phase::Serving, Phase::Refused(refusal), Phase::Serving] {
             runs.enter(phase);
         }
-        assert_eq!((runs.phase(), runs.is_serving()), (Phase::Refused(NODE), false));
+        assert_eq!((runs.phase(), runs.is_serving()), (Phase::Refused(refusal), false));
     }
 }

@@ -51,6 +51,8 @@ pub(crate) struct StatusReader {
     pub(crate) disk_pace: Arc<DiskPace>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) resources: Arc<Resources>,
+    /// The newest format that this node supports.
+    pub(crate) newest_format: u32,
 }
 
 impl StatusReader {
@@ -84,18 +86,14 @@ impl StatusReader {
     }
 
     /// Returns the states of replicas like [`StatusReader::statuses_here`], with what the controller needs to know about this node.
-    pub(crate) async fn report_here(
-        &self,
-        wanted: &[u64],
-        newest_format: u32,
-    ) -> wire::ReplicaStatusResponse {
+    pub(crate) async fn report_here(&self, wanted: &[u64]) -> wire::ReplicaStatusResponse {
         let groups = self.statuses_here(wanted).await;
         let now_ns = self.resources.runtime.clock.monotonic_ns();
         let others = self.peers.iter().flat_map(|peers| peers.nodes());
         wire::ReplicaStatusResponse {
             node_id: self.resources.own.0,
             groups,
-            newest_format,
+            newest_format: self.newest_format,
             silent_ms: others.map(|node| (node.0, self.liveness.of(node, now_ns).1)).collect(),
             free_bytes: self.resources.disk_space.beside_reserve(),
             refuses_entries: self.resources.disk_space.full().is_some(),
@@ -189,15 +187,15 @@ impl StatusReader {
         Ok(self.report_of(at, groups, timeout).await?.groups)
     }
 
-    /// Returns the report of any node. This node's own report has no format.
-    async fn report_of(
+    /// Returns the report of any node.
+    pub(crate) async fn report_of(
         &self,
         at: NodeId,
         groups: &[u64],
         timeout: Duration,
     ) -> Result<wire::ReplicaStatusResponse, CallFailure> {
         if at == self.resources.own {
-            let report = tokio::time::timeout(timeout, self.report_here(groups, 0)).await;
+            let report = tokio::time::timeout(timeout, self.report_here(groups)).await;
             return report.map_err(|_| {
                 CallFailure::NotSent("this node is busy with other requests for its status".into())
             });

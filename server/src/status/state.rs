@@ -62,9 +62,6 @@ impl ClusterState {
         for report in reports.values_mut() {
             report.groups.sort_by_key(|status| status.group);
         }
-        if let Some(own) = reports.get_mut(&service.own) {
-            own.newest_format = service.config.newest_format;
-        }
         let catalog = service.catalog_table().record.clone();
         Self { nodes, catalog, records, reports, asked_ns }
     }

@@ -5,6 +5,7 @@ mod healing;
 pub(crate) mod joining;
 mod lost_disks;
 pub(crate) mod peers;
+mod restored;
 mod reused_address;
 mod shutdown;
 mod stale;

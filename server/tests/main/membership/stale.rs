@@ -51,7 +51,10 @@ fn copy_of(cluster: &Cluster, number: usize) -> TempDir {
 }
 
 /// Stops nodes, copies their directories, and starts them again.
-async fn back_up<const N: usize>(cluster: &mut Cluster, numbers: [usize; N]) -> [TempDir; N] {
+pub(super) async fn back_up<const N: usize>(
+    cluster: &mut Cluster,
+    numbers: [usize; N],
+) -> [TempDir; N] {
     for number in numbers {
         cluster.stop(number).await;
     }
@@ -64,7 +67,7 @@ async fn back_up<const N: usize>(cluster: &mut Cluster, numbers: [usize; N]) -> 
 }
 
 /// Stops a node, and makes its next start use the backup.
-async fn restore(cluster: &mut Cluster, number: usize, backup: &TempDir) {
+pub(super) async fn restore(cluster: &mut Cluster, number: usize, backup: &TempDir) {
     cluster.stop(number).await;
     cluster.set_up(number, |config| config.data_dir = backup.path().to_owned());
 }
@@ -78,15 +81,34 @@ async fn refusal(cluster: &Cluster, number: usize) -> String {
 }
 
 /// Starts a node that must be refused, and makes its next start accept the loss.
-async fn accept_loss(cluster: &mut Cluster, number: usize) {
+pub(super) async fn accept_loss(cluster: &mut Cluster, number: usize) {
     let why = refusal(cluster, number).await;
     let code = why.split("--accept-data-loss ").nth(1).and_then(|rest| rest.split(';').next());
     assert!(code.is_some(), "{why}");
     cluster.set_up(number, |config| config.accept_data_loss = code.map(str::to_owned));
 }
 
+/// Reduces the only table, `music`, to one copy. Returns the node that has it.
+pub(super) async fn keep_one_copy(cluster: &Cluster) -> usize {
+    let one_copy = SetTableCopiesRequest { table_name: "music".to_owned(), copies: Some(1) };
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    let mut holders = Vec::new();
+    while holders.len() != 1 {
+        // The cluster refuses this until all nodes have reported their formats.
+        let answer = client(cluster, 0).await.set_table_copies(one_copy.clone()).await;
+        assert!(Instant::now() < deadline, "{answer:?}: {:#?}", describe_cluster(cluster, 0).await);
+        sleep(Duration::from_millis(100)).await;
+        holders.clear();
+        for number in 0..3 {
+            let replicas = cluster.node(number).checksums().await.unwrap_or_default();
+            holders.extend((replicas.len() == 2).then_some(number));
+        }
+    }
+    holders[0]
+}
+
 /// Starts a node beside the test cluster, as soon as its port and directory are free.
-async fn serve(config: &NodeConfig) -> Node {
+pub(super) async fn serve(config: &NodeConfig) -> Node {
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let started = async { Node::serve(config.clone(), Sockets::bind(config).await?).await };
@@ -183,14 +205,16 @@ async fn two_old_copies_stop_when_the_third_node_returns() {
     cluster.restart(1).await;
     cluster.restart(2).await;
     cluster.wait_ready().await;
+    cluster.crash(2).await;
     cluster.restart(0).await;
-    for number in [1, 2] {
-        let why = timeout(TEST_TIMEOUT, cluster.node(number).failed()).await.expect("it stops");
-        // Their logs have diverged from that of the third node, so they cannot keep their data.
-        assert!(why.contains("is an old copy") && !why.contains("--accept-data-loss"), "{why}");
-        cluster.crash(number).await;
-        assert_eq!(refusal(&cluster, number).await, why);
-    }
+    // Their logs have diverged from that of the third node, so they cannot keep their data.
+    let why = timeout(TEST_TIMEOUT, cluster.node(1).failed()).await.expect("it stops");
+    assert!(why.contains("is an old copy") && !why.contains("--accept-data-loss"), "{why}");
+    cluster.crash(1).await;
+    assert_eq!(refusal(&cluster, 1).await, why);
+    // This node has served in an earlier run.
+    let why = refusal(&cluster, 2).await;
+    assert!(!why.contains("--accept-data-loss"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -294,25 +318,7 @@ async fn the_newest_backup_wins_when_all_nodes_are_restored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_copy_survives_with_the_loss_and_reuses_no_index() {
     let mut cluster = start().await;
-    let one_copy = SetTableCopiesRequest { table_name: "music".to_owned(), copies: Some(1) };
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    let mut holders = Vec::new();
-    while holders.len() != 1 {
-        // The cluster refuses this until all nodes have reported their formats.
-        let answer = client(&cluster, 0).await.set_table_copies(one_copy.clone()).await;
-        assert!(
-            Instant::now() < deadline,
-            "{answer:?}: {:#?}",
-            describe_cluster(&cluster, 0).await
-        );
-        sleep(Duration::from_millis(100)).await;
-        holders.clear();
-        for number in 0..3 {
-            let replicas = cluster.node(number).checksums().await.unwrap_or_default();
-            holders.extend((replicas.len() == 2).then_some(number));
-        }
-    }
-    let holder = holders[0];
+    let holder = keep_one_copy(&cluster).await;
     let [backup] = back_up(&mut cluster, [holder]).await;
     for value in ["lost", "lost too", "also lost"] {
         put(&cluster.node(holder), "music", "song", value).await;

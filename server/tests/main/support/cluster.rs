@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use stator_model::api::{CreateTable, DescribeTable, GetItem, PutItem};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableStatus};
-use stator_model::{Answer, AttributeValue, EncodedItem, Error, Item, Request};
+use stator_model::{Answer, AttributeValue, EncodedItem, Error, ErrorKind, Item, Request};
 use stator_server::config::{ByteSize, NodeConfig};
 use stator_server::{Node, ReplicaChecksum, Sockets};
 use tokio::time::{Instant, sleep};
@@ -63,6 +63,11 @@ impl Cluster {
     pub(crate) fn add(&mut self, config: NodeConfig, node: Node) {
         self.configs.push(config);
         self.nodes.push(Some(Arc::new(node)));
+    }
+
+    /// Takes a node that the test has started again by itself.
+    pub(crate) fn put_back(&mut self, number: usize, node: Node) {
+        self.nodes[number] = Some(Arc::new(node));
     }
 
     /// Waits until all running nodes are ready.
@@ -166,8 +171,21 @@ impl Cluster {
             stream: None,
             global_indexes: Vec::new(),
         };
-        call(&self.node(nodes[0]), request).await.expect("created");
         let deadline = Instant::now() + TEST_TIMEOUT;
+        // The catalog may be between two leaders. An attempt that failed may still have created the table.
+        let mut is_retry = false;
+        while let Err(error) = call(&self.node(nodes[0]), request.clone()).await {
+            match error.kind() {
+                ErrorKind::ResourceInUse if is_retry => break,
+                ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Uncertain
+                    if Instant::now() < deadline =>
+                {
+                    is_retry = true
+                }
+                _ => panic!("not created: {error:?}"),
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
         for node in nodes.iter().map(|number| self.node(*number)) {
             loop {
                 let described = call(&node, DescribeTable { table_name: name.into() }).await;

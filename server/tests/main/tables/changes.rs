@@ -57,12 +57,12 @@ pub(crate) async fn set_stream(node: &Node, stream: StreamSwitch) -> TableDescri
     }
 }
 
-async fn describe(node: &Node, stream_arn: &str) -> DescribeStreamAnswer {
+pub(crate) async fn describe(node: &Node, stream_arn: &str) -> DescribeStreamAnswer {
     let request = DescribeStream { stream_arn: stream_arn.into(), ..DescribeStream::default() };
     call_with_retry(node, request).await.expect("described")
 }
 
-async fn iterator(
+pub(crate) async fn iterator(
     node: &Node,
     stream_arn: &str,
     shard_id: &str,
@@ -80,7 +80,7 @@ async fn iterator(
         .map(|GetShardIteratorAnswer { shard_iterator }| shard_iterator)
 }
 
-async fn records(
+pub(crate) async fn records(
     node: &Node,
     shard_iterator: String,
     limit: Option<u32>,

@@ -4,4 +4,4 @@ pub(crate) mod changes;
 mod expiry;
 mod indexes;
 pub(crate) mod lifecycle;
-mod regions;
+pub(crate) mod regions;

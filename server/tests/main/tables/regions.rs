@@ -17,7 +17,7 @@ use crate::tables::changes::call_with_retry;
 
 const TABLE: &str = "songs";
 
-async fn region(name: &'static str, nodes: usize, partitions: u32) -> Cluster {
+pub(crate) async fn region(name: &'static str, nodes: usize, partitions: u32) -> Cluster {
     let set_up = move |config: &mut stator_server::config::NodeConfig| {
         config.region = name.to_owned();
         config.table_partitions = partitions;
@@ -30,7 +30,11 @@ fn endpoint(cluster: &Cluster) -> String {
 }
 
 /// Registers `other` with `cluster` as the region `name`.
-async fn add_region(cluster: &Cluster, name: &str, other: &Cluster) -> Result<(), tonic::Status> {
+pub(crate) async fn add_region(
+    cluster: &Cluster,
+    name: &str,
+    other: &Cluster,
+) -> Result<(), tonic::Status> {
     let mut client = StatorClient::connect(endpoint(cluster)).await.expect("connected");
     let request =
         v1::AddRegionRequest { region_name: name.to_owned(), endpoints: vec![endpoint(other)] };
