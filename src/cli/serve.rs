@@ -64,6 +64,13 @@ pub(crate) struct ReadyLine {
     pub(crate) pid: u32,
 }
 
+/// The line that a node prints for its supervisor if it ends because its cluster has removed it.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct RemovedLine {
+    /// Always true.
+    pub(crate) removed: bool,
+}
+
 /// Raises the limit of open files as far as possible. The default is often low, for old programs that use `select`.
 fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
@@ -90,10 +97,18 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
 
     let has_keys = !config.access_keys.is_empty();
     let sockets = Sockets::bind(&config).await.map_err(Failure::refused)?;
-    let node = tokio::select! {
-        node = Node::serve(config, sockets) => node.map_err(Failure::refused)?,
+    let report_removal = |removed: bool| {
+        if removed && serve.parent_pipe {
+            print_status(serde_json::to_string(&RemovedLine { removed }).unwrap_or_default());
+        }
+    };
+    let started = tokio::select! {
+        started = Node::serve(config, sockets) => started,
         _ = stop.requested() => return Ok(()),
     };
+    let node = started
+        .inspect_err(|error| report_removal(error.was_removed()))
+        .map_err(Failure::refused)?;
     let line = ready_line(&node);
     if !serve.json {
         if let Some(former) = node.former_engine() {
@@ -117,8 +132,9 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         source = stop.requested() => Ok(source),
         never = report_ready(&node, &line, serve.json) => match never {},
     };
-    if let Ok(source) = &ended {
-        tracing::info!("stopping: requested by {source}");
+    match &ended {
+        Ok(source) => tracing::info!("stopping: requested by {source}"),
+        Err(_) => report_removal(node.was_removed()),
     }
     stop.no_later_than(STOP_TIMEOUT);
     if matches!(ended, Ok(StopSource::Supervisor)) {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
 use super::plan::NodePlan;
-use crate::cli::serve::ReadyLine;
+use crate::cli::serve::{ReadyLine, RemovedLine};
 
 /// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of `stator serve`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
@@ -45,6 +45,8 @@ pub(super) struct Child {
     pub(super) pid: u32,
     stdout: BufReader<ChildStdout>,
     pipe: Option<ChildStdin>,
+    /// Whether the node has printed a [`RemovedLine`].
+    was_removed: bool,
 }
 
 impl Child {
@@ -97,6 +99,7 @@ impl Child {
             stdout: BufReader::new(stdout),
             pipe: process.stdin.take(),
             process,
+            was_removed: false,
         })
     }
 
@@ -110,9 +113,19 @@ impl Child {
                 Ok(_) if serde_json::from_str::<ReadyLine>(&line).is_ok_and(|line| line.ready) => {
                     return true;
                 }
-                Ok(_) => {}
+                Ok(_) => {
+                    self.was_removed |=
+                        serde_json::from_str::<RemovedLine>(&line).is_ok_and(|line| line.removed)
+                }
             }
         }
+    }
+
+    /// Whether the node ended because its cluster has removed it. Call this after the process has ended.
+    pub(super) async fn was_removed(&mut self) -> bool {
+        // Reads the rest of its output.
+        while self.ready().await {}
+        self.was_removed
     }
 
     /// Waits until the process ends.

@@ -9,8 +9,6 @@ use super::rebuild;
 
 /// How many bytes at the end of `node.log` are searched for the reason why the node exited.
 const LOG_END_BYTES: u64 = 8192;
-/// A part of the error with which a removed node ends.
-const REMOVED: &str = "was removed from its cluster";
 
 /// Appends to `why` the last line that the node logged after offset `log_start`. Also appends rebuild instructions if
 /// the log mentions `--rebuild-engine`.
@@ -23,12 +21,6 @@ pub(super) fn with_last_line(why: String, node: &NodePlan, dir: &Path, log_start
         Some(advice) => format!("{why}\n{advice}"),
         None => why,
     }
-}
-
-/// Whether a node has logged, after offset `log_start`, that it ended because its cluster has removed it.
-pub(super) fn was_removed(node: &NodePlan, log_start: u64) -> bool {
-    let is_final = |line: &str| line.starts_with("error: ") && line.contains(REMOVED);
-    log_end(&node.log_file, log_start).is_some_and(|log| log.lines().any(is_final))
 }
 
 /// Reads the end of a log, from `start` at the earliest.

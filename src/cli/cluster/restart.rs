@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::child::Child;
-use super::node_log::{was_removed, with_last_line};
+use super::node_log::with_last_line;
 use super::plan::NodePlan;
 use super::supervise::Shared;
 use crate::cli::output::print_error;
@@ -51,6 +51,11 @@ pub(super) async fn keep_running(
         let explain = |why: String| with_last_line(why, &node, &shared.plan.dir, log_start);
         let (why, refusal) = match Child::start(&node, rebuild) {
             Ok(child) => match shared.watch(child, &node, first, &mut stop).await {
+                Some(end) if end.was_removed => {
+                    shared.forget(node.number);
+                    let _ = shared.events.send(Event::Removed(node.number));
+                    return;
+                }
                 Some(end) => {
                     // Once the node has been ready, its rebuild is complete, so later restarts omit `--rebuild-engine`.
                     rebuild &= !end.was_ready;
@@ -60,11 +65,6 @@ pub(super) async fn keep_running(
             },
             Err(error) => (format!("could not be started: {error}"), None),
         };
-        if was_removed(&node, log_start) {
-            shared.forget(node.number);
-            let _ = shared.events.send(Event::Removed(node.number));
-            return;
-        }
         let has_started = *shared.started.borrow();
         // Give up on the node with `--no-restart`, or if the cluster is still starting. A rebuilding node is retried
         // during startup too, because the peers that it needs may start later.
@@ -111,6 +111,7 @@ fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
 struct End {
     status: ExitStatus,
     was_ready: bool,
+    was_removed: bool,
 }
 
 impl End {
@@ -152,6 +153,7 @@ impl Shared {
             ended = child.ended(), if ready.is_some() => Some(ended),
             _ = stop.wait_for(|stop| *stop) => None,
         };
+        let was_removed = matches!(ended, Some(Ok(_))) && child.was_removed().await;
         let status = match ended {
             Some(status) => status.ok(),
             None => {
@@ -162,7 +164,7 @@ impl Shared {
             }
         };
         self.try_update(|record| record.set_pid(number, None));
-        status.map(|status| End { status, was_ready: ready == Some(true) })
+        status.map(|status| End { status, was_ready: ready == Some(true), was_removed })
     }
 }
 
