@@ -147,6 +147,11 @@ fn a_local_cluster_grows_and_loses_its_founder() {
     wait_until_healthy(&cluster.database);
     assert_eq!(listed(&cluster.database, "node"), json!([3, 4, 5]));
     assert_eq!(cluster.count(), json!(1));
+
+    // A node that is removed without the supervisor reports that to it.
+    cluster.change(&["add-node"]).ok();
+    cluster.database.run(&["node", "remove", "6"]).ok();
+    assert!(eventually(|| cluster.record()["pids"].as_array().is_some_and(|pids| pids.len() == 3)));
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl Lifecycle {
         }
         self.pause_replica(group).await?;
         let (node, spec) = (self.node.clone(), replica.spec.clone());
-        let stored = self.node.runtime.run_blocking(move || skip_stored(&node, spec, index)).await;
+        let stored = self.node.runtime.run_blocking(move || skip_stored(&node, &spec, index)).await;
         let started = stored.map_err(|_| "the engine failed".to_owned()).and_then(|mark| {
             let mark = mark.map_err(|error| error.to_string())?;
             let recovered = restored_start(&mark, 0).ok_or("the group has run out of indexes")?;
@@ -59,7 +59,7 @@ impl Lifecycle {
 /// The engine or the log failed.
 pub fn skip_stored(
     node: &Resources,
-    spec: Arc<PartitionSpec>,
+    spec: &Arc<PartitionSpec>,
     index: u64,
 ) -> stator_storage::Result<AppliedMark> {
     let mut applier = apply_whole_log(&node.engine, &node.log, spec.clone())?;

@@ -153,7 +153,7 @@ async fn carry_out(
             let spec = node.stored_logs.get(group).and_then(|own| own.spec.clone());
             let spec = spec.ok_or("the replica is damaged")?;
             node.membership.raise_format()?;
-            on_storage(node, move |it| skip_stored(it, spec, index).map(drop)).await
+            on_storage(node, move |it| skip_stored(it, &spec, index).map(drop)).await
         } else if is_serving {
             let request = wire::SkipLostWritesRequest { group: group.0, index };
             let answer = peers.skip_lost_writes(at, request, SKIP_TIMEOUT).await;

@@ -23,7 +23,7 @@ impl Peers {
         match failed.refusal.as_deref() {
             Some(OTHER_DIRECTORY) => self.id_taken.store(true, Ordering::Release),
             Some(STALE) => {
-                self.runs.enter(Phase::Refused(Refusal { by: node, lost_run: failed.lost_run }))
+                self.runs.enter(Phase::Refused(Refusal { by: node, lost_run: failed.lost_run }));
             }
             Some(REMOVED) => self.revoke(self.own.node),
             _ => {}

@@ -6,7 +6,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::codegen::http::{HeaderValue, Response};
 
-use super::introduction::{CallerIdentity, Rejection, same_founders};
+use super::introduction::{CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, Rejection};
 use super::*;
 
 const FOUNDERS: [&str; 3] = ["a:1", "b:1", "c:1"];

@@ -115,7 +115,7 @@ impl Child {
                 }
                 Ok(_) => {
                     self.was_removed |=
-                        serde_json::from_str::<RemovedLine>(&line).is_ok_and(|line| line.removed)
+                        serde_json::from_str::<RemovedLine>(&line).is_ok_and(|line| line.removed);
                 }
             }
         }

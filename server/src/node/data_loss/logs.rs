@@ -125,7 +125,7 @@ fn read_records(
     for group in groups {
         match AppliedRecord::read(engine.as_ref(), group) {
             Ok(Some(record)) if record.state == ReplicaState::Serving => {
-                _ = records.insert(group, record)
+                records.insert(group, record);
             }
             Ok(_) | Err(stator_storage::Error::Corruption { .. }) => {}
             Err(error) => return Err(error),
