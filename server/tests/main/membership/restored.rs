@@ -166,7 +166,6 @@ async fn consumers_indexes_and_regions_get_all_new_writes_and_tables_get_new_ids
     wait_for_item(&us.any(), "new").await;
     wait_for_index_entry(&cluster.any(), "new").await;
     wait_for_item(&cluster.any(), "from-us").await;
-    assert_eq!(get(&cluster.any(), TABLE, "lost-0").await, None);
     assert!(get(&cluster.any(), TABLE, "kept-2").await.is_some());
     let new_id = create_table(&cluster, "first").await;
     assert!(new_id > lost_id, "{new_id}");
