@@ -219,7 +219,7 @@ async fn the_copies_of_a_table_in_use_are_lowered_and_raised() {
 async fn a_fourth_node_takes_its_share_of_replicas_and_leaders() {
     // All leaders must be in place at once, and a displaced one returns only after seconds. So a busy machine must not cause elections.
     let set_up = |config: &mut NodeConfig| {
-        (config.table_partitions, config.timing.tick) = (8, Duration::from_millis(60))
+        (config.table_partitions, config.timing.tick) = (8, Duration::from_millis(60));
     };
     let mut cluster = Cluster::start(3, set_up).await;
     let writer = Writer::start(&cluster, 0).await;

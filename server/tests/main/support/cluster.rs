@@ -180,7 +180,7 @@ impl Cluster {
                 ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Uncertain
                     if Instant::now() < deadline =>
                 {
-                    is_retry = true
+                    is_retry = true;
                 }
                 _ => panic!("not created: {error:?}"),
             }
