@@ -62,7 +62,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     let seen = ConsumedItems::default();
     let consumer = Consumer::new(&client, TABLE, "simulation").lease(Duration::from_secs(2));
     let (stopper, seeing) = (consumer.stopper(), seen.clone());
-    let consuming = tokio::spawn(consumer.run(move |changes| {
+    let handler = move |changes: Vec<stator::ItemChange>| {
         let mut seen = lock(&seeing);
         for change in changes {
             let key = format!("{:?}", change.keys);
@@ -72,7 +72,17 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
             }
         }
         std::future::ready(Ok::<(), ()>(()))
-    }));
+    };
+    let seen_so_far = seen.clone();
+    let consuming = tokio::spawn(async move {
+        loop {
+            match consumer.clone().run(handler.clone()).await {
+                // A worker returns the errors of its start, and a fault can cause one.
+                Err(_) if lock(&seen_so_far).is_empty() => sleep(Duration::from_millis(100)).await,
+                ended => return ended,
+            }
+        }
+    });
     let is_over = Arc::new(Mutex::new(false));
     let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
     let calls = CallLog::new();
