@@ -9,6 +9,9 @@
 
 use std::collections::VecDeque;
 
+/// Maximum bytes of committed entries that a follower puts off.
+const DEFERRED_BYTES_MAX: usize = 64 << 10;
+
 /// Tracks how far a replica's entries are committed, queued, applied and flushed, and which apply jobs are in flight.
 #[derive(Debug)]
 pub(crate) struct ApplyQueue {
@@ -21,6 +24,10 @@ pub(crate) struct ApplyQueue {
     bytes: usize,
     /// Bytes of committed entries that are not queued yet. Excludes entries committed before the last restart.
     unqueued: usize,
+    /// Whether the last job has queued all committed entries, so that `unqueued` lacks nothing.
+    was_emptied: bool,
+    /// Whether the unqueued entries were put off.
+    is_deferred: bool,
     /// Whether the snapshot that the log starts from is lost. Nothing can be applied until another one arrives.
     lacks_snapshot: bool,
 }
@@ -36,6 +43,8 @@ impl ApplyQueue {
             jobs: VecDeque::new(),
             bytes: 0,
             unqueued: 0,
+            was_emptied: false,
+            is_deferred: false,
             lacks_snapshot: false,
         }
     }
@@ -96,9 +105,19 @@ impl ApplyQueue {
         }
     }
 
-    /// Whether all committed entries are queued, and the queue is within its limit.
+    /// Whether all committed entries are queued, except for a few that were put off, and the queue is within its limit.
     pub(crate) const fn is_nearly_applied(&self, bytes_max: usize) -> bool {
-        self.queued == self.committed && self.bytes <= bytes_max
+        let has_few_left = self.is_deferred && self.unqueued <= DEFERRED_BYTES_MAX;
+        (self.queued == self.committed || has_few_left) && self.bytes <= bytes_max
+    }
+
+    /// Puts off the unqueued entries, if there are only a few. Returns whether it has.
+    pub(crate) const fn defer(&mut self) -> bool {
+        self.is_deferred = self.was_emptied
+            && !self.lacks_snapshot
+            && self.queued < self.committed
+            && self.unqueued <= DEFERRED_BYTES_MAX;
+        self.is_deferred
     }
 
     /// Whether there are entries to queue, and the queue has room.
@@ -109,6 +128,7 @@ impl ApplyQueue {
     /// Records a job sent to the applier, with its last index and its size.
     pub(crate) fn enqueue(&mut self, last: u64, bytes: usize) {
         self.queued = last;
+        (self.was_emptied, self.is_deferred) = (last >= self.committed, false);
         self.bytes += bytes;
         self.unqueued = if last < self.committed { self.unqueued.saturating_sub(bytes) } else { 0 };
         self.jobs.push_back((last, bytes));

@@ -18,6 +18,10 @@ pub struct Config {
     /// Maximum number of groups per tick that notify their followers of a commit immediately. Followers of the
     /// remaining groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
+    /// A host that has logged more entries than this in the last tick is busy. It broadcasts no commits, and its followers apply entries in batches.
+    pub busy_entries: u64,
+    /// The time between two batches of entries that the followers of a busy host apply. The last batch waits for a tick.
+    pub follower_apply_every: Duration,
     /// Ticks without a message from the leader after which the first-ranked replica campaigns. Each further rank waits
     /// two ticks more.
     pub election_ticks: usize,
@@ -78,6 +82,8 @@ impl Default for Config {
             tick: Duration::from_millis(50),
             heartbeat_ticks: 3,
             commit_broadcasts_max: 16,
+            busy_entries: 32,
+            follower_apply_every: Duration::from_millis(8),
             election_ticks: 16,
             drift_margin: Duration::from_millis(25),
             leases: true,

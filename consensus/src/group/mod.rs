@@ -68,6 +68,8 @@ pub(crate) struct Context<'a, E: Evaluator, T> {
     pub(crate) turn: u64,
     /// How many more groups may broadcast a commit in this turn.
     pub(crate) commit_broadcasts_left: u64,
+    /// Whether followers put off their committed entries in this turn.
+    pub(crate) defers_applying: bool,
     /// The tick at which the log became full, while it is full.
     pub(crate) log_full_since: Option<u64>,
     /// Whether the node is handing over all its leaderships before it stops. If so, its replicas do not campaign.

@@ -161,6 +161,13 @@ impl<E: Evaluator, T> Group<E, T> {
             true => usize::MAX,
             false => cx.config.apply_backlog_bytes_max,
         };
+        if cx.defers_applying
+            && self.node.raft.state == StateRole::Follower
+            && self.apply_queue.defer()
+        {
+            cx.effects.deferred.push(self.spec.group);
+            return Ok(());
+        }
         while self.apply_queue.can_enqueue(bytes_max) {
             let (low, high) = (self.apply_queue.queued() + 1, self.apply_queue.committed() + 1);
             let (entries, bytes) = self

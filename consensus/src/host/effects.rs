@@ -70,6 +70,8 @@ pub struct Effects<E: Evaluator, T> {
     pub ping: Vec<NodeId>,
     /// Committed entries to pass to the applier.
     pub apply: Vec<ApplyJob>,
+    /// Followers that have put off their committed entries, because the host is busy.
+    pub deferred: Vec<GroupId>,
     /// Snapshots to install, after the apply jobs of earlier turns and before those of this one.
     pub install: Vec<InstallJob>,
     /// Answers to clients, each with the token of its request.
@@ -133,6 +135,7 @@ impl<E: Evaluator, T> Effects<E, T> {
             send: Vec::new(),
             ping: Vec::new(),
             apply: Vec::new(),
+            deferred: Vec::new(),
             install: Vec::new(),
             answers: Vec::new(),
             snapshots_wanted: Vec::new(),

@@ -13,6 +13,7 @@
 mod effects;
 mod event;
 mod lifecycle;
+mod load;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,6 +25,7 @@ use stator_storage::machine::Evaluator;
 pub use self::effects::{Answer, ApplyJob, Effects, InstallJob, LeaderChange};
 pub use self::event::{Event, StartGroup};
 use self::lifecycle::Removed;
+use self::load::Load;
 use crate::config::Config;
 use crate::group::{Context, Fault, Footprint, Group, GroupStatus};
 use crate::read_back::{LimitedLogReader, LogReader};
@@ -75,8 +77,7 @@ pub struct Host<E: Evaluator, T> {
     retiring: bool,
     turn: u64,
     tick: u64,
-    /// Groups that have broadcast a commit since the last tick.
-    commit_broadcasts: u64,
+    load: Load,
 }
 
 /// The state of a turn, with the groups that have events in it.
@@ -86,6 +87,7 @@ struct Turn {
     wall_ms: u64,
     tick: u64,
     commit_broadcasts_left: u64,
+    defers_applying: bool,
     log_full_since: Option<u64>,
     retiring: bool,
     /// Bytes of the messages processed so far.
@@ -109,6 +111,7 @@ impl Turn {
             tick: self.tick,
             turn: self.number,
             commit_broadcasts_left: self.commit_broadcasts_left,
+            defers_applying: self.defers_applying,
             log_full_since: self.log_full_since,
             retiring: self.retiring,
             others,
@@ -136,7 +139,7 @@ impl<E: Evaluator, T> Host<E, T> {
             retiring: false,
             turn: 0,
             tick: 0,
-            commit_broadcasts: 0,
+            load: Load::default(),
         }
     }
 
@@ -209,14 +212,12 @@ impl<E: Evaluator, T> Host<E, T> {
             now_ns,
             wall_ms,
             tick: self.tick,
-            commit_broadcasts_left: self
-                .config
-                .commit_broadcasts_max
-                .saturating_sub(self.commit_broadcasts),
+            commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config),
+            defers_applying: self.load.defers(now_ns),
             log_full_since: self.log_full_since,
             retiring: self.retiring,
             message_bytes: 0,
-            dirty: BTreeSet::new(),
+            dirty: self.load.take_due(now_ns),
         };
         for event in events {
             self.handle(&mut turn, &mut effects, event);
@@ -227,7 +228,7 @@ impl<E: Evaluator, T> Host<E, T> {
         for (id, _) in &effects.configurations {
             self.update_peers(*id);
         }
-        self.commit_broadcasts += effects.commit_broadcasts;
+        self.load.record(&self.config, now_ns, &effects);
         if !effects.log.is_empty() {
             let mut written: Vec<GroupId> = effects.log.iter().map(Record::group).collect();
             written.sort_unstable();
@@ -345,8 +346,8 @@ impl<E: Evaluator, T> Host<E, T> {
     fn tick(&mut self, turn: &mut Turn, effects: &mut Effects<E, T>) {
         self.tick += 1;
         turn.tick = self.tick;
-        self.commit_broadcasts = 0;
-        turn.commit_broadcasts_left = self.config.commit_broadcasts_max;
+        self.load.tick(&self.config);
+        turn.commit_broadcasts_left = self.load.commit_broadcasts_left(&self.config);
         if self.tick.is_multiple_of(self.config.heartbeat_ticks as u64) {
             effects.ping.extend(self.peers.nodes());
         }

@@ -7,6 +7,7 @@
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`, `sleeping`,
 //!   `hostile`, `configurations`, `member_changes`, `random`, `golden`: the tests.
 
+mod busy;
 mod configurations;
 mod disk;
 mod failures;

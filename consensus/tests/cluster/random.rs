@@ -151,6 +151,7 @@ fn run(seed: u64) -> World {
         apply_bytes_max: 1 << 10,
         sleep_ticks: 10,
         snapshot_ticks: 40,
+        busy_entries: if seed.is_multiple_of(3) { 1 } else { u64::MAX },
         ..Config::default()
     };
     let mut world = World::new(3, seed, config);
