@@ -25,6 +25,8 @@
 //!   rotates them. Each has a quarter of the configured buffer size, and up to four exist while flushes lag.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files are also synced while
 //!   they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`] does the same.
+//! - *Locks.* fjall blocks commits while it syncs the journal, so this engine syncs it through descriptors of its own. fjall
+//!   also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its whole block in
 //!   memory until the index is written. With an index in one part, this is all data of the file, up to 64 MiB. So
 //!   merged files have partitioned indexes. fjall stores this option when the keyspace is created, too.
@@ -44,6 +46,7 @@ mod early_sync;
 mod faults;
 mod journal;
 mod journal_files;
+mod memtables;
 mod merges;
 mod reclaim;
 mod slow_scans;
@@ -55,7 +58,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use fjall::{AbstractTree, PersistMode, Readable};
+use fjall::{AbstractTree, Readable};
 
 use self::database::OpenDatabase;
 use self::early_sync::EarlySync;
@@ -194,16 +197,18 @@ impl Engine for FjallEngine {
         Ok(())
     }
 
+    fn has_room(&self) -> bool {
+        self.slot.get().is_ok_and(|open| open.has_room())
+    }
+
     fn flush_ahead(&self) {
+        let Ok(open) = self.slot.get() else { return };
+        open.sealed.free_unused();
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
-        if written < self.journal_synced_bytes.load(Ordering::Relaxed) + AHEAD_BYTES {
-            return;
-        }
-        if let Ok(open) = self.slot.get() {
+        if written >= self.journal_synced_bytes.load(Ordering::Relaxed) + AHEAD_BYTES {
             self.journal_synced_bytes.store(written, Ordering::Relaxed);
-            if let Err(error) = open.db.persist(PersistMode::SyncAll) {
-                tracing::error!(?error, "cannot sync the engine's journal");
-            }
+            // The next write or flush reports a failure.
+            let _ = open.sync();
         }
     }
 
@@ -211,8 +216,7 @@ impl Engine for FjallEngine {
         let written = self.journal_written_bytes.load(Ordering::Relaxed);
         self.journal_synced_bytes.store(written, Ordering::Relaxed);
         let open = self.slot.get()?;
-        open.failed.check()?;
-        open.failed.record(open.sync())?;
+        open.sync()?;
         // Renew the shared snapshot even if nothing is written, because an old snapshot keeps compaction from dropping
         // obsolete versions.
         if let Ok(commits) = open.commits.try_lock() {

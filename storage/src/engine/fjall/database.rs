@@ -3,6 +3,7 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::sleep;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode
 use super::faults::fault;
 use super::journal;
 use super::journal_files::JournalFiles;
+use super::memtables::SealedMemtables;
 use super::slow_scans::SlowScans;
 use super::versions::ReadSnapshots;
 use crate::engine::EngineOptions;
@@ -56,7 +58,12 @@ pub(super) struct OpenDatabase {
     pub(super) memtable_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
+    /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only when it flushes a memtable.
+    may_have_new_journal: AtomicBool,
+    /// Locked during a sync, because only one of two concurrent syncs would get an error.
+    syncing: Mutex<()>,
     pub(super) failed: FailedSync,
+    pub(super) sealed: SealedMemtables,
 }
 
 impl OpenDatabase {
@@ -114,7 +121,10 @@ impl OpenDatabase {
             memtable_bytes,
             slow_scans,
             journal_files,
+            may_have_new_journal: AtomicBool::new(true),
+            syncing: Mutex::default(),
             failed,
+            sealed: SealedMemtables::default(),
         })
     }
 
@@ -145,7 +155,10 @@ impl OpenDatabase {
     pub(super) fn commit(&self, changes: fjall::OwnedWriteBatch) -> Result<bool> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
         changes.commit().map_err(|e| fault("writing", e))?;
-        self.journal_files.open_new()?;
+        let is_flushing = self.keyspace.tree.sealed_memtable_count() > 0;
+        if self.may_have_new_journal.swap(is_flushing, Ordering::Relaxed) || is_flushing {
+            self.journal_files.open_new()?;
+        }
         self.renew_view(&commits);
         let bytes = self.keyspace.tree.active_memtable().size();
         let is_full = bytes > self.memtable_bytes
@@ -157,14 +170,37 @@ impl OpenDatabase {
         Ok(is_full)
     }
 
-    /// Syncs the journals.
+    /// Syncs the journals. After a failure, all later syncs and writes fail, too.
     pub(super) fn sync(&self) -> Result<()> {
-        self.db.persist(PersistMode::SyncAll).map_err(|e| fault("flushing", e))?;
-        self.journal_files.sync()
+        // This also reports whether fjall is poisoned.
+        let written = self.db.persist(PersistMode::Buffer).map_err(|e| fault("flushing", e));
+        self.failed.record(written)?;
+        self.sync_journals()
+    }
+
+    /// Syncs what the operating system has of the journals, and closes the old ones.
+    pub(super) fn sync_journals(&self) -> Result<()> {
+        let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.failed.record(self.journal_files.sync())
+    }
+
+    /// Whether a small commit would neither wait nor rotate the memtable.
+    pub(super) fn has_room(&self) -> bool {
+        let tree = &self.keyspace.tree;
+        self.commits.try_lock().is_ok()
+            && tree.sealed_memtable_count() < SEALED_MAX
+            && tree.l0_run_count() < RUNS_MAX / 2
+            && tree.active_memtable().size() < self.memtable_bytes / 64 * 63
     }
 
     /// Starts a new memtable and flushes the old one.
     pub(super) fn rotate(&self, _: &MutexGuard<'_, ()>) -> Result<()> {
+        // Bounds the memory if nobody flushes the engine.
+        self.sealed.free_unused();
+        if !self.keyspace.tree.active_memtable().is_empty() {
+            self.sealed.add(self.keyspace.tree.active_memtable());
+        }
+        self.may_have_new_journal.store(true, Ordering::Relaxed);
         self.close_snapshots();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
         Ok(())

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::journal::{context, journals};
 use crate::error::Result;
@@ -18,21 +18,21 @@ use crate::error::Result;
 #[derive(Debug)]
 pub(super) struct JournalFiles {
     data: PathBuf,
-    files: Mutex<BTreeMap<u64, File>>,
+    files: Mutex<BTreeMap<u64, Arc<File>>>,
 }
 
 impl JournalFiles {
     /// Opens the journals of a database that was just opened.
     pub(super) fn new(data: &Path) -> Result<Self> {
         let open = |(number, path): (u64, PathBuf)| match File::open(&path) {
-            Ok(file) => Ok((number, file)),
+            Ok(file) => Ok((number, Arc::new(file))),
             Err(e) => Err(context("opening", &path, &e)),
         };
         let files = journals(data)?.into_iter().map(open).collect::<Result<_>>()?;
         Ok(Self { data: data.to_owned(), files: Mutex::new(files) })
     }
 
-    pub(super) fn files(&self) -> MutexGuard<'_, BTreeMap<u64, File>> {
+    pub(super) fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<File>>> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -40,7 +40,7 @@ impl JournalFiles {
         self.data.join(format!("{number}.jnl"))
     }
 
-    /// Opens the journal that fjall has started, if there is a new one. Call this after each write, before much of the
+    /// Opens the journal that fjall has started, if there is a new one. Call this after a write, before much of the
     /// new journal is synced.
     pub(super) fn open_new(&self) -> Result<()> {
         let mut files = self.files();
@@ -49,7 +49,7 @@ impl JournalFiles {
             let next = files.last_key_value().map_or(0, |(last, _)| last + 1);
             let path = self.path(next);
             match File::open(&path) {
-                Ok(file) => drop(files.insert(next, file)),
+                Ok(file) => drop(files.insert(next, Arc::new(file))),
                 Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
                 Err(e) => return Err(context("opening", &path, &e)),
             }
@@ -62,13 +62,14 @@ impl JournalFiles {
     /// A journal write has failed since the last call, even if fjall has already received that error.
     pub(super) fn sync(&self) -> Result<()> {
         self.open_new()?;
-        let mut files = self.files();
-        for (number, file) in files.iter() {
+        // Commits need the lock, so do not hold it while the disk works.
+        let files = self.files().clone();
+        for (number, file) in &files {
             file.sync_all().map_err(|e| context("syncing", &self.path(*number), &e))?;
         }
         // Close all journals but the newest, because fjall writes only to the newest.
-        while files.len() > 1 {
-            files.pop_first();
+        if let Some((newest, _)) = files.last_key_value() {
+            self.files().retain(|number, _| number >= newest);
         }
         Ok(())
     }

@@ -308,10 +308,13 @@ impl OpenDatabase {
         let supervisor = &self.db.supervisor;
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         self.renew_view(&commits);
+        self.drop_versions(&commits)?;
+        drop(commits);
+        self.sealed.free_unused();
         // Syncing closes the journals that fjall has deleted, which frees their disk space. If it fails, the next write
         // or flush reports the error.
-        let _ = self.failed.record(self.journal_files.sync());
-        self.drop_versions(&commits)
+        let _ = self.sync_journals();
+        Ok(())
     }
 }
 

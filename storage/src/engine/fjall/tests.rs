@@ -198,7 +198,7 @@ fn a_failed_sync_is_not_repaired_by_the_next_one() {
     engine.flush().unwrap();
     // Add `/dev/null` as a journal, because syncing it fails.
     let device = fs::File::open("/dev/null").unwrap();
-    engine.slot.get().unwrap().journal_files.files().insert(99, device);
+    engine.slot.get().unwrap().journal_files.files().insert(99, device.into());
     engine.write(&batch(2)).unwrap();
     let failed = engine.flush().unwrap_err();
     // Remove the failing file, because the kernel reports a write error only once. The engine must keep failing.

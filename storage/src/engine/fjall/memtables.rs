@@ -1,0 +1,24 @@
+//! Frees flushed memtables outside of fjall's locks.
+//!
+//! Freeing a memtable takes tens of milliseconds. fjall would do it during a commit, and under a lock that all reads need. So this list keeps the last
+//! reference to each sealed memtable, and the thread that flushes the engine drops it.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The memtables that were sealed and are not freed yet.
+#[derive(Default)]
+pub(super) struct SealedMemtables(Mutex<Vec<Arc<dyn Send + Sync>>>);
+
+impl SealedMemtables {
+    pub(super) fn add(&self, memtable: Arc<dyn Send + Sync>) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(memtable);
+    }
+
+    /// Frees the memtables that fjall has dropped.
+    pub(super) fn free_unused(&self) {
+        let mut sealed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let unused: Vec<_> = sealed.extract_if(.., |it| Arc::strong_count(it) == 1).collect();
+        drop(sealed);
+        drop(unused);
+    }
+}
