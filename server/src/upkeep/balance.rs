@@ -6,6 +6,8 @@
 //! A node hands over everything that it leads if its disk is full or slow (see [`disk_pace`](super::disk_pace)), and gets nothing back until that has ended. With a
 //! full disk, it cannot apply entries, so the new leader must have applied all of them.
 //!
+//! A node that receives copies of other partitions gets no leadership back meanwhile, because installing them delays its writes.
+//!
 //! A replica that differs from the majority never gets a leadership. A node that does not answer is not asked again in the same pass.
 
 use std::collections::BTreeSet;
@@ -65,12 +67,13 @@ impl Balancer {
         }
     }
 
-    /// Resolves when a partition that this node leads has a new configuration. `known` is the sum of their indexes.
+    /// Resolves when a partition of this node has a new configuration. `known` is the sum of their indexes.
     async fn configurations_changed(&self, known: &mut u64) {
         loop {
             tokio::time::sleep(RANKS_INTERVAL).await;
-            let led = self.resources.replicas.all().into_iter().filter(|it| it.view.serves());
-            let sum = led.map(|replica| replica.configuration().index).fold(0, u64::wrapping_add);
+            let replicas = self.resources.replicas.all().into_iter();
+            let sum =
+                replicas.map(|replica| replica.configuration().index).fold(0, u64::wrapping_add);
             if std::mem::replace(known, sum) != sum {
                 return;
             }
@@ -84,6 +87,16 @@ impl Balancer {
         } else {
             self.disk_pace.is_slow().then_some(Reason::Slow)
         }
+    }
+
+    /// The nodes that receive a copy of one of this node's partitions.
+    fn nodes_with_learners(&self) -> BTreeSet<NodeId> {
+        let mut nodes = BTreeSet::new();
+        for replica in self.resources.replicas.all() {
+            let configuration = replica.configuration();
+            nodes.extend(configuration.with_role(|role| role == Role::Learner).map(|it| it.node));
+        }
+        nodes
     }
 
     /// Returns the first-ranked replica of a partition that this node leads, if it is on another node.
@@ -130,11 +143,15 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Moves leaders to the first-ranked replicas, unless this node has to hand over everything.
     async fn restore_leaders(mut self) {
+        let receivers = self.balancer.nodes_with_learners();
         for replica in self.balancer.resources.replicas.all() {
             if self.balancer.reason().is_some() {
                 return;
             }
-            let Some((at, target)) = self.balancer.first_ranked(&replica) else { continue };
+            let first = self.balancer.first_ranked(&replica);
+            let Some((at, target)) = first.filter(|(at, _)| !receivers.contains(at)) else {
+                continue;
+            };
             let reports = self.statuses(vec![at], replica.spec.group.0).await;
             let may = |own: &GroupStatus| {
                 can_lead_again(own, replica.spec.replica, replica.view.applied())

@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::testing::new_table;
 use stator_consensus::{Configuration, GroupId, Member};
 use stator_replicas::HostEvent;
+use stator_storage::configuration::Change;
 
 const fn group(number: u64) -> GroupId {
     GroupId(1 << 32 | number)
@@ -100,6 +101,20 @@ async fn an_unresponsive_node_is_polled_once_per_pass() {
     assert_eq!(asked.iter().filter(|at| **at == 2).count(), 1, "{asked:?}");
     let all: Vec<_> = (0..4).map(|number| (group(number).0, 3)).collect();
     assert_eq!(handed_over(&mut inbox), all, "another one has answered");
+}
+
+#[tokio::test]
+async fn a_node_gets_no_leadership_while_it_receives_a_copy() {
+    let (node, mut inbox) = leader_of(&[3, 3]).await;
+    let view = &node.inner.resources.replicas.get(group(0)).expect("a replica").view;
+    let alone = || Configuration::founding([Member { replica: ReplicaId(1), node: NodeId(1) }]);
+    let growing = alone().changed(&Change::SetLearners(vec![NodeId(3)]), 20).expect("valid");
+    view.set_configuration(growing.into());
+    asked(&node, false, || {}).await;
+    assert_eq!(handed_over(&mut inbox), []);
+    view.set_configuration(alone().into());
+    asked(&node, false, || {}).await;
+    assert_eq!(handed_over(&mut inbox), [(group(1).0, 2)]);
 }
 
 #[tokio::test]
