@@ -1,4 +1,4 @@
-//! The CPU time and disk writes of processes.
+//! The CPU time, context switches and disk writes of processes.
 
 use std::fs;
 use std::time::Duration;
@@ -14,6 +14,8 @@ const TICK: Duration = Duration::from_millis(10);
 pub(super) struct ProcessUsage {
     /// The CPU time, with a resolution of 1/100 s.
     pub(super) cpu: Duration,
+    /// The context switches of the threads that are running now.
+    pub(super) switches: u64,
     /// The bytes that the process has written, in whole pages, as the system counts them. `None` if the system does
     /// not say, for example for processes of other users.
     pub(super) written_bytes: Option<u64>,
@@ -24,6 +26,7 @@ impl ProcessUsage {
         let written = self.written_bytes.zip(before.written_bytes);
         Self {
             cpu: self.cpu.saturating_sub(before.cpu),
+            switches: self.switches.saturating_sub(before.switches),
             written_bytes: written.map(|(after, before)| after.saturating_sub(before)),
         }
     }
@@ -46,7 +49,11 @@ pub(super) fn of(pid: u32) -> Result<ProcessUsage, String> {
         .and_then(|ticks| TICK.checked_mul(ticks))
         .ok_or_else(|| format!("cannot parse /proc/{pid}/stat"))?;
     let io = fs::read_to_string(format!("/proc/{pid}/io")).ok();
-    Ok(ProcessUsage { cpu, written_bytes: io.as_deref().and_then(written_bytes) })
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let statuses =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("status")).ok());
+    let switches = statuses.map(|status| switches(&status)).sum();
+    Ok(ProcessUsage { cpu, switches, written_bytes: io.as_deref().and_then(written_bytes) })
 }
 
 /// Parses user and system time, the 14th and 15th field of `/proc/PID/stat`. The second field is the program's name
@@ -56,6 +63,12 @@ fn ticks(stat: &str) -> Option<u32> {
     let mut words = after_name.split_ascii_whitespace().skip(11);
     let (user, system): (u32, u32) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
     user.checked_add(system)
+}
+
+/// Adds the voluntary and involuntary context switches in the text of `/proc/PID/task/TID/status`.
+fn switches(status: &str) -> u64 {
+    let counts = status.lines().filter_map(|line| line.split_once("voluntary_ctxt_switches:"));
+    counts.filter_map(|(_, count)| count.trim().parse::<u64>().ok()).sum()
 }
 
 /// Parses the bytes that were submitted to disks, from the text of `/proc/PID/io`.

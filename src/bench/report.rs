@@ -46,6 +46,12 @@ impl Report<'_> {
         processes.map(|(pid, used)| (*pid, self.per_operation(used.cpu))).collect()
     }
 
+    /// The context switches of the measured processes per operation.
+    fn pids_switches(&self) -> Option<f64> {
+        let each = self.run.cost.processes.iter().map(|(_, used)| used.switches);
+        Some(each.reduce(u64::saturating_add)? as f64 / self.run.tally.done.max(1) as f64)
+    }
+
     fn per_operation(&self, used: Duration) -> f64 {
         used.as_secs_f64() * 1e6 / self.run.tally.done.max(1) as f64
     }
@@ -93,6 +99,7 @@ impl Report<'_> {
             "by_operation": by_kind,
             "bench_cpu_us_per_op": rounded(self.own_cpu_us()),
             "pids_cpu_us_per_op": self.pids_cpu_us().map(rounded),
+            "pids_switches_per_op": self.pids_switches().map(rounded),
             "each_pid_cpu_us_per_op": self.each_cpu_us().into_iter()
                 .map(|(pid, used)| (pid.to_string(), rounded(used).into()))
                 .collect::<serde_json::Map<_, _>>(),

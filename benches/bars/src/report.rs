@@ -17,6 +17,8 @@ pub(crate) struct Outcome {
     figures: Vec<(String, String)>,
     /// Charts, with their file names.
     plots: Vec<(String, String)>,
+    /// For each result with a target: its name, value, target and verdict, as cells of a table.
+    pub(crate) verdicts: Vec<String>,
     /// The requirements that were not met.
     pub(crate) misses: Vec<String>,
 }
@@ -91,8 +93,8 @@ pub(crate) fn median<T: Ord + Copy>(values: &[T]) -> Option<T> {
 }
 
 /// The start of the page.
-const HEAD: &str = "# Benchmarks\n\nAll current figures, each with its method. `scripts/compare.sh` measures Stator beside etcd and beside bare parts of itself, \
-on a build of the profile `dist`; `scripts/bars.sh` measures recovery, start and resources on a release build. Each writes the sections that it ran. \
+const HEAD: &str = "# Benchmarks\n\nAll current figures, each with its method. `scripts/compare.sh` measures Stator beside etcd and beside bare parts of itself; \
+`scripts/bars.sh` measures recovery, start and resources. Both use the release build. Each writes the sections that it ran. \
 Figures are medians, with the lowest and the highest in brackets. The load generator shares the machine's cores with what it measures.\n";
 
 /// A page of results.

@@ -17,6 +17,12 @@ fn cancelled_writes_are_ignored() {
 }
 
 #[test]
+fn both_kinds_of_context_switches_count() {
+    let status = "Threads:\t9\nvoluntary_ctxt_switches:\t40\nnonvoluntary_ctxt_switches:\t2\n";
+    assert_eq!(switches(status), 42);
+}
+
+#[test]
 fn cpu_time_is_measured() {
     let started = own_cpu();
     let mut sum = 0u64;

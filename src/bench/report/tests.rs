@@ -38,8 +38,11 @@ fn run() -> Run {
     tally.ended(Kind::Update, start, start + Duration::from_millis(20), Ok(Success::Done));
     let failed = OperationError { kind: "Broken".to_owned(), text: "it broke".to_owned() };
     tally.ended(Kind::Update, start, start, Err(failed));
-    let used =
-        |ms, written| ProcessUsage { cpu: Duration::from_millis(ms), written_bytes: Some(written) };
+    let used = |ms, written| ProcessUsage {
+        cpu: Duration::from_millis(ms),
+        switches: 1001,
+        written_bytes: Some(written),
+    };
     let cost = ResourceUsage {
         own_cpu: Duration::from_millis(1001),
         processes: vec![(7, used(1001, 1600)), (8, used(1001, 1600))],
@@ -67,6 +70,7 @@ fn the_json_contains_the_results() {
     assert!((number("bench_cpu_us_per_op") - 1000.0).abs() < 1e-9);
     assert!((number("pids_cpu_us_per_op") - 2000.0).abs() < 1e-9);
     assert_eq!(json["each_pid_cpu_us_per_op"]["8"].as_f64(), Some(1000.0));
+    assert_eq!(json["pids_switches_per_op"].as_f64(), Some(2.0));
     // One value of 400 bytes was written.
     let written = &json["written_bytes_per_byte"];
     for (part, wanted) in [("all", 8.0), ("log", 2.0), ("journal", 1.0), ("tables", 5.0)] {

@@ -4,7 +4,7 @@ use super::judge::{Bar, judge};
 use super::lab::{Lab, Target};
 use crate::report::Outcome;
 
-pub(super) const CLAIM: &str = "CPU time for a put over the processes of the cluster: at most a third of etcd's. Bytes that a node writes to its disk for \
+pub(super) const CLAIM: &str = "CPU time for a put over the processes of the cluster: at most 0.3x etcd's (0.2x is the goal), with at most 2 context switches (1). Bytes that a node writes to its disk for \
     each byte put: under 6, log, journal and compaction together. All of it is what `stator bench` prints.";
 
 const NODES: f64 = 3.0;
@@ -23,11 +23,15 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
         );
     }
     let own = &runs[&Target::Stator];
+    if own.all_have("/pids_switches_per_op") {
+        let switches = own.middle("/pids_switches_per_op");
+        judge(&mut outcome, scale, "context switches for a put", switches, "", Bar::AtMost(2.0));
+    }
     let written = |part: &str| own.middle(&format!("/written_bytes_per_byte/{part}")) / NODES;
     if let Some(etcd) = runs.get(&Target::Etcd) {
         let ratio =
             own.middle("/pids_cpu_us_per_op") / etcd.middle("/pids_cpu_us_per_op").max(1e-9);
-        judge(&mut outcome, scale, "CPU, of etcd's", ratio, "x", Bar::AtMost(1.0 / 3.0));
+        judge(&mut outcome, scale, "CPU, of etcd's", ratio, "x", Bar::AtMost(0.3));
         if etcd.all_have("/written_bytes_per_byte/all") {
             let theirs = etcd.middle("/written_bytes_per_byte/all") / NODES;
             let told = format!("{theirs:.1} at most, by the system's count");

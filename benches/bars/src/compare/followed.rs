@@ -47,9 +47,7 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     let plain = ran["plain"].middle("/ops_per_sec").max(1e-9);
     for (table, least) in TABLES {
         let runs = &ran[table];
-        let told =
-            format!("{}/s, p99 {} ms", runs.with_range("/ops_per_sec"), runs.with_range("/p99_ms"));
-        outcome.figure(table, told);
+        outcome.figure(table, runs.summary());
         if least > 0.0 {
             let what = format!("{table}, of the plain one's");
             let ratio = runs.middle("/ops_per_sec") / plain;

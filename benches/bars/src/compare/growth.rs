@@ -43,14 +43,9 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
         let small = &ran[&("small", workload)];
         for table in &tables {
             let runs = &ran[&(table.name, workload)];
-            let told = format!(
-                "{}/s, p99 {} ms",
-                runs.with_range("/ops_per_sec"),
-                runs.with_range("/p99_ms")
-            );
             let what =
                 format!("{workload}, {} items, {} partitions", table.records, table.partitions);
-            outcome.figure(&what, told);
+            outcome.figure(&what, runs.summary());
             if table.name != "small" {
                 let ratio = runs.middle("/ops_per_sec") / small.middle("/ops_per_sec").max(1e-9);
                 judge(

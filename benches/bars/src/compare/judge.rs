@@ -48,5 +48,6 @@ pub(super) fn judge(
     let holds = bar.holds(value);
     let verdict = if holds { "reached" } else { "**missed**" };
     outcome.figure(what, format!("{value_told} ({bar}{unit}: {verdict})"));
+    outcome.verdicts.push(format!("{what} | {value_told} | {bar}{unit} | {verdict}"));
     outcome.require(holds, format!("{what} {value_told}, not {bar}{unit}"));
 }

@@ -108,6 +108,11 @@ impl Runs {
         format!("{} [{}, {}]", figure(self.middle(pointer)), figure(low), figure(high))
     }
 
+    /// The throughput and the p99, as text.
+    pub(super) fn summary(&self) -> String {
+        format!("{}/s, p99 {} ms", self.with_range("/ops_per_sec"), self.with_range("/p99_ms"))
+    }
+
     /// The run with the median throughput.
     pub(super) fn typical(&self) -> &Value {
         let middle = self.middle("/ops_per_sec");
@@ -157,15 +162,24 @@ impl Lab {
         if let Some(ran) = self.ran.get(workload) {
             return ran.clone();
         }
-        let mut ran: BTreeMap<Target, Runs> = BTreeMap::new();
         let targets = self.targets();
+        let ran = self.in_turns(&targets, &["--workload", workload]);
+        self.ran.insert(workload.to_owned(), ran.clone());
+        ran
+    }
+
+    /// Runs all rounds of a benchmark. The databases take turns.
+    pub(super) fn in_turns(
+        &mut self,
+        targets: &[Target],
+        arguments: &[&str],
+    ) -> BTreeMap<Target, Runs> {
+        let mut ran: BTreeMap<Target, Runs> = BTreeMap::new();
         for _ in 0..self.lengths.rounds {
-            for target in &targets {
-                let run = self.bench(*target, &["--workload", workload]);
-                ran.entry(*target).or_default().0.push(run);
+            for target in targets {
+                ran.entry(*target).or_default().0.push(self.bench(*target, arguments));
             }
         }
-        self.ran.insert(workload.to_owned(), ran.clone());
         ran
     }
 

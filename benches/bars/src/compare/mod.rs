@@ -1,7 +1,7 @@
 //! Compares Stator with etcd and with bare parts of itself, in one run on one machine.
 //!
-//! `scripts/compare.sh` runs all rows on a build with the profile `dist`, and writes `docs/benchmarks.md` and its
-//! plots. `scripts/compare.sh put get` runs some rows, `--all` includes the slow ones, and `--quick` tries everything
+//! `scripts/compare.sh` runs all rows on a release build, and writes `docs/benchmarks.md` and its
+//! plots. `scripts/compare.sh put get` runs some rows, `--puts` those about the cost of puts, `--all` includes the slow ones, and `--quick` tries everything
 //! in minutes and writes its page under `target/`. `scripts/bars.sh --small` runs the rows at a small scale, to check
 //! that they work.
 //!
@@ -16,6 +16,7 @@
 //! the whole time; an idle one uses about 1% of a core.
 
 mod building;
+mod callers;
 mod cost;
 mod embedded;
 mod etcd;
@@ -27,6 +28,7 @@ mod lab;
 mod latency;
 mod levels;
 mod log;
+mod one_writer;
 #[allow(dead_code, unused_imports)]
 #[path = "../../../../src/bench/plot/mod.rs"]
 mod plot;
@@ -63,12 +65,14 @@ struct Row {
     when: When,
 }
 
-const ROWS: [Row; 12] = [
+const ROWS: [Row; 14] = [
     Row { name: "put", claim: throughput::PUT, run: throughput::put, when: When::Always },
+    Row { name: "callers", claim: callers::CLAIM, run: callers::run, when: When::Compared },
     Row { name: "get", claim: throughput::GET, run: throughput::get, when: When::Always },
     Row { name: "get-eventual", claim: eventual::CLAIM, run: eventual::run, when: When::Always },
     Row { name: "latency", claim: latency::CLAIM, run: latency::run, when: When::Compared },
     Row { name: "embedded", claim: embedded::CLAIM, run: embedded::run, when: When::Always },
+    Row { name: "one-writer", claim: one_writer::CLAIM, run: one_writer::run, when: When::Always },
     Row { name: "growth", claim: growth::CLAIM, run: growth::run, when: When::Asked },
     Row { name: "cost", claim: cost::CLAIM, run: cost::run, when: When::Always },
     Row { name: "query", claim: query::CLAIM, run: query::run, when: When::Always },
@@ -77,6 +81,10 @@ const ROWS: [Row; 12] = [
     Row { name: "log", claim: log::CLAIM, run: log::run, when: When::Asked },
     Row { name: "soak", claim: soak::CLAIM, run: soak::run, when: When::Named },
 ];
+
+/// The rows that `--puts` selects.
+const PUT_ROWS: [&str; 7] =
+    ["put", "callers", "embedded", "one-writer", "growth", "cost", "followed"];
 
 /// The sections of the page that this module writes.
 pub(crate) fn names() -> impl Iterator<Item = &'static str> {
@@ -90,9 +98,9 @@ pub(crate) fn main(mut arguments: Vec<String>) -> Result<bool, String> {
         arguments.retain(|argument| argument != name);
         arguments.len() < before
     };
-    let (is_quick, is_all) = (flag("--quick"), flag("--all"));
+    let (is_quick, is_all, is_puts) = (flag("--quick"), flag("--all"), flag("--puts"));
     let mut lengths = if is_quick { Lengths::QUICK } else { Lengths::FULL };
-    let mut names = Vec::new();
+    let mut names = if is_puts { PUT_ROWS.map(String::from).to_vec() } else { Vec::new() };
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
         let length = match argument.as_str() {
@@ -119,6 +127,10 @@ pub(crate) fn main(mut arguments: Vec<String>) -> Result<bool, String> {
         root().join(if is_quick { "target/compare/benchmarks.md" } else { "docs/benchmarks.md" });
     let page = Page { file };
     page.keep(&crate::sections(), &ran);
+    println!("| row | result | value | target | |\n|---|---|---|---|---|");
+    for ran in &ran {
+        ran.outcome.verdicts.iter().for_each(|cells| println!("| {} | {cells} |", ran.name));
+    }
     println!("see {}", page.file.display());
     Ok(ran.iter().all(|ran| ran.outcome.misses.is_empty()))
 }
@@ -140,7 +152,7 @@ fn picture(chart: &str) -> String {
 fn usage() -> String {
     let rows = ROWS.map(|row| row.name).join("|");
     format!(
-        "scripts/compare.sh [--quick] [--all] [--seconds N] [--warmup N] [--rounds N] [{rows}]...; scripts/soak.sh [--minutes N] [--rate N]"
+        "scripts/compare.sh [--quick] [--all] [--puts] [--seconds N] [--warmup N] [--rounds N] [{rows}]...; scripts/soak.sh [--minutes N] [--rate N]"
     )
 }
 

@@ -11,14 +11,14 @@ use super::plot::{self, Axis, Bars, Chart, Line, Scale};
 use crate::report::Outcome;
 
 pub(super) const PUT: &str = "Whole items of 400 bytes put by 64 callers over 100,000 records, three nodes, each answered once a quorum has synced it: \
-    at least 3x etcd's throughput (5x is the goal), p99 at most a third of etcd's and under 10 ms; a third of the throughput of a bare gRPC echo or more.";
+    at least 3.5x etcd's throughput (5x is the goal), p99 at most a third of etcd's and under 10 ms; a third of the throughput of a bare gRPC echo or more.";
 
 pub(super) const GET: &str = "Strongly consistent reads of the same records: at least 4x etcd's throughput, at least 60% of the bare echo's (75% is the \
     goal), p99 under 5 ms.";
 
 pub(super) fn put(lab: &mut Lab) -> Outcome {
     let bars =
-        Targets { of_etcd: 3.0, of_echo: 1.0 / 3.0, p99_ms: 10.0, p99_of_etcd: Some(1.0 / 3.0) };
+        Targets { of_etcd: 3.5, of_echo: 1.0 / 3.0, p99_ms: 10.0, p99_of_etcd: Some(1.0 / 3.0) };
     compare(lab, "put", &bars)
 }
 
