@@ -80,10 +80,12 @@ impl Database {
 
     /// Blocks until a call is complete, and returns its result.
     ///
+    /// While the disk is fast, this thread syncs a write itself. If the disk stalls during that sync, the call waits for it beyond its timeout.
+    ///
     /// # Panics
     /// If called from an async runtime, which must not be blocked.
     pub fn wait<T>(&self, call: impl IntoFuture<Output = T>) -> T {
-        self.runtime.block_on(call.into_future())
+        stator_server::allow_blocking(|| self.runtime.block_on(call.into_future()))
     }
 
     /// Closes the database, see [`crate::Database::close`].

@@ -48,6 +48,9 @@ use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 use crate::views::Views;
 
+/// Maximum bytes of entries in a step that another thread runs.
+const QUICK_BYTES_MAX: usize = 32 << 10;
+
 /// Called when a replica is restored, with the position of its snapshot, or with `None` if the snapshot is lost.
 pub type Restored = Box<dyn FnOnce(Option<AppliedMark>) + Send>;
 
@@ -183,6 +186,8 @@ pub struct ApplyLoop {
     batch: SharedBatch,
     /// Set from an engine failure until the engine's data is restored.
     recovery: Option<Recovery>,
+    /// Whether the last step has left no work.
+    is_idle: bool,
     now_ns: u64,
 }
 
@@ -206,8 +211,25 @@ impl Component for ApplyLoop {
         self.links.replicas.set_held_up(0);
         self.work_off_queue();
         let is_installing = self.recovery.is_none() && self.install_some();
-        let is_busy = is_installing || self.recovery.is_some() || !self.queue.is_empty();
-        is_busy.then_some(self.now_ns)
+        self.is_idle = !is_installing && self.recovery.is_none() && self.queue.is_empty();
+        (!self.is_idle).then_some(self.now_ns)
+    }
+
+    /// A few small entries are quick, unless the engine is busy or has failed.
+    fn is_quick(&self, events: &[ApplyEvent]) -> bool {
+        let bytes = |event: &ApplyEvent| match event {
+            ApplyEvent::Apply(job) => {
+                Some(job.entries.iter().map(|it| it.data.len()).sum::<usize>())
+            }
+            _ => None,
+        };
+        self.is_idle
+            && events
+                .iter()
+                .map(bytes)
+                .sum::<Option<usize>>()
+                .is_some_and(|sum| sum <= QUICK_BYTES_MAX)
+            && self.links.engine.has_room()
     }
 }
 
@@ -221,6 +243,7 @@ impl ApplyLoop {
             alone: 0,
             batch: SharedBatch::default(),
             recovery: None,
+            is_idle: true,
             now_ns: 0,
         }
     }
@@ -321,6 +344,9 @@ impl ApplyLoop {
             Ok(()) => {
                 replica.failing = None;
                 self.links.report_applied(replica.applied, &job);
+                if job.is_awaited {
+                    self.links.host.run();
+                }
             }
             Err(error) if is_engine_failure(&error) => {
                 self.repeat([job]);
@@ -351,15 +377,10 @@ impl ApplyLoop {
 }
 
 impl ApplyLinks {
-    /// Reports to the host that the entries up to `index` are applied.
+    /// Reports to the host that the entries up to `index` are applied. If the job is awaited, the caller must then run the host.
     fn report_applied(&self, index: u64, job: &ApplyJob) {
         self.recorder.applied(job.group, &job.entries);
-        let event = Event::Applied { group: job.group, index };
-        if job.is_awaited {
-            self.host.push(event);
-        } else {
-            self.host.leave(event);
-        }
+        self.host.leave(Event::Applied { group: job.group, index });
     }
 }
 

@@ -34,7 +34,7 @@ use crate::applier::ApplyMailbox;
 use crate::clock::{Clock, Now};
 use crate::component::{Component, Fatal, spawn};
 use crate::disk_space::DiskSpace;
-use crate::mailbox::{Inbox, Mailbox};
+use crate::mailbox::{HELD_MAX, Inbox, Mailbox};
 use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::outgoing::Order;
@@ -43,6 +43,9 @@ use crate::snapshots::outgoing::Order;
 const LOG_RETRY_NS: u64 = 2_000_000;
 /// How often a host publishes the states of its groups, in nanoseconds.
 const STATES_EVERY_NS: u64 = 500_000_000;
+
+/// Maximum bytes of messages in a turn that another thread runs.
+const QUICK_BYTES_MAX: usize = 256 << 10;
 
 /// The caller that waits for an answer.
 pub struct Token {
@@ -164,6 +167,25 @@ impl Component for HostLoop {
         }
         let retry_ns = self.is_stalled.then_some(now_ns + LOG_RETRY_NS);
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
+    }
+
+    /// Only the events of ordinary writes and reads are quick, and only a few small ones.
+    fn is_quick(&self, events: &[HostEvent]) -> bool {
+        let bytes = |event: &HostEvent| match event {
+            Event::Message(message) => Some(message.payload.len()),
+            Event::Submit { request, .. } => request.is_one_write().then_some(0),
+            Event::Read { .. }
+            | Event::Persisted { .. }
+            | Event::Applied { .. }
+            | Event::Ping(_) => Some(0),
+            _ => None,
+        };
+        events.len() < HELD_MAX
+            && events
+                .iter()
+                .map(bytes)
+                .sum::<Option<usize>>()
+                .is_some_and(|sum| sum <= QUICK_BYTES_MAX)
     }
 }
 

@@ -18,10 +18,10 @@
 //! - [`registry`]: where requests and tasks find replicas. [`comparison`], [`views`]: the comparison of replicas between nodes.
 //! - [`disk_space`]: refuses writes before the disk is full. [`damage`]: decides what a node does with a damaged engine file.
 //! - [`reads`]: checks leases around a read.
-//! - [`snapshots`]: sends, receives and installs snapshots.
+//! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low priority.
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old changes.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
-//! - [`mailbox`], [`clock`], [`component`]: drive the loops. [`recorder`]: reports what the loops do, for metrics and tests.
+//! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]: reports what the loops do, for metrics and tests.
 //!
 //! # Why the loops cannot deadlock
 //! Whatever can fill up is emptied by a loop that does not depend on the loops waiting for it:
@@ -40,6 +40,8 @@
 #![allow(missing_docs, reason = "an internal crate: most of its names say it all")]
 
 pub mod applier;
+pub mod between_writes;
+pub mod bulk;
 pub mod clock;
 pub mod comparison;
 pub mod component;

@@ -13,31 +13,48 @@
 //! allocated. Only the first producer that finds the consumer asleep wakes it.
 //!
 //! # Caveats
-//! Events are taken in the order in which they were added. Waking the consumer costs a system call, for every event if
-//! the consumer falls asleep between them.
+//! Events are taken in the order in which they were added. Waking the consumer costs a system call and a context switch. A producer
+//! can avoid both with a [`Hold`].
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+pub use self::hold::{Hold, Runner};
+
+mod hold;
 #[cfg(test)]
 mod tests;
 
 /// Maximum capacity, in events, that the reused event vector keeps after a burst.
 const ROOM_KEPT: usize = 8_192;
+/// This many events wake even a held consumer, because they are worth a thread.
+pub(crate) const HELD_MAX: usize = 128;
 
 /// Creates a mailbox that refuses requests once `waiting_max` events wait.
 #[must_use]
 pub fn mailbox<T>(waiting_max: usize) -> (Mailbox<T>, Inbox<T>) {
-    let state = State { waiting: Vec::new(), asleep: false, closed: false, waker: None };
-    let shared = Arc::new(Shared { state: Mutex::new(state), bell: Condvar::new(), waiting_max });
+    let state = State {
+        waiting: Vec::new(),
+        asleep: false,
+        is_parked: false,
+        is_interrupted: false,
+        closed: false,
+        waker: None,
+    };
+    let (bell, runner) = Default::default();
+    let shared = Arc::new(Shared { state: Mutex::new(state), bell, runner, waiting_max });
     (Mailbox { shared: Arc::clone(&shared) }, Inbox { shared })
 }
 
 struct State<T> {
     waiting: Vec<T>,
-    /// Whether the consumer sleeps and no producer has woken it yet.
+    /// Whether the consumer sleeps and no producer has woken or held it yet.
     asleep: bool,
+    /// Whether the consumer's thread waits for the bell.
+    is_parked: bool,
+    /// Whether the consumer must run although it has no events.
+    is_interrupted: bool,
     closed: bool,
     /// Wakes the consumer, if it is a task that waits.
     waker: Option<Waker>,
@@ -49,13 +66,15 @@ impl<T> State<T> {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
-        std::mem::take(&mut self.asleep)
+        let is_crowded = self.waiting.len() >= HELD_MAX && std::mem::take(&mut self.is_parked);
+        std::mem::take(&mut self.asleep) || is_crowded
     }
 }
 
 struct Shared<T> {
     state: Mutex<State<T>>,
     bell: Condvar,
+    runner: OnceLock<Weak<dyn Runner<T>>>,
     waiting_max: usize,
 }
 
@@ -142,6 +161,29 @@ impl<T> Mailbox<T> {
     /// # Errors
     /// The mailbox is full or closed. The error returns the request to the caller.
     pub fn try_push(&self, request: T) -> Result<(), Refused<T>> {
+        let (state, request) = self.admit(request)?;
+        self.shared.add(state, request);
+        Ok(())
+    }
+
+    /// Like [`Mailbox::try_push`], but leaves a sleeping consumer asleep if this thread can run it. Then it returns true, and the caller must call
+    /// [`Mailbox::run`].
+    ///
+    /// # Errors
+    /// As for [`Mailbox::try_push`].
+    pub fn try_leave(&self, request: T) -> Result<bool, Refused<T>> {
+        let (mut state, request) = self.admit(request)?;
+        let is_left = state.asleep && self.shared.runner.get().is_some();
+        if is_left {
+            state.waiting.push(request);
+        } else {
+            self.shared.add(state, request);
+        }
+        Ok(is_left)
+    }
+
+    /// Checks that there is room for a request.
+    fn admit(&self, request: T) -> Result<(MutexGuard<'_, State<T>>, T), Refused<T>> {
         let state = self.shared.lock();
         if state.closed {
             return Err(Refused::Closed(request));
@@ -149,8 +191,7 @@ impl<T> Mailbox<T> {
         if state.waiting.len() >= self.shared.waiting_max {
             return Err(Refused::Full(request));
         }
-        self.shared.add(state, request);
-        Ok(())
+        Ok((state, request))
     }
 
     /// The number of waiting events.
@@ -195,29 +236,42 @@ impl<T> Inbox<T> {
     pub fn drain(&mut self, events: &mut Vec<T>, wait_max: Option<Duration>) -> Drained {
         events.clear();
         events.shrink_to(ROOM_KEPT);
+        let mut state = self.wait_locked(wait_max);
+        if !state.waiting.is_empty() {
+            std::mem::swap(&mut state.waiting, events);
+            return Drained::Events;
+        }
+        if state.closed { Drained::Closed } else { Drained::TimedOut }
+    }
+
+    /// Blocks like [`Inbox::drain`], but leaves the events in the mailbox.
+    pub fn wait(&self, wait_max: Option<Duration>) {
+        drop(self.wait_locked(wait_max));
+    }
+
+    fn wait_locked(&self, wait_max: Option<Duration>) -> MutexGuard<'_, State<T>> {
         let mut state = self.shared.lock();
         // Compute the deadline lazily, so that the clock is read only if the thread has to wait.
         let mut deadline = None;
-        while state.waiting.is_empty() {
-            if state.closed {
-                return Drained::Closed;
-            }
+        while !std::mem::take(&mut state.is_interrupted)
+            && state.waiting.is_empty()
+            && !state.closed
+        {
             let left = match wait_max {
                 None => None,
+                Some(Duration::ZERO) => break,
                 Some(wait) => {
                     let now = Instant::now();
                     let until = *deadline.get_or_insert_with(|| now.checked_add(wait));
-                    let left = until.map(|until| until.saturating_duration_since(now));
-                    if left.is_some_and(|left| left.is_zero()) {
-                        return Drained::TimedOut;
-                    }
-                    left
+                    until.map(|until| until.saturating_duration_since(now))
                 }
             };
+            if left.is_some_and(|left| left.is_zero()) {
+                break;
+            }
             state = self.sleep(state, left);
         }
-        std::mem::swap(&mut state.waiting, events);
-        Drained::Events
+        state
     }
 
     /// Takes all waiting events like [`Inbox::drain`]. If there are none, wakes the task when the next event arrives.
@@ -260,13 +314,13 @@ impl<T> Inbox<T> {
         mut state: MutexGuard<'a, State<T>>,
         wait_max: Option<Duration>,
     ) -> MutexGuard<'a, State<T>> {
-        state.asleep = true;
+        (state.asleep, state.is_parked) = (true, true);
         let bell = &self.shared.bell;
         let mut state = match wait_max {
             None => bell.wait(state).unwrap_or_else(PoisonError::into_inner),
             Some(wait) => bell.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner).0,
         };
-        state.asleep = false;
+        (state.asleep, state.is_parked) = (false, false);
         state
     }
 }

@@ -235,10 +235,10 @@ impl Replicas {
         }
     }
 
-    /// Wakes the hosts that have waiting events.
-    pub fn ring_hosts(&self) {
+    /// Runs or wakes the hosts that have waiting events.
+    pub fn run_hosts(&self) {
         for host in self.hosts.read().unwrap_or_else(PoisonError::into_inner).iter() {
-            host.ring();
+            host.run();
         }
     }
 

@@ -7,7 +7,6 @@ use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Config, NodeId};
 use stator_storage::engine::Engine;
 use stator_storage::log::Log;
-use stator_storage::partition::snapshot::CHUNK_BYTES;
 
 use crate::applier::{ApplyEvent, ApplyLinks, ApplyLoop, ApplyMailbox};
 use crate::damage::Inspector;
@@ -74,7 +73,7 @@ pub struct BatchSizes {
     pub deleted_keys: usize,
     /// The approximate maximum size of one batch that a feed sends.
     pub delivery_bytes: usize,
-    /// The approximate size of a snapshot chunk.
+    /// The approximate size of a snapshot chunk. Other entries wait while one is installed.
     pub chunk_bytes: usize,
 }
 
@@ -86,7 +85,7 @@ impl Default for BatchSizes {
             tombstones: 1000,
             deleted_keys: 2000,
             delivery_bytes: 512 << 10,
-            chunk_bytes: CHUNK_BYTES,
+            chunk_bytes: 256 << 10,
         }
     }
 }

@@ -76,6 +76,7 @@ pub use listener::FuzzService;
 pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage};
 #[cfg(feature = "faults")]
 pub use planted::{PlantedBug, plant};
+pub use runtime::allow_blocking;
 #[cfg(feature = "server")]
 pub use signature::fuzz_signature;
 pub use stator_replicas::mailbox;

@@ -2,6 +2,7 @@
 //!
 //! All blocking work of a node starts here, because a simulation has only one thread.
 
+use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,28 @@ use stator_replicas::runtime::{Executor, WorkFailed, until};
 use stator_replicas::{Fatal, Resources};
 
 use crate::node::state::NodeState;
+
+thread_local! {
+    static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Calls `wait`, which blocks this thread on a future. Writes that this thread polls meanwhile may sync the log themselves, which is faster than
+/// waking another thread.
+pub fn allow_blocking<T>(wait: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            MAY_BLOCK.set(self.0);
+        }
+    }
+    let _restore = Restore(MAY_BLOCK.replace(true));
+    wait()
+}
+
+/// Whether this thread is inside [`allow_blocking`].
+pub(crate) fn may_block() -> bool {
+    MAY_BLOCK.get()
+}
 
 /// Runs the tasks of `stator-replicas` until the node stops.
 pub(crate) struct TokioExecutor {

@@ -65,12 +65,17 @@ impl ApplyLoop {
         let Some((first, _)) = jobs.first() else { return };
         let first = first.group;
         let Err(error) = write_entries(self.links.engine.as_ref(), &batch) else {
+            let mut is_awaited = false;
             for (job, staged) in jobs {
                 if let Some(replica) = self.replicas.get_mut(&job.group) {
                     replica.applier.written(staged);
                     replica.applied = job.entries.last().map_or(replica.applied, |last| last.index);
                     self.links.report_applied(replica.applied, &job);
+                    is_awaited |= job.is_awaited;
                 }
+            }
+            if is_awaited {
+                self.links.host.run();
             }
             return;
         };

@@ -99,9 +99,11 @@ impl ApplyLoop {
     }
 
     fn install_step(&mut self, group: GroupId) {
+        // A leader answers only when it has applied an entry.
+        let is_urgent = self.replicas.values().any(|replica| replica.view.serves());
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let Phase::Installing(installation) = &mut replica.phase else { return };
-        match installation.run.step(&mut replica.applier, &replica.view) {
+        match installation.run.step(&mut replica.applier, &replica.view, is_urgent) {
             Ok(Progress::More) => {
                 let reached = installation.run.reached();
                 replica.failing.take_if(|failing| failing.is_past(reached));

@@ -12,6 +12,9 @@ use super::Name;
 use super::chain::Chain;
 use super::files::{Announced, PART, Rejected, SnapshotFiles, WHOLE};
 
+/// The file is synced in pieces of this size, because the log's syncs would wait for one large sync.
+const SYNC_BYTES: u64 = 1 << 20;
+
 /// A snapshot that is not complete yet.
 #[derive(Default)]
 pub(super) struct Part {
@@ -71,7 +74,11 @@ impl Part {
     fn append(&mut self, frame: &Bytes) -> Result<(), Rejected> {
         let failed = Rejected::disk("writing a snapshot");
         let file = self.file.clone().ok_or(Rejected::Superseded)?;
+        let before = self.chain.bytes();
         self.chain.append(file.as_ref(), frame).map_err(failed)?;
+        if self.chain.bytes() / SYNC_BYTES > before / SYNC_BYTES {
+            file.sync_data().map_err(Rejected::disk("syncing a snapshot"))?;
+        }
         self.frames += 1;
         Ok(())
     }

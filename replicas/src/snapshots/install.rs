@@ -14,6 +14,7 @@ use stator_storage::partition::{PartitionApplier, SnapshotHeader};
 
 use super::Name;
 use super::files::{SnapshotFiles, WholeFile};
+use crate::bulk;
 
 /// How many keys of the old data are deleted in one step.
 const CLEAR_STEP: usize = 2000;
@@ -31,6 +32,8 @@ pub struct InstallRun {
     attempts: u32,
     /// Steps done in the current stage.
     steps: u64,
+    /// The length of the last frame.
+    frame_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +85,7 @@ impl InstallRun {
             stage: Stage::Begin,
             attempts: 0,
             steps: 0,
+            frame_bytes: 0,
         })
     }
 
@@ -103,11 +107,16 @@ impl InstallRun {
         self.enter(Stage::Begin);
     }
 
-    /// Does one step.
+    /// Does one step. It has a low priority unless `is_urgent`, which means that requests may be waiting for the calling thread.
     ///
     /// # Errors
     /// The engine failed. Reopen it, and then call [`InstallRun::restart`].
-    pub fn step(&mut self, applier: &mut PartitionApplier, view: &ReplicaView) -> Result<Progress> {
+    pub fn step(
+        &mut self,
+        applier: &mut PartitionApplier,
+        view: &ReplicaView,
+        is_urgent: bool,
+    ) -> Result<Progress> {
         let done = match self.stage {
             Stage::Begin => self.begin(applier, view),
             Stage::Clear => applier.clear_some(CLEAR_STEP).map(|cleared| {
@@ -116,7 +125,9 @@ impl InstallRun {
                 }
                 Progress::More
             }),
-            Stage::Load => self.load(applier, view),
+            Stage::Load if is_urgent => self.load(applier, view),
+            // The next frame is probably as long as the last one.
+            Stage::Load => bulk::run(self.frame_bytes, || self.load(applier, view)),
         };
         match done {
             Ok(Progress::Lost(why)) => Ok(self.lose(why)),
@@ -155,6 +166,7 @@ impl InstallRun {
             Ok(frame) => frame,
             Err(why) => return Ok(Progress::Lost(why)),
         };
+        self.frame_bytes = frame.len() as u64;
         let footer = (frame.len() <= FOOTER_BYTES_MAX)
             .then(|| SnapshotFooter::decode(self.id, &frame).ok())
             .flatten();

@@ -12,7 +12,7 @@ use stator_storage::partition::{
 };
 
 use crate::runtime::{Instant, Runtime};
-use crate::{ApplyMailbox, Resources};
+use crate::{ApplyMailbox, Resources, bulk};
 
 /// Maximum age of the engine view that chunks are read from. An open view keeps the engine from freeing old data.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
@@ -65,8 +65,9 @@ impl Source {
         let chunk = usize::try_from(chunk).map_err(|_| "no such frame")?;
         let (mut writer, opened) = self.writer_at(chunk).await?;
         let chunk_bytes = self.chunk_bytes;
+        let bytes = self.header.counters.size_bytes.min(chunk_bytes as u64);
         let read = self.runtime.run_blocking(move || {
-            let read = writer.next_chunk(chunk_bytes);
+            let read = bulk::run(bytes, || writer.next_chunk(chunk_bytes));
             read.map(|frame| (writer, frame))
         });
         let (writer, frame) = read

@@ -67,8 +67,8 @@ impl MessageReceiver {
         for message in batch.messages {
             take(node, *from, message);
         }
-        // Wake the hosts only after queuing all messages, so that each host processes them in one turn.
-        node.resources.replicas.ring_hosts();
+        // Run the hosts only after queuing all messages, so that each host processes them in one turn.
+        node.resources.replicas.run_hosts();
         // Hosts count silence in ticks, so it is enough to wake them once per tick.
         if is_due {
             self.pinged_ns = now_ns;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use stator_consensus::{Event, GroupId, NodeId};
 use stator_machine::random;
+use stator_replicas::between_writes::BetweenWrites;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::host::{NoPeers, Outbound};
@@ -220,6 +221,7 @@ pub(super) fn start_replication(
         None => Arc::new(NoPeers),
     };
     let (connected, handles) = connect(&resources, &options, outbound);
+    resources.log.set_user(BetweenWrites::new(handles.host.clone(), handles.applier.clone()));
     let (threads, flusher) = loops::start_all(connected, &resources).map_err(refused)?;
     let replication =
         Replication { state, peers, resources, handles, threads, flusher, is_engine_damaged };
@@ -360,6 +362,7 @@ fn create_service(
         clock: clock.clone(),
         time: time.clone(),
         engine: stores.engine.clone(),
+        log: stores.log.clone(),
         replicas: replicas.clone(),
         lifecycle,
         disk_space: disk_space.clone(),

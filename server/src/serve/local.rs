@@ -19,6 +19,7 @@ use crate::catalog::records::CATALOG_GROUP;
 use crate::context::{CallContext, Freshness};
 use crate::mailbox::Refused;
 use crate::routing::{Attempt, not_here};
+use crate::runtime::may_block;
 use crate::serve::Service;
 
 /// How long a read waits before it checks whether a full disk keeps the engine from applying entries. If so, the read
@@ -146,6 +147,17 @@ impl Service {
         }
     }
 
+    /// Runs a sleeping host on this thread. A thread that may block also writes the log.
+    async fn run_host(&self, replica: &Replica) {
+        // Requests that have arrived together share a turn.
+        tokio::task::yield_now().await;
+        if may_block() {
+            self.log.write_on_this_thread(|| replica.host.run());
+        } else {
+            replica.host.run();
+        }
+    }
+
     /// Sends an event to the host of a replica, and waits for the answer.
     async fn ask_host(
         &self,
@@ -155,8 +167,9 @@ impl Service {
     ) -> HostReply {
         let (token, answer) = oneshot::channel();
         let claim = Claim::default();
-        match replica.host.try_push(event(Token { answer: token, claim: claim.clone() })) {
-            Ok(()) => {}
+        match replica.host.try_leave(event(Token { answer: token, claim: claim.clone() })) {
+            Ok(true) => self.run_host(replica).await,
+            Ok(false) => {}
             Err(Refused::Full(_)) => {
                 return HostReply::NotSent(Limit::HostQueue.refuse(&self.metrics));
             }

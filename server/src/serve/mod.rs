@@ -44,6 +44,7 @@ pub(crate) struct Service {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
+    pub(crate) log: Arc<stator_storage::log::Log>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) catalog: Arc<Catalog>,

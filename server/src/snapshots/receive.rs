@@ -14,6 +14,7 @@ use bytes::Bytes;
 use stator_consensus::{Class, Event, GroupId, PeerMessage, ReplicaId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::snapshot_frame::Frame;
+use stator_replicas::bulk;
 use stator_storage::partition::PartitionSpec;
 use tokio_stream::{Stream, StreamExt};
 use tonic::Status;
@@ -122,7 +123,10 @@ where
             Frame::Header(_) => return Err(Status::invalid_argument("received a second header")),
             Frame::Chunk(chunk) => {
                 let data = checked(&chunk)?;
-                on(&incoming, move |incoming| incoming.put(chunk.number, &data)).await?;
+                let put = move |incoming: &Incoming| {
+                    bulk::run(data.len() as u64, || incoming.put(chunk.number, &data))
+                };
+                on(&incoming, put).await?;
             }
             Frame::End(end) => {
                 let finish =

@@ -13,13 +13,13 @@ use super::Verify;
 use super::verdict::ChecksumResult;
 use crate::runtime::run_on_storage;
 use stator_replicas::views::VIEW_LIFETIME;
-use stator_replicas::{Replica, Resources};
+use stator_replicas::{Replica, Resources, bulk};
 use tokio::time::Instant;
 
 /// How many bytes a comparison in the background reads before it checks the rate limit again.
 const SLOW_STEP: usize = 64 << 10;
-/// How many bytes a comparison that a user waits for reads at once.
-const STEP: usize = 4 << 20;
+/// How many bytes any other comparison reads at once.
+const STEP: usize = 1 << 20;
 /// How often to check whether a replica has applied an entry.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -82,10 +82,11 @@ impl Verify {
             None => self.sums.acquire().await.ok(),
         };
         let step_bytes = if request.slowly { SLOW_STEP } else { STEP };
+        let bytes = view.size_bytes().min(step_bytes as u64);
+        let step = move |summing: &mut Summing| bulk::run(bytes, || summing.step(step_bytes));
         let mut summing = view.sum(&(request.first_hash..=request.last_hash));
         loop {
-            let (back, read) =
-                blocking(&self.resources, summing, move |summing| summing.step(step_bytes)).await?;
+            let (back, read) = blocking(&self.resources, summing, step).await?;
             match read {
                 Ok(Some(bytes)) => {
                     self.service.metrics.scrubbed_items(bytes as u64);

@@ -56,7 +56,7 @@ pub use self::index::{Located, Place};
 pub use self::queue::LogQueue;
 pub use self::read::{Source, read_entries, read_sources};
 pub use self::recovery::recover;
-pub use self::writer::{Log, LogWriter, SegmentFiller, SyncedPosition, WriterStep};
+pub use self::writer::{Log, LogUser, LogWriter, SegmentFiller, SyncedPosition, WriterStep};
 
 /// An entry of a group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]

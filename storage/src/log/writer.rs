@@ -12,7 +12,7 @@
 //! - Between two writes, the writer reads only the entries that [`LogCore::stranded`](super::LogCore::stranded) lists. Their number is limited.
 //!
 //! # Caveats
-//! Callbacks run on the writer's thread, so they must be quick and must not wait for the log. If a callback panics, this is logged, and the log continues.
+//! Callbacks run on the thread that writes (see `thread`), so they must be quick and must not wait for the log. If a callback panics, this is logged, and the log continues.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -36,9 +36,12 @@ mod state;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod thread;
 
 use self::state::{Done, State};
 pub use self::steps::{LogWriter, SegmentFiller, WriterStep};
+pub use self::thread::LogUser;
+use self::thread::WriterLoop;
 
 /// How long an idle writer waits before it retries a failed read of the entries that it must copy out of the oldest
 /// segment.
@@ -47,6 +50,8 @@ const READ_AGAIN: Duration = Duration::from_secs(1);
 /// A node's log. Several hosts can share it.
 pub struct Log {
     pub(super) shared: Arc<Shared>,
+    /// `None` if the caller runs the steps.
+    writer: Option<Arc<Mutex<WriterLoop>>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -93,7 +98,9 @@ impl Log {
         read_again: Duration,
     ) -> Result<(Self, Recovery)> {
         let (mut log, writer, filler, recovery) = Self::open_parts(disk, options, read_again)?;
-        log.start("stator-log", || writer.run())?;
+        let (shared, writer) = (log.shared.clone(), Arc::new(Mutex::new(WriterLoop::new(writer))));
+        log.writer = Some(writer.clone());
+        log.start("stator-log", move || thread::run(&shared, &writer))?;
         log.start("stator-log-fill", || filler.run())?;
         Ok((log, recovery))
     }
@@ -120,6 +127,8 @@ impl Log {
             waiting: VecDeque::new(),
             is_closing: false,
             is_idle: false,
+            has_work: false,
+            is_borrowed: false,
             waker: None,
         };
         let synced = SyncedPosition::default();
@@ -134,7 +143,7 @@ impl Log {
             read_again,
         });
         let (writer, filler) = (LogWriter::new(shared.clone()), SegmentFiller::new(shared.clone()));
-        Ok((Self { shared, threads: Vec::new() }, writer, filler, recovery))
+        Ok((Self { shared, writer: None, threads: Vec::new() }, writer, filler, recovery))
     }
 
     fn start(&mut self, name: &str, run: impl FnOnce() + Send + 'static) -> Result<()> {
@@ -272,7 +281,8 @@ impl Shared {
     }
 
     fn wake(&self, state: &mut State) {
-        if state.is_idle {
+        state.has_work = true;
+        if !state.is_borrowed && std::mem::take(&mut state.is_idle) {
             self.wake.notify_one();
         }
         if let Some(waker) = state.waker.take() {

@@ -90,6 +90,12 @@ impl PartitionView {
         self.record.mark.index
     }
 
+    /// The size of the partition's items.
+    #[must_use]
+    pub const fn size_bytes(&self) -> u64 {
+        self.record.counters.size_bytes
+    }
+
     /// Starts a checksum of the items whose partition key hashes are in `hashes`. If the range covers the whole
     /// partition, the checksum includes its other data, such as settings and the change log.
     #[must_use]

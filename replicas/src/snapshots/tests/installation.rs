@@ -20,7 +20,7 @@ fn expected(index: u64) -> Option<(u64, u64)> {
 fn install(run: &mut InstallRun, applier: &mut PartitionApplier, steps: usize) -> Option<Progress> {
     let view = ReplicaView::default();
     for _ in 0..steps {
-        match run.step(applier, &view).expect("the engine works") {
+        match run.step(applier, &view, false).expect("the engine works") {
             Progress::More => {}
             progress => return Some(progress),
         }

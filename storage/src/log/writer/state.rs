@@ -15,6 +15,10 @@ pub(in crate::log) struct State {
     pub(super) is_closing: bool,
     /// Whether the writer's thread is asleep.
     pub(super) is_idle: bool,
+    /// Whether the writer was woken since it last looked for work.
+    pub(super) has_work: bool,
+    /// Whether a caller runs the writer, so that its thread can stay asleep.
+    pub(super) is_borrowed: bool,
     /// Wakes an idle writer that runs as an async task instead of a thread.
     pub(super) waker: Option<Waker>,
 }

@@ -1,12 +1,10 @@
-//! The steps of the log's writer and of its filler, and the loops of their threads.
+//! The steps of the log's writer and of its filler.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
-use std::time::Duration;
+use std::task::{Context, Poll, Waker};
 
 use super::state::State;
 use super::{Shared, StopOnPanic};
-use crate::clock::now;
 use crate::error::Result;
 use crate::log::read::read_sources;
 use crate::log::{DiskOp, Write};
@@ -15,9 +13,6 @@ use crate::mutation::{Mutation, planted};
 /// After a failed read of old entries to copy, the writer retries only after this many writes (about a second on a fast
 /// disk).
 const PASSED_OVER: u32 = 1024;
-/// Minimum time between the starts of two writes under load. It combines batches into fewer writes, since each write
-/// wakes several threads and occupies the disk. A single caller that waits for each batch is not delayed.
-const WRITE_EVERY: Duration = Duration::from_millis(1);
 
 /// The result of a step of the writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +71,7 @@ impl LogWriter {
     pub fn poll_step(&mut self, cx: &Context<'_>) -> Poll<WriterStep> {
         let step = match &self.write {
             Some(_) => self.step(),
-            None => self.begin(|_, mut state, _| state.waker = Some(cx.waker().clone())),
+            None => self.begin(Some(cx.waker())),
         };
         if step == WriterStep::Idle { Poll::Pending } else { Poll::Ready(step) }
     }
@@ -84,7 +79,7 @@ impl LogWriter {
     /// Does the next step.
     pub fn step(&mut self) -> WriterStep {
         let Some((write, done)) = &mut self.write else {
-            return self.begin(|_, _, _| {});
+            return self.begin(None);
         };
         let result = write.ops.get(*done).map_or(Ok(()), |op| self.shared.files.perform(op));
         if result.is_err()
@@ -100,9 +95,18 @@ impl LogWriter {
         self.end(result)
     }
 
-    /// Starts the next write. If there is nothing to write, calls `park` with the lock held, so that no wake-up is
-    /// missed. The last argument of `park` is true if a failed read must be retried later.
-    fn begin(&mut self, park: impl FnOnce(&Shared, MutexGuard<'_, State>, bool)) -> WriterStep {
+    /// Whether a read of old entries has failed, and waits to be retried.
+    pub(super) const fn has_read_failed(&self) -> bool {
+        self.pass_over > 0
+    }
+
+    /// Retries a failed read of old entries before the next write.
+    pub(super) const fn read_again(&mut self) {
+        self.pass_over = 0;
+    }
+
+    /// Starts the next write. If there is nothing to write, `waker` is woken when that changes.
+    fn begin(&mut self, waker: Option<&Waker>) -> WriterStep {
         let shared = Arc::clone(&self.shared);
         let mut state = shared.state();
         if self.pass_over > 0 {
@@ -112,6 +116,7 @@ impl LogWriter {
             (state, is_read) = rewrite_stranded(&shared, state);
             self.pass_over = if is_read { 0 } else { PASSED_OVER };
         }
+        state.has_work = false;
         let closing = state.is_closing && !self.is_marked;
         let write = state.core.flush().or_else(|| {
             self.is_marked |= closing;
@@ -131,7 +136,7 @@ impl LogWriter {
             debug_assert!(state.core.failure().is_some() || state.waiting.is_empty());
             return WriterStep::Closed;
         }
-        park(&shared, state, self.pass_over > 0);
+        state.waker = waker.cloned();
         WriterStep::Idle
     }
 
@@ -142,43 +147,13 @@ impl LogWriter {
         let mut state = self.shared.state();
         let done = state.finish(write, result);
         // Check for waiting batches before the callbacks run. Otherwise, a lone caller's next batch would count as
-        // load, and be delayed by `WRITE_EVERY`.
+        // load, and be delayed.
         let has_more = !state.waiting.is_empty();
         if state.core.wants_filling() {
             self.shared.wake_filling.notify_one();
         }
         drop(self.shared.complete(state, done));
         if is_failed { WriterStep::Failed } else { WriterStep::Written { number, has_more } }
-    }
-
-    /// The loop of the writer's thread.
-    pub(super) fn run(mut self) {
-        let shared = Arc::clone(&self.shared);
-        let _guard = StopOnPanic(&shared);
-        let mut begun = now();
-        loop {
-            let step = if self.write.is_none() {
-                let mut is_timed_out = false;
-                let step = self.begin(|shared, state, reads_again| {
-                    let pause = if reads_again { shared.read_again } else { Duration::MAX };
-                    is_timed_out = shared.sleep(state, pause);
-                });
-                if is_timed_out {
-                    self.pass_over = 0;
-                }
-                begun = now();
-                step
-            } else {
-                self.step()
-            };
-            match step {
-                WriterStep::Closed => return,
-                WriterStep::Written { has_more: true, .. } if !shared.state().is_closing => {
-                    std::thread::sleep(WRITE_EVERY.saturating_sub(begun.elapsed()));
-                }
-                _ => {}
-            }
-        }
     }
 }
 
@@ -219,17 +194,6 @@ impl SegmentFiller {
                 drop(shared.wake_filling.wait(state).unwrap_or_else(PoisonError::into_inner));
             }
         }
-    }
-}
-
-impl Shared {
-    /// Sleeps until the writer is woken, for at most `pause`. Returns true on timeout.
-    fn sleep(&self, mut state: MutexGuard<'_, State>, pause: Duration) -> bool {
-        state.is_idle = true;
-        let (mut state, waited) =
-            self.wake.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner);
-        state.is_idle = false;
-        waited.timed_out()
     }
 }
 

@@ -12,6 +12,7 @@ use crate::log::{Log, LogOptions, Record};
 use crate::machine::GroupId;
 
 mod rewriting;
+mod threads;
 
 /// An operation on the disk, or the callback of a batch.
 #[derive(Clone, Debug, PartialEq)]

@@ -43,7 +43,7 @@ pub use writer::SnapshotWriter;
 /// The format of all frames. Only a header with a configuration has version 2.
 pub const FORMAT: u8 = 1;
 
-/// The normal size of a chunk, in bytes of keys and values. A chunk may exceed it by one pair.
+/// The largest size of a chunk, in bytes of keys and values. A chunk may exceed it by one pair.
 pub const CHUNK_BYTES: usize = 1024 * 1024;
 
 const HEADER: u8 = 1;

@@ -67,6 +67,15 @@ impl PartitionRequest {
         }
     }
 
+    /// Whether the request writes a single item.
+    #[must_use]
+    pub fn is_one_write(&self) -> bool {
+        match self {
+            Self::Metered(request) => request.is_one_write(),
+            _ => matches!(self, Self::Write(_)),
+        }
+    }
+
     /// Whether the request writes items for a client or another region.
     #[must_use]
     pub fn writes_items(&self) -> bool {
