@@ -122,6 +122,15 @@ impl Plan {
         self
     }
 
+    /// Makes the hosts of some plans count as busy under the simulator's light load, so that their followers put off entries.
+    pub(crate) const fn with_busy_hosts(mut self, seed: u64) -> Self {
+        if seed >= FIRST_LOSS_SEED && seed.is_multiple_of(3) {
+            self.config.busy_entries = 1;
+            self.config.follower_apply_every = Duration::from_millis(30);
+        }
+        self
+    }
+
     /// The padding, in bytes, of each large write that faults use to fill the log.
     pub(crate) const fn fill_bytes(&self) -> usize {
         fill_bytes(&self.log)
