@@ -52,6 +52,11 @@ impl LimitedLogReader {
         (turn != last && self.bytes_left.load(Ordering::Relaxed) > 0).then_some(turn)
     }
 
+    /// Bytes that may still be read for followers in this turn.
+    pub(crate) fn bytes_left(&self) -> u64 {
+        self.bytes_left.load(Ordering::Relaxed)
+    }
+
     /// Counts bytes that were read for a follower.
     pub(crate) fn count_read(&self, bytes: u64) {
         let bytes_left = self.bytes_left.load(Ordering::Relaxed);

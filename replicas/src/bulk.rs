@@ -4,7 +4,7 @@
 //! thread with the policy `SCHED_IDLE` gives way at once. A thread cannot leave that policy again, so each step gets a new thread.
 //!
 //! On a machine without idle time, such steps would starve, and a lost copy would never be replaced. So once they have fallen behind, they run at the normal
-//! priority for a while.
+//! priority for a while. That takes effect only with the next step, so the step that starves can delay its caller by seconds.
 
 use std::panic::resume_unwind;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,10 +14,10 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// A smaller step is not worth a thread.
 const BYTES_MIN: u64 = 128 << 10;
-/// Steps fall behind when they take more than this many times their processor time.
-const SLOWDOWN_MAX: u32 = 8;
+/// Steps fall behind while all of them together get less than one part in this many of a core.
+const SLOWDOWN_MAX: u32 = 16;
 /// How far they may fall behind.
-const DELAY_MAX: Duration = Duration::from_millis(500);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 /// How long they run at the normal priority then.
 const NORMAL_TIME: Duration = Duration::from_secs(5);
 
@@ -28,12 +28,13 @@ static STARVATION: Mutex<Starvation> = Mutex::new(Starvation::new());
 struct Starvation {
     /// How far the steps have fallen behind.
     delay: Duration,
+    last_end: Option<Instant>,
     normal_until: Option<Instant>,
 }
 
 impl Starvation {
     const fn new() -> Self {
-        Self { delay: Duration::ZERO, normal_until: None }
+        Self { delay: Duration::ZERO, last_end: None, normal_until: None }
     }
 
     fn is_starved(&self, now: Instant) -> bool {
@@ -42,9 +43,11 @@ impl Starvation {
 
     /// Records a step of low priority that has ended `now`.
     fn record(&mut self, took: Duration, processor_time: Duration, now: Instant) {
+        // Time in which several steps ran counts once.
+        let took = self.last_end.replace(now).map_or(took, |end| took.min(now - end));
         self.delay = (self.delay + took).saturating_sub(processor_time * SLOWDOWN_MAX);
         if self.delay > DELAY_MAX {
-            *self = Self { delay: Duration::ZERO, normal_until: Some(now + NORMAL_TIME) };
+            (self.delay, self.normal_until) = (Duration::ZERO, Some(now + NORMAL_TIME));
         }
     }
 }
@@ -94,14 +97,14 @@ mod tests {
 
     #[test]
     fn starved_steps_get_the_normal_priority_for_a_while() {
-        let (mut starvation, now) = (Starvation::new(), Instant::now());
+        let (mut starvation, mut now) = (Starvation::new(), Instant::now());
         for _ in 0..10_000 {
-            starvation.record(MS * SLOWDOWN_MAX, MS, now);
+            now += MS * SLOWDOWN_MAX * 4;
+            (0..4).for_each(|_| starvation.record(MS * SLOWDOWN_MAX * 4, MS, now));
         }
-        assert!(!starvation.is_starved(now), "slow steps still make progress");
-        for _ in 0..10 {
-            starvation.record(MS * 100, MS, now);
-        }
+        assert!(!starvation.is_starved(now), "four slow steps at once make enough progress");
+        now += DELAY_MAX * 2;
+        starvation.record(DELAY_MAX * 2, MS, now);
         assert!(starvation.is_starved(now + NORMAL_TIME - MS));
         assert!(!starvation.is_starved(now + NORMAL_TIME));
     }

@@ -44,7 +44,7 @@ const LOG_RETRY_NS: u64 = 2_000_000;
 /// How often a host publishes the states of its groups, in nanoseconds.
 const STATES_EVERY_NS: u64 = 500_000_000;
 
-/// Maximum bytes of messages in a turn that another thread runs.
+/// Maximum bytes of messages and items in a turn that another thread runs.
 const QUICK_BYTES_MAX: usize = 256 << 10;
 
 /// The caller that waits for an answer.
@@ -169,18 +169,19 @@ impl Component for HostLoop {
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
     }
 
-    /// Only the events of ordinary writes and reads are quick, and only a few small ones.
+    /// Only the events of ordinary writes and reads are quick, and only a few small ones. Turns that serve a lagging follower from the disk are not.
     fn is_quick(&self, events: &[HostEvent]) -> bool {
         let bytes = |event: &HostEvent| match event {
             Event::Message(message) => Some(message.payload.len()),
-            Event::Submit { request, .. } => request.is_one_write().then_some(0),
+            Event::Submit { request, .. } => request.single_write_bytes(),
             Event::Read { .. }
             | Event::Persisted { .. }
             | Event::Applied { .. }
             | Event::Ping(_) => Some(0),
             _ => None,
         };
-        events.len() < HELD_MAX
+        !self.host.has_read_log()
+            && events.len() < HELD_MAX
             && events
                 .iter()
                 .map(bytes)

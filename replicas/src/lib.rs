@@ -1,7 +1,7 @@
 //! Runs the replicas of a node: drives their Raft groups, applies committed entries, moves snapshots, and does the background work of leaders. It reaches the network and the async runtime only through traits.
 //!
 //! Each loop is a [`Component`]. Its step function receives events and the current time, does the work that is due, and returns the time of its next run. A node
-//! runs each loop on its own thread. The simulator runs the steps of all nodes on one thread, in virtual time, and interleaves them with crashes and faults.
+//! gives each loop a thread, and lets other threads run its small steps. The simulator runs the steps of all nodes on one thread, in virtual time, and interleaves them with crashes and faults.
 //! Work that mostly waits is an async task, which gets its timers and threads from an [`Executor`](runtime::Executor).
 //!
 //! ```text

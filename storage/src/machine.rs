@@ -1,8 +1,8 @@
 //! The state machine as consensus sees it. It has two halves, which share nothing but the engine.
 //!
-//! The [`Evaluator`] runs on the host's thread, and only while its replica leads. It turns requests into write sets and
+//! The [`Evaluator`] runs in the host, and only while its replica leads. It turns requests into write sets and
 //! outcomes. For this, it reads the engine and an *overlay* with the images of all entries that are proposed but not
-//! applied yet. The [`Applier`] runs on the apply thread of every replica. It writes committed entries to the engine,
+//! applied yet. The [`Applier`] runs in the apply loop of every replica. It writes committed entries to the engine,
 //! without looking at their values.
 //!
 //! Consensus drives both, and knows nothing of items:

@@ -190,6 +190,12 @@ impl<E: Evaluator, T> Host<E, T> {
         self.unsynced.is_empty() && self.groups.values().all(|group| group.is_idle())
     }
 
+    /// Whether the last turn has read entries from the disk for a lagging follower.
+    #[must_use]
+    pub fn has_read_log(&self) -> bool {
+        self.reader.bytes_left() < self.config.read_back_bytes_max
+    }
+
     /// Bytes of waiting requests, and of entries proposed and not yet applied, in all groups.
     #[must_use]
     pub const fn in_flight_bytes(&self) -> usize {

@@ -3,7 +3,8 @@
 //! Only the first producer that finds the consumer asleep has to wake it. A [`Hold`] postpones that duty until it is dropped.
 //!
 //! # Invariants
-//! - While a sleeping consumer has events, it is being woken, or a hold exists. Only [`Mailbox::leave`] is an exception.
+//! - While a sleeping consumer has events, it is being woken, or a hold exists. The exceptions are events that [`Mailbox::leave`] and
+//!   [`Mailbox::try_leave`] have added.
 //! - A hold does not stop the consumer's timer. Once the consumer has run, producers wake it again.
 
 use std::sync::Weak;

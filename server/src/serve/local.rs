@@ -1,4 +1,4 @@
-//! Serves requests from the replicas on this node: writes through the thread that drives the partition, reads from the engine.
+//! Serves requests from the replicas on this node: writes through the host, reads from the engine.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::reads::{NotRead, ReadRequest};
-use stator_replicas::{Claim, HostEvent, Replica, Token};
+use stator_replicas::{Claim, HostEvent, HostMailbox, Replica, Token};
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use tokio::sync::oneshot;
@@ -150,7 +150,9 @@ impl Service {
     /// Runs a sleeping host on this thread. A thread that may block also writes the log.
     async fn run_host(&self, replica: &Replica) {
         // Requests that have arrived together share a turn.
+        let if_cancelled = RingOnDrop(&replica.host);
         tokio::task::yield_now().await;
+        std::mem::forget(if_cancelled);
         if may_block() {
             self.log.write_on_this_thread(|| replica.host.run());
         } else {
@@ -182,6 +184,15 @@ impl Service {
             Ok(Err(_)) => HostReply::Dropped { has_begun: !claim.take() },
             Err(_) => HostReply::TimedOut { has_begun: !claim.take() },
         }
+    }
+}
+
+/// Wakes a host when it is dropped.
+struct RingOnDrop<'a>(&'a HostMailbox);
+
+impl Drop for RingOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.ring();
     }
 }
 

@@ -117,7 +117,8 @@ impl World {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
         let mut rng = Rng::new(seed);
         let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
-        let plan = Plan::draw(&mut rng, &mut scenario_rng).with_node_loss(seed).with_busy_hosts(seed);
+        let plan =
+            Plan::draw(&mut rng, &mut scenario_rng).with_node_loss(seed).with_busy_hosts(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,

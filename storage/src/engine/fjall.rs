@@ -25,7 +25,7 @@
 //!   rotates them. Each has a quarter of the configured buffer size, and up to four exist while flushes lag.
 //! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files are also synced while
 //!   they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`] does the same.
-//! - *Locks.* fjall blocks commits while it syncs the journal, so this engine syncs it through descriptors of its own. fjall
+//! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other descriptors. fjall
 //!   also blocks reads while it frees a memtable: see `memtables.rs`.
 //! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its whole block in
 //!   memory until the index is written. With an index in one part, this is all data of the file, up to 64 MiB. So
@@ -125,7 +125,7 @@ impl FjallEngine {
             journal_written_bytes: AtomicU64::new(0),
             journal_synced_bytes: AtomicU64::new(0),
             tables: Mutex::new(tables),
-            early_sync: EarlySync::default(),
+            early_sync: EarlySync::new(),
             reclaim: Reclaim::default(),
         };
         Ok((engine, cut_bytes))

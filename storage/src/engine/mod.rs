@@ -139,7 +139,7 @@ pub trait Engine: Reader + 'static {
     /// [`ENGINE_TAG`]. Any other error is a fault of the engine, which may need [`Engine::reopen`]. Until then, reads
     /// that are not isolated may see part of the batch. After it, either all or nothing of the batch is there.
     fn write(&self, batch: &Batch) -> Result<()>;
-    /// Whether a small write would probably not wait for the engine's other work now.
+    /// Whether a small write would probably not wait for the engine's other work now. This call itself never waits.
     fn has_room(&self) -> bool {
         false
     }

@@ -7,7 +7,7 @@
 //! The writer and the filler run in steps. [`Log::open`] starts a thread for each. With [`Log::open_stepped`], the caller runs the steps.
 //!
 //! # Invariants
-//! - No lock is held during a disk operation or a callback.
+//! - The lock of the log's state, which callers need, is not held during a disk operation or a callback.
 //! - The callback of an accepted batch runs exactly once, with `Ok` only after the batch is synced. The callback of a refused batch never runs.
 //! - Between two writes, the writer reads only the entries that [`LogCore::stranded`](super::LogCore::stranded) lists. Their number is limited.
 //!
@@ -152,7 +152,7 @@ impl Log {
         Ok(())
     }
 
-    /// Appends a batch. `done` runs on the log's thread when the batch is synced, or with the error that stopped the log. The
+    /// Appends a batch. `done` runs on the thread that writes, when the batch is synced, or with the error that stopped the log. The
     /// callbacks run in the order of the batches.
     ///
     /// # Errors

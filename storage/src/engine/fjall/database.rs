@@ -60,6 +60,8 @@ pub(super) struct OpenDatabase {
     pub(super) journal_files: JournalFiles,
     /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only when it flushes a memtable.
     may_have_new_journal: AtomicBool,
+    /// Whether the last commit found no flush in progress, space in the memtable, and few runs to merge.
+    had_room: AtomicBool,
     /// Locked during a sync, because only one of two concurrent syncs would get an error.
     syncing: Mutex<()>,
     pub(super) failed: FailedSync,
@@ -122,6 +124,7 @@ impl OpenDatabase {
             slow_scans,
             journal_files,
             may_have_new_journal: AtomicBool::new(true),
+            had_room: AtomicBool::new(false),
             syncing: Mutex::default(),
             failed,
             sealed: SealedMemtables::default(),
@@ -163,6 +166,10 @@ impl OpenDatabase {
         let bytes = self.keyspace.tree.active_memtable().size();
         let is_full = bytes > self.memtable_bytes
             || self.slow_scans.needs_rotation(bytes, || self.keyspace.tree.disk_space());
+        let has_room = !is_flushing
+            && bytes < self.memtable_bytes / 64 * 63
+            && self.keyspace.tree.l0_run_count() < RUNS_MAX / 2;
+        self.had_room.store(has_room, Ordering::Relaxed);
         if is_full {
             self.rotate(&commits)?;
             self.drop_versions(&commits)?;
@@ -184,13 +191,9 @@ impl OpenDatabase {
         self.failed.record(self.journal_files.sync())
     }
 
-    /// Whether a small commit would neither wait nor rotate the memtable.
+    /// Whether a small commit would probably not wait. This takes none of fjall's locks, because its threads sync files while they hold them.
     pub(super) fn has_room(&self) -> bool {
-        let tree = &self.keyspace.tree;
-        self.commits.try_lock().is_ok()
-            && tree.sealed_memtable_count() < SEALED_MAX
-            && tree.l0_run_count() < RUNS_MAX / 2
-            && tree.active_memtable().size() < self.memtable_bytes / 64 * 63
+        self.had_room.load(Ordering::Relaxed) && self.commits.try_lock().is_ok()
     }
 
     /// Starts a new memtable and flushes the old one.
@@ -201,6 +204,7 @@ impl OpenDatabase {
             self.sealed.add(self.keyspace.tree.active_memtable());
         }
         self.may_have_new_journal.store(true, Ordering::Relaxed);
+        self.had_room.store(false, Ordering::Relaxed);
         self.close_snapshots();
         self.keyspace.rotate_memtable().map_err(|e| fault("rotating the memtable", e))?;
         Ok(())

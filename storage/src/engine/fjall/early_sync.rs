@@ -2,14 +2,13 @@
 //!
 //! fjall leaves a new file in the page cache and syncs it when it is complete: tens of megabytes at once, while the
 //! small syncs of a log on the same disk have to wait. So a thread syncs such files after every megabyte or two, and
-//! ends when none grows any more. Nothing relies on these syncs for durability: fjall syncs the files again, and gets
+//! sleeps when none grows any more. Nothing relies on these syncs for durability: fjall syncs the files again, and gets
 //! all errors that occurred here.
 
 use std::collections::BTreeSet;
 use std::fs::{File, read_dir};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -18,31 +17,28 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// The interval between two checks for growing files.
 const INTERVAL: Duration = Duration::from_millis(10);
 /// After this many checks without growth, a file counts as complete. After this many checks without any new file, the
-/// thread ends.
+/// thread sleeps.
 const IDLE_CHECKS_MAX: u32 = 50;
 
-/// Runs at most one thread that syncs the growing files of a directory.
-#[derive(Debug, Default)]
-pub(super) struct EarlySync {
-    is_running: Arc<AtomicBool>,
-}
+/// A thread that syncs the growing files of a directory. It ends after this handle is dropped.
+#[derive(Debug)]
+pub(super) struct EarlySync(SyncSender<(PathBuf, BTreeSet<u64>)>);
 
 impl EarlySync {
-    /// Starts the thread that syncs new files in `dir`, unless it is running. It skips the files whose ids are in
-    /// `complete`.
-    pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) {
-        if self.is_running.swap(true, Ordering::AcqRel) {
-            return;
-        }
-        let (is_running, complete) = (Arc::clone(&self.is_running), complete.clone());
-        let thread = std::thread::Builder::new().name("stator-pace".to_owned()).spawn(move || {
-            run(&dir, complete);
-            is_running.store(false, Ordering::Release);
-        });
-        if let Err(error) = thread {
+    /// Starts the thread now, because a thread that a later write starts would inherit the writer's priority.
+    pub(super) fn new() -> Self {
+        let (sender, requests) = sync_channel::<(PathBuf, _)>(0);
+        let thread = std::thread::Builder::new().name("stator-pace".to_owned());
+        let serve = move || requests.iter().for_each(|(dir, complete)| run(&dir, complete));
+        if let Err(error) = thread.spawn(serve) {
             tracing::warn!(%error, "cannot sync the engine's files in steps");
-            self.is_running.store(false, Ordering::Release);
         }
+        Self(sender)
+    }
+
+    /// Makes the thread sync new files in `dir`, and skip those whose ids are in `complete`. Returns false if it is busy, and finds them anyway.
+    pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) -> bool {
+        self.0.try_send((dir, complete.clone())).is_ok()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Waking a thread costs as much as a put. So while the disk is fast, the thread that writes also runs the [`LogUser`] between two writes, and
 //! events for that user wait for the end of the write instead of waking it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::steps::{LogWriter, WriterStep};
@@ -195,7 +195,11 @@ impl Log {
 
     /// Calls `stage`. If the log is idle and its disk is fast, the calling thread then writes and syncs the staged batches itself.
     pub fn write_on_this_thread(&self, stage: impl FnOnce()) {
-        let writer = self.writer.as_ref().and_then(|writer: &Arc<_>| writer.try_lock().ok());
+        // `StopOnPanic` would take a panic of the caller for one of the log.
+        if std::thread::panicking() {
+            return stage();
+        }
+        let writer = self.writer.as_ref().and_then(|writer| writer.try_lock().ok());
         let Some(mut writer) = writer.filter(|writer| writer.is_disk_fast()) else {
             return stage();
         };

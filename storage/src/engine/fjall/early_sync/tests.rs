@@ -25,19 +25,15 @@ fn a_growing_file_is_synced_until_it_is_complete() {
 }
 
 #[test]
-fn the_thread_ends_by_itself_and_can_start_again() {
+fn the_thread_stops_by_itself_and_can_start_again() {
     let dir = tempfile::tempdir().unwrap();
-    let early_sync = EarlySync::default();
+    std::fs::write(dir.path().join("1"), "there").unwrap();
+    let early_sync = EarlySync::new();
+    let starts = |_| {
+        sleep(INTERVAL);
+        early_sync.start(dir.path().to_owned(), &BTreeSet::new())
+    };
     for _ in 0..2 {
-        early_sync.start(dir.path().to_owned(), &BTreeSet::new());
-        assert!(early_sync.is_running.load(Ordering::Acquire));
-        std::fs::write(dir.path().join("1"), "there").unwrap();
-        for _ in 0..2000 {
-            if !early_sync.is_running.load(Ordering::Acquire) {
-                break;
-            }
-            sleep(INTERVAL);
-        }
-        assert!(!early_sync.is_running.load(Ordering::Acquire), "the idle thread did not stop");
+        assert!((0..3000).any(starts), "the thread stays busy");
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of writes on a caller's thread, and of the user that runs between two writes.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -45,6 +46,26 @@ fn a_caller_writes_its_own_batch_if_the_log_is_idle() {
         }
     }
     assert!(own_writes > 0);
+}
+
+#[test]
+fn a_write_of_a_panicking_caller_does_not_stop_the_log() {
+    struct OnDrop<F: FnMut()>(F);
+    impl<F: FnMut()> Drop for OnDrop<F> {
+        fn drop(&mut self) {
+            (self.0)();
+        }
+    }
+    let (log, (done, threads)) = (open(), channel());
+    let unwound = catch_unwind(AssertUnwindSafe(|| {
+        // Let the writer's thread fall asleep.
+        thread::sleep(Duration::from_millis(50));
+        let _guard = OnDrop(|| log.write_on_this_thread(|| append(&log, 1, &done)));
+        panic!("a fault of the program");
+    }));
+    assert!(unwound.is_err());
+    append(&log, 2, &done);
+    assert!((0..2).all(|_| threads.recv_timeout(PATIENCE).is_ok()));
 }
 
 /// Reports when it is released after a hold.

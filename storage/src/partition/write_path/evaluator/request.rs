@@ -67,12 +67,16 @@ impl PartitionRequest {
         }
     }
 
-    /// Whether the request writes a single item.
+    /// If the request writes a single item: the size of the item that it puts, or else zero.
     #[must_use]
-    pub fn is_one_write(&self) -> bool {
+    pub fn single_write_bytes(&self) -> Option<usize> {
         match self {
-            Self::Metered(request) => request.is_one_write(),
-            _ => matches!(self, Self::Write(_)),
+            Self::Write(PreparedWrite { action: Action::Put(item), .. }) => {
+                Some(item.as_bytes().len())
+            }
+            Self::Write(_) => Some(0),
+            Self::Metered(request) => request.single_write_bytes(),
+            _ => None,
         }
     }
 
