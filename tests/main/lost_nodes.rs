@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use stator_test_support::process::{Database, Running, directory, eventually, serve};
+use stator_test_support::process::{
+    Database, Running, directory, eventually, finish, program, serve,
+};
 
 const ITEMS: usize = 12;
 
@@ -66,6 +68,19 @@ fn one_survivor_of_three_restores_the_cluster() {
     for table in ["music", "cache"] {
         assert!((0..ITEMS).all(|id| eventually(|| put(&database, table, &format!("new-{id}")))));
     }
+
+    // The dead nodes return, together a majority of the old cluster. They learn that they were removed, and change nothing.
+    let returned = [("first", &first), ("second", &second)].map(|(data, dead)| {
+        let mut command = program(dir);
+        let address = endpoint(dead).trim_start_matches("http://");
+        command.args(["serve", "--listen", address, "--data-dir", data]);
+        std::thread::spawn(move || finish(command, ""))
+    });
+    for node in returned {
+        let ended = node.join().expect("the node ends");
+        assert!(ended.code == Some(1) && ended.err.contains("removed"), "{ended:?}");
+    }
+    assert_eq!(count(&database, "music"), 2 * ITEMS);
 
     // The restored groups survive a restart and get their copies again.
     assert_eq!(survivor.terminate().0, Some(0));
