@@ -199,7 +199,14 @@ impl Membership {
             let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
             let founders = cluster.and_then(|cluster| number_of(&cluster, "founders"));
             let founders = founders.unwrap_or(self.catalog.founders.len() as u64);
-            let id = founders + self.service.records(cx).next_id("node").await?;
+            // A catalog that was restored from a backup has forgotten the ids of later nodes.
+            let known = self.roster().nodes;
+            let id = loop {
+                let id = founders + self.service.records(cx).next_id("node").await?;
+                if known.iter().all(|node| node.node_id != id) {
+                    break id;
+                }
+            };
             let mut joined = key.clone();
             joined.insert("node".into(), AttributeValue::N(Number::from(id)));
             self.service.records(cx).create(&joined).await?;

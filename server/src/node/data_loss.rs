@@ -8,6 +8,7 @@
 //!   So the newest copy of each partition wins, even if all nodes were restored from backups of different moments.
 //!
 //! Before that, each group that may have lost committed entries [`skips`] their indexes, because streams and feeds may have seen them.
+//! Each other group first decides on its last entries without this node, which may have helped to commit them and would vote against them.
 //! All steps can be repeated until the marker of the refusal is deleted.
 
 pub(crate) mod logs;
@@ -34,6 +35,8 @@ use crate::runtime::run_on_storage;
 
 /// How long another node may take to apply the rest of a replica's log.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long to wait for a group to decide on its last entries. It may need this node after all, if another replica is damaged.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How often to log why the node waits.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -79,7 +82,7 @@ async fn skip_lost_writes(
     witness: NodeId,
 ) -> Result<ClusterLogs, String> {
     let (mut last_plan, mut done) = (None, BTreeSet::new());
-    let mut logged: Option<Instant> = None;
+    let (mut logged, mut first_round): (Option<Instant>, _) = (None, None);
     loop {
         let answers = logs::ask_all(node, peers).await;
         if node.state.has_failed() || peers.is_removed(node.id()) {
@@ -89,15 +92,27 @@ async fn skip_lost_writes(
             Ok(answers) => {
                 check_history(node, peers, witness, &answers)?;
                 let plan = skips::plan(node.id(), &answers);
+                let (since, newest) = first_round
+                    .get_or_insert_with(|| (Instant::now(), skips::newest_entries(&answers)));
+                let undecided = skips::undecided(newest, &answers);
                 // The nodes answer at different moments. Only a second round shows that none of them has started its replicas in between.
                 if last_plan.take_if(|last| *last == plan).is_none() {
                     last_plan = Some(plan);
                     Ok(())
-                } else if plan.is_empty() {
+                } else if !plan.is_empty() {
+                    carry_out(node, peers, &plan, &answers, &mut done).await
+                } else if let Some(group) = undecided.filter(|_| since.elapsed() < DECISION_TIMEOUT)
+                {
+                    Err(format!("group {group} has not committed its last entries"))
+                } else {
+                    if let Some(group) = undecided {
+                        tracing::warn!(
+                            group,
+                            "a group commits nothing without this node: its last writes may be lost"
+                        );
+                    }
                     skips::warn_about_old_versions(&answers);
                     return Ok(answers);
-                } else {
-                    carry_out(node, peers, &plan, &answers, &mut done).await
                 }
             }
             Err(why) => Err(why),

@@ -116,6 +116,8 @@ impl Link {
         };
         let queue = &self.peer.queue;
         queue.open();
+        // A batch announces this node's run (R34).
+        queue.ping();
         loop {
             tokio::select! {
                 biased;

@@ -29,20 +29,11 @@ type Replicas<'a> = Vec<(NodeId, &'a wire::GroupLog)>;
 
 /// Returns the pending skips. That of the catalog is the last one, because the others may depend on it.
 pub(super) fn plan(own: NodeId, answers: &ClusterLogs) -> Vec<Skip> {
-    let mut groups = BTreeMap::<_, Replicas<'_>>::new();
-    for (node, answer) in answers {
-        answer
-            .groups
-            .iter()
-            .for_each(|log| groups.entry(log.group).or_default().push((*node, log)));
-    }
+    let mut groups = by_group(answers);
     if old_version(answers).is_some() {
         groups.retain(|_, replicas| replicas.len() == 1 && is_alone_on(own, replicas));
     }
-    let is_serving = |node| answers.get(&node).is_some_and(|answer| !answer.is_recovering);
-    let is_blocked = |replicas: &Replicas<'_>| {
-        !configurations(replicas).any(|it| it.has_quorum(|voter| is_serving(voter.node)))
-    };
+    let is_blocked = |replicas: &Replicas<'_>| !has_serving_quorum(replicas, answers);
     let catalog =
         groups.remove(&CATALOG_GROUP.0).filter(is_blocked).as_ref().and_then(pending_skip);
     let tables = groups.values().filter_map(|replicas| {
@@ -51,6 +42,53 @@ pub(super) fn plan(own: NodeId, answers: &ClusterLogs) -> Vec<Skip> {
         })
     });
     tables.chain(catalog).collect()
+}
+
+/// A position in a group's log: term and index.
+pub(super) type LogEnd = (u64, u64);
+
+/// The newest entry on a serving node, for each group that has a serving quorum. A recovering node may have helped to commit it.
+pub(super) fn newest_entries(answers: &ClusterLogs) -> BTreeMap<u64, LogEnd> {
+    let groups = by_group(answers).into_iter();
+    let serving = groups.filter(|(_, replicas)| has_serving_quorum(replicas, answers));
+    let newest = serving.filter_map(|(group, replicas)| {
+        let replicas = replicas.iter().filter(|(node, _)| is_serving(*node, answers));
+        Some((group, replicas.map(|(_, log)| (log.last_term, log.last_index)).max()?))
+    });
+    newest.collect()
+}
+
+/// A group that has neither committed nor replaced its entry in `newest`.
+pub(super) fn undecided(newest: &BTreeMap<u64, LogEnd>, answers: &ClusterLogs) -> Option<u64> {
+    by_group(answers).into_iter().find_map(|(group, replicas)| {
+        let committed = replicas.iter().map(|(_, log)| (log.commit_term, log.commit_index)).max();
+        (committed < newest.get(&group).copied()).then_some(group)
+    })
+}
+
+fn by_group(answers: &ClusterLogs) -> BTreeMap<u64, Replicas<'_>> {
+    let mut groups = BTreeMap::<_, Replicas<'_>>::new();
+    for (node, answer) in answers {
+        for log in &answer.groups {
+            groups.entry(log.group).or_default().push((*node, log));
+        }
+    }
+    groups
+}
+
+fn is_serving(node: NodeId, answers: &ClusterLogs) -> bool {
+    answers.get(&node).is_some_and(|answer| !answer.is_recovering)
+}
+
+/// Whether a group can commit without the recovering nodes. A voter of an outdated configuration counts only if it still has its replica. One of the
+/// newest may be about to create it.
+fn has_serving_quorum(replicas: &Replicas<'_>, answers: &ClusterLogs) -> bool {
+    let newest = configurations(replicas).map(|it| it.index).max();
+    configurations(replicas).any(|it| {
+        let has_replica =
+            |node| Some(it.index) == newest || replicas.iter().any(|(on, _)| *on == node);
+        it.has_quorum(|voter| is_serving(voter.node, answers) && has_replica(voter.node))
+    })
 }
 
 /// Logs a node that keeps shared groups from skipping.
@@ -142,6 +180,27 @@ mod tests {
     #[test]
     fn a_group_with_a_serving_quorum_does_not_skip() {
         assert_eq!(planned(&cluster(&[1])), [(1, 1)]);
+    }
+
+    /// Node 1 has committed entry 23 with node 3, which has not learned that.
+    #[test]
+    fn an_entry_that_may_be_committed_must_be_decided_first() {
+        let mut answers = cluster(&[1]);
+        groups_of(&mut answers, 3)[1].commit_index = 22;
+        let newest = newest_entries(&answers);
+        assert_eq!(undecided(&newest, &answers), Some(9));
+        groups_of(&mut answers, 3)[1] = log(9, &[1, 2, 3], 24, 7);
+        assert_eq!(undecided(&newest, &answers), None);
+    }
+
+    #[test]
+    fn a_node_that_a_group_has_left_is_no_part_of_its_quorum() {
+        let mut answers = cluster(&[3]);
+        groups_of(&mut answers, 1).remove(1);
+        let mut moved = Configuration::decode(&log(9, &[2, 3], 0, 0).configuration).expect("valid");
+        moved.index = 21;
+        groups_of(&mut answers, 2)[1].configuration = moved.encode();
+        assert!(planned(&answers).contains(&(9, 3)));
     }
 
     #[test]
