@@ -55,6 +55,7 @@ pub(crate) struct Cluster {
     next_ms: u64,
     /// Whether a node has lost its data, or will. Two losses could destroy a quorum.
     has_lost_data: bool,
+    has_filled_disk: bool,
     /// The change of nodes that is still to come.
     change: Option<NodeChange>,
 }
@@ -177,6 +178,11 @@ impl Cluster {
         }
         let at = self.world.below(self.nodes.len() as u64) as usize;
         let fault = match self.world.below(8) {
+            // Every seed has a full disk for some time, so that a few seeds reach engine failures and throttling.
+            _ if !self.has_filled_disk => {
+                (self.has_filled_disk, self.next_ms) = (true, ms + most);
+                Fault::DiskFull(at)
+            }
             0 => Fault::Killed(at),
             1 => Fault::CutOff(at),
             2 => {

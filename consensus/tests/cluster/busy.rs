@@ -40,7 +40,7 @@ fn entries_that_were_put_off_are_applied_without_further_writes() {
 #[test]
 fn a_follower_that_has_put_off_entries_accepts_the_leadership() {
     let mut world = deferring();
-    world.send_event(1, Event::HandOver { group: GROUP, to: Some(ReplicaId(2)) });
+    world.send_event(1, Event::HandOver { group: GROUP, to: Some(ReplicaId(102)) });
     world.run(50 * MS);
     assert_eq!(world.leader(GROUP), Some(2));
     put_and_wait(&mut world, 0);
