@@ -128,6 +128,7 @@ impl Cluster {
             cut_before: None,
             next_ms: 0,
             has_lost_data: change == Some(NodeChange::DiskLost),
+            has_filled_disk: false,
             change,
         };
         for event in ["restarts", "lost disks", "joins"] {

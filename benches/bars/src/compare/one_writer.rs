@@ -36,14 +36,17 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     let Lengths { seconds, records, .. } = lab.lengths;
     let dir = lab.dir().join("one-writer");
     std::fs::create_dir_all(&dir).expect("a directory");
-    let mut stores = vec![
+    #[cfg(feature = "peers")]
+    let peers = peers::open_all(&dir);
+    #[cfg(not(feature = "peers"))]
+    let peers = [];
+    let own = [
         (BLOCKING, stator_blocking(&dir.join("blocking"))),
         ("Stator, async", stator_async(&dir.join("async"))),
         (BARE, bare(&dir.join("bare"))),
     ];
-    let first_peer = stores.len();
-    #[cfg(feature = "peers")]
-    stores.extend(peers::open_all(&dir));
+    let first_peer = own.len();
+    let mut stores: Vec<_> = own.into_iter().chain(peers).collect();
 
     let (mut rates, mut number) = (vec![Vec::new(); stores.len()], 0);
     for _ in 0..seconds * 10 {

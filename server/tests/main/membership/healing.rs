@@ -82,8 +82,10 @@ async fn wait_until_empty(node: &Node) {
 pub(super) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState) {
     let request = v1::SetNodeStateRequest { node_id, state: state.into() };
     let deadline = Instant::now() + TEST_TIMEOUT;
+    // Ask another node, because this one may be down.
+    let asked = usize::from(node_id == 1);
     // The catalog may be between two leaders.
-    while let Err(status) = client(cluster, 0).await.set_node_state(request).await {
+    while let Err(status) = client(cluster, asked).await.set_node_state(request).await {
         assert!(Instant::now() < deadline, "{status}");
         sleep(POLL_INTERVAL).await;
     }
@@ -172,6 +174,8 @@ async fn a_dead_node_is_replaced_and_deletes_its_replicas_when_it_returns() {
     let items = writer.stop().await;
     cluster.wait_equal().await;
 
+    // Otherwise the node would get its share of replicas again.
+    set_state(&cluster, 1, NodeState::Draining).await;
     cluster.restart(0).await;
     wait_until_empty(&cluster.node(0)).await;
     assert_intact(&cluster.node(0), items).await;
