@@ -55,7 +55,7 @@ pub(crate) struct History {
     is_running: bool,
     /// The groups that were added to the log when a loss of data was accepted. The engine may not have their replicas yet.
     pub(crate) missing_groups: Vec<u64>,
-    /// The number of the last run that reached a quorum of the catalog; 0 if there is none.
+    /// The number of the last run that reached a quorum of the catalog, or 0 if no run has.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub(crate) last_served: u64,
     /// Oldest first.

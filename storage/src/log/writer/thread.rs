@@ -195,7 +195,7 @@ impl Log {
 
     /// Calls `stage`. If the log is idle and its disk is fast, the calling thread then writes and syncs the staged batches itself.
     pub fn write_on_this_thread(&self, stage: impl FnOnce()) {
-        // `StopOnPanic` would take a panic of the caller for one of the log.
+        // `StopOnPanic` would mistake the caller's panic for a panic in the log.
         if std::thread::panicking() {
             return stage();
         }
