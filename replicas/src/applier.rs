@@ -38,7 +38,7 @@ pub use self::events::{Act, ApplyEvent, ApplyMailbox, Restored};
 use self::installation::Installation;
 use self::recovery::{Failing, Recovery};
 use crate::clock::{Clock, Now};
-use crate::component::{Component, Fatal, spawn};
+use crate::component::{Component, Fatal, are_small, spawn};
 use crate::damage::Inspector;
 use crate::disk_space::DiskSpace;
 use crate::flusher::EngineLosses;
@@ -140,13 +140,7 @@ impl Component for ApplyLoop {
             }
             _ => None,
         };
-        self.is_idle
-            && events
-                .iter()
-                .map(bytes)
-                .sum::<Option<usize>>()
-                .is_some_and(|sum| sum <= QUICK_BYTES_MAX)
-            && self.links.engine.has_room()
+        self.is_idle && are_small(events, QUICK_BYTES_MAX, bytes) && self.links.engine.has_room()
     }
 }
 

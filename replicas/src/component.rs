@@ -33,6 +33,15 @@ pub trait Component: Send + 'static {
     }
 }
 
+/// Whether every event has a size, and all sizes together are at most `bytes_max`. For [`Component::is_quick`].
+pub(crate) fn are_small<E>(
+    events: &[E],
+    bytes_max: usize,
+    size: impl Fn(&E) -> Option<usize>,
+) -> bool {
+    events.iter().map(size).sum::<Option<usize>>().is_some_and(|sum| sum <= bytes_max)
+}
+
 /// A callback that stops the node. Its argument is the reason.
 pub type Fatal = Arc<dyn Fn(String) + Send + Sync>;
 

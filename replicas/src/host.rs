@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 
 use crate::applier::ApplyMailbox;
 use crate::clock::{Clock, Now};
-use crate::component::{Component, Fatal, spawn};
+use crate::component::{Component, Fatal, are_small, spawn};
 use crate::disk_space::DiskSpace;
 use crate::mailbox::{HELD_MAX, Inbox, Mailbox};
 use crate::recorder::Recorder;
@@ -182,11 +182,7 @@ impl Component for HostLoop {
         };
         !self.host.has_read_log()
             && events.len() < HELD_MAX
-            && events
-                .iter()
-                .map(bytes)
-                .sum::<Option<usize>>()
-                .is_some_and(|sum| sum <= QUICK_BYTES_MAX)
+            && are_small(events, QUICK_BYTES_MAX, bytes)
     }
 }
 
