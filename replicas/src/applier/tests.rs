@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use stator_consensus::InstallJob;
 use stator_storage::disk::{CrashDisk, Fault, FaultOp};
 use stator_storage::engine::memory::MemoryEngine;
 use stator_storage::engine::{Batch, Damage};
