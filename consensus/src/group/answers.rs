@@ -62,6 +62,7 @@ impl<E: Evaluator, T> Group<E, T> {
     /// Queues a strong read until a quorum confirms the leadership. Used when the leader has no valid lease.
     pub(crate) fn read(&mut self, cx: &mut Context<'_, E, T>, token: T, deadline_ns: u64) {
         self.sleep.wake();
+        self.note_unleased_read(cx);
         if self.reads.len() >= cx.config.waiting_max {
             cx.effects.refuse(token, Refusal::Throttled);
         } else {
@@ -83,6 +84,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if self.lease.holds(cx.now_ns) || planted(Mutation::OutcomeWithoutLease) {
             self.reads.admit(rests_on, waiter);
         } else {
+            self.note_unleased_read(cx);
             self.reads.wait(waiter);
         }
     }
@@ -103,7 +105,7 @@ impl<E: Evaluator, T> Group<E, T> {
         let renew = !self.is_alone()
             && !self.sleep.asleep()
             && !self.reads.is_in_flight()
-            && self.lease.needs_renewal(cx.now_ns);
+            && self.renews_lease(cx);
         if renew {
             self.renewals += 1;
             self.reads.wait(Waiter::Renewal { term: leading.term, requested_ns: cx.now_ns });
@@ -114,6 +116,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(request) = self.reads.next_request(leading.term, cx.now_ns, cx.tick) {
             cx.effects.read_indexes += 1;
             self.node.read_index(request.context());
+            self.note_broadcast(cx);
         }
     }
 

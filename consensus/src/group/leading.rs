@@ -20,6 +20,9 @@ use crate::lease::ReadTicket;
 use crate::request_queue::QueuedRequest;
 use crate::types::Refusal;
 
+/// Space in a new entry besides the weights of its requests, such as for a header.
+const ENTRY_SPARE_BYTES: usize = 64;
+
 /// The state of a replica that leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leading {
@@ -166,6 +169,9 @@ impl<E: Evaluator, T> Group<E, T> {
             let Some(ticket) = self.lease.view().begin_unleased() else { break };
             let index = self.node.raft.raft_log.last_index() + 1;
             let mut draft = Draft::new(index, leading.term, cx.wall_ms);
+            draft
+                .payload
+                .reserve(self.waiting.bytes().min(cx.config.entry_bytes_max) + ENTRY_SPARE_BYTES);
             let filled = self.fill(cx, &mut draft, ticket)?;
             match filled {
                 FillResult::Complete { .. } if self.drafted.is_empty() && draft.is_empty() => {}
@@ -263,6 +269,7 @@ impl<E: Evaluator, T> Group<E, T> {
         };
         if is_accepted {
             cx.effects.proposed += 1;
+            self.note_broadcast(cx);
             self.pending.add(index, bytes + outcome_bytes, std::mem::take(&mut self.drafted));
         } else {
             self.withdraw_entry(cx, index);

@@ -9,7 +9,7 @@
 //!   requests and reads.
 //! - `ready`: Raft's readies, the log, the applier. `log_space`: truncation, and snapshots for followers.
 //! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep of idle groups.
-//! - `membership`: changes of the group's members. `status`: the reported state of a replica.
+//! - `membership`: changes of the group's members. `status`: the reported state of a replica. `crowded`: fewer messages among many groups.
 //!
 //! # Invariants
 //! - Every token is answered exactly once, even if the replica stops on a fault. So tokens are always in a field of the
@@ -18,6 +18,7 @@
 
 mod answers;
 mod campaign;
+mod crowded;
 mod leading;
 mod log_space;
 mod membership;
@@ -35,6 +36,8 @@ use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
 use self::answers::Waiter;
+use self::crowded::Activity;
+pub(crate) use self::crowded::CROWDED_GROUPS;
 use self::leading::Leading;
 use self::log_space::OutgoingSnapshot;
 use self::ready::ReadyOutput;
@@ -70,6 +73,8 @@ pub(crate) struct Context<'a, E: Evaluator, T> {
     pub(crate) commit_broadcasts_left: u64,
     /// Whether followers put off their committed entries in this turn.
     pub(crate) defers_applying: bool,
+    /// Whether the host has many groups that are awake.
+    pub(crate) is_crowded: bool,
     /// The tick at which the log became full, while it is full.
     pub(crate) log_full_since: Option<u64>,
     /// Whether the node is handing over all its leaderships before it stops. If so, its replicas do not campaign.
@@ -125,6 +130,7 @@ pub(crate) struct Group<E: Evaluator, T> {
     /// Whether to campaign as soon as allowed, without waiting for an election timeout.
     eager: bool,
     sleep: Sleep,
+    activity: Activity,
 }
 
 /// The reason why a replica stops.
@@ -189,6 +195,7 @@ impl<E: Evaluator, T> Group<E, T> {
             request_tick: 0,
             wake_leader_tick: 0,
             sleep: Sleep::default(),
+            activity: Activity::default(),
             spec,
         };
         group.switch_to_committed(cx)?;
@@ -311,13 +318,15 @@ impl<E: Evaluator, T> Group<E, T> {
         self.tick_transfer(cx);
         self.tick_snapshot(cx);
         let is_ready = self.node.tick() | self.campaign_if_due(cx);
+        if is_ready {
+            self.skip_heartbeats(cx);
+        }
         is_ready || self.has_unfinished(cx)
     }
 
     /// Whether the passing of time may cause work: a lease to renew, a request to retry, memory to free.
     fn has_unfinished(&self, cx: &Context<'_, E, T>) -> bool {
-        let is_steady_leader =
-            |leading: Leading| leading.ready && !self.lease.needs_renewal(cx.now_ns);
+        let is_steady_leader = |leading: Leading| leading.ready && !self.renews_lease(cx);
         !self.leading.is_none_or(is_steady_leader)
             || !self.is_idle()
             || self.eager

@@ -5,7 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use stator_storage::log::{HardState, Mark, Record};
 use stator_storage::machine::Evaluator;
 
-use super::{Effects, Host, StartGroup, Turn, panic_text};
+use super::turn::{Turn, panic_text};
+use super::{Effects, Host, StartGroup};
 use crate::group::Group;
 use crate::types::GroupId;
 
@@ -48,7 +49,7 @@ impl<E: Evaluator, T> Host<E, T> {
                 self.groups.insert(id, Box::new(group));
                 self.update_peers(id);
                 self.awake.insert(id);
-                turn.dirty.insert(id);
+                turn.dirty.push(id);
             }
             Err(reason) => effects.faults.push((id, reason)),
         }

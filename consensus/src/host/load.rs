@@ -49,8 +49,12 @@ impl Load {
     }
 
     /// Takes the followers whose entries are due.
-    pub(super) fn take_due(&mut self, now_ns: u64) -> BTreeSet<GroupId> {
-        if self.defers(now_ns) { BTreeSet::new() } else { std::mem::take(&mut self.deferred) }
+    pub(super) fn take_due(&mut self, now_ns: u64) -> Vec<GroupId> {
+        if self.defers(now_ns) {
+            Vec::new()
+        } else {
+            Vec::from_iter(std::mem::take(&mut self.deferred))
+        }
     }
 
     /// Counts the work of a turn.

@@ -14,9 +14,9 @@ mod effects;
 mod event;
 mod lifecycle;
 mod load;
+mod turn;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use stator_storage::log::Record;
@@ -26,8 +26,9 @@ pub use self::effects::{Answer, ApplyJob, Effects, InstallJob, LeaderChange};
 pub use self::event::{Event, StartGroup};
 use self::lifecycle::Removed;
 use self::load::Load;
+use self::turn::Turn;
 use crate::config::Config;
-use crate::group::{Context, Fault, Footprint, Group, GroupStatus};
+use crate::group::{CROWDED_GROUPS, Footprint, Group, GroupStatus};
 use crate::read_back::{LimitedLogReader, LogReader};
 use crate::sleep::Peers;
 use crate::types::{Class, GroupId, NodeId, PeerMessage, Refusal};
@@ -78,46 +79,6 @@ pub struct Host<E: Evaluator, T> {
     turn: u64,
     tick: u64,
     load: Load,
-}
-
-/// The state of a turn, with the groups that have events in it.
-struct Turn {
-    number: u64,
-    now_ns: u64,
-    wall_ms: u64,
-    tick: u64,
-    commit_broadcasts_left: u64,
-    defers_applying: bool,
-    log_full_since: Option<u64>,
-    retiring: bool,
-    /// Bytes of the messages processed so far.
-    message_bytes: usize,
-    dirty: BTreeSet<GroupId>,
-}
-
-impl Turn {
-    fn context<'a, E: Evaluator, T>(
-        &self,
-        config: &'a Config,
-        claim: fn(&T) -> bool,
-        others: Footprint,
-        effects: &'a mut Effects<E, T>,
-    ) -> Context<'a, E, T> {
-        Context {
-            config,
-            claim,
-            now_ns: self.now_ns,
-            wall_ms: self.wall_ms,
-            tick: self.tick,
-            turn: self.number,
-            commit_broadcasts_left: self.commit_broadcasts_left,
-            defers_applying: self.defers_applying,
-            log_full_since: self.log_full_since,
-            retiring: self.retiring,
-            others,
-            effects,
-        }
-    }
 }
 
 impl<E: Evaluator, T> Host<E, T> {
@@ -220,6 +181,7 @@ impl<E: Evaluator, T> Host<E, T> {
             tick: self.tick,
             commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config),
             defers_applying: self.load.defers(now_ns),
+            is_crowded: self.awake.len() > CROWDED_GROUPS,
             log_full_since: self.log_full_since,
             retiring: self.retiring,
             message_bytes: 0,
@@ -228,6 +190,8 @@ impl<E: Evaluator, T> Host<E, T> {
         for event in events {
             self.handle(&mut turn, &mut effects, event);
         }
+        turn.dirty.sort_unstable();
+        turn.dirty.dedup();
         for id in std::mem::take(&mut turn.dirty) {
             self.with_group(&turn, &mut effects, id, |group, cx| group.finish(cx));
         }
@@ -361,7 +325,7 @@ impl<E: Evaluator, T> Host<E, T> {
             self.wake_groups_led_by(effects, node);
         }
         let sleep_ticks = self.config.sleep_ticks;
-        for id in self.awake.clone() {
+        for id in Vec::from_iter(self.awake.iter().copied()) {
             let mut has_more = false;
             self.with_group(turn, effects, id, |group, cx| {
                 has_more = group.tick(cx);
@@ -372,7 +336,7 @@ impl<E: Evaluator, T> Host<E, T> {
                 Ok(())
             });
             if has_more {
-                turn.dirty.insert(id);
+                turn.dirty.push(id);
             }
         }
     }
@@ -393,7 +357,7 @@ impl<E: Evaluator, T> Host<E, T> {
         if let Some(node) = group.node_of(message.from) {
             self.peers.record_contact(node, self.tick);
         }
-        turn.dirty.insert(id);
+        turn.dirty.push(id);
         let takes_entries =
             self.accepted.contains(id) && turn.message_bytes <= self.config.turn_message_bytes_max;
         turn.message_bytes = turn.message_bytes.saturating_add(message.payload.len());
@@ -406,67 +370,4 @@ impl<E: Evaluator, T> Host<E, T> {
             }
         });
     }
-
-    fn update_group(
-        &mut self,
-        turn: &mut Turn,
-        effects: &mut Effects<E, T>,
-        id: GroupId,
-        act: impl FnOnce(&mut Group<E, T>, &mut Context<'_, E, T>),
-    ) {
-        self.with_group(turn, effects, id, |group, cx| {
-            act(group, cx);
-            Ok(())
-        });
-        turn.dirty.insert(id);
-    }
-
-    /// Runs a group's part of a turn. A fault or a panic is logged and stops that replica only.
-    fn with_group(
-        &mut self,
-        turn: &Turn,
-        effects: &mut Effects<E, T>,
-        id: GroupId,
-        act: impl FnOnce(&mut Group<E, T>, &mut Context<'_, E, T>) -> Result<(), Fault>,
-    ) {
-        let Some(group) = self.groups.get_mut(&id) else { return };
-        let others = self.footprint.without(group.footprint());
-        let mut cx = turn.context(&self.config, self.claim, others, effects);
-        let result = catch_unwind(AssertUnwindSafe(|| act(group, &mut cx)))
-            .unwrap_or_else(|panic| Err(panic_text(&*panic)));
-        self.footprint = others.with(group.footprint());
-        if let Err(reason) = result {
-            tracing::error!(group = id.0, reason, "a replica stopped");
-            self.stop(effects, id, &reason);
-            effects.faults.push((id, reason));
-        } else if group.is_asleep() {
-            self.awake.remove(&id);
-        } else {
-            self.awake.insert(id);
-        }
-    }
-}
-
-impl Footprint {
-    fn with(self, other: Self) -> Self {
-        Self {
-            in_flight: self.in_flight + other.in_flight,
-            cache: self.cache + other.cache,
-            backlog: self.backlog + other.backlog,
-        }
-    }
-
-    fn without(self, other: Self) -> Self {
-        Self {
-            in_flight: self.in_flight - other.in_flight,
-            cache: self.cache - other.cache,
-            backlog: self.backlog - other.backlog,
-        }
-    }
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("the replica panicked: {}", text.unwrap_or("without a message"))
 }

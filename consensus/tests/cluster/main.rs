@@ -5,10 +5,11 @@
 //!   and whether it is linearizable.
 //! - `helpers`: steps that the tests share.
 //! - `requests`, `failures`, `replica_faults`, `transfers`, `limits`, `snapshots`, `log_space`, `sleeping`,
-//!   `hostile`, `configurations`, `member_changes`, `random`, `golden`: the tests.
+//!   `busy`, `crowded`, `hostile`, `configurations`, `member_changes`, `random`, `golden`: the tests.
 
 mod busy;
 mod configurations;
+mod crowded;
 mod disk;
 mod failures;
 mod full_log;
