@@ -1,7 +1,7 @@
 //! The measurement: runs the clients, and measures the window after the warm-up.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -51,23 +51,30 @@ pub(super) async fn run(
     let pace = Pace::start(begin, window.end, settings.rate);
     let ended = Arc::new(AtomicU64::new(0));
     let timeline = Timeline::new(window);
+    // Clients share their histograms, because one for each client would not fit in the processor's cache.
+    let threads = tokio::runtime::Handle::current().metrics().num_workers();
+    let new_results = |_| Arc::new(Mutex::new((Tally::new(window), timeline.recorder())));
+    let results: Vec<Results> = (0..threads).map(new_results).collect();
     let mut callers = JoinSet::new();
-    for number in 0..settings.clients {
+    for (number, results) in (0..settings.clients).zip(results.iter().cycle()) {
         let worker = Worker {
             caller: target.caller(number as usize),
             generator: generator.for_caller(settings.seed, number.into()),
             pace: pace.clone(),
             frontier: frontier.clone(),
             ended: ended.clone(),
-            recorder: timeline.recorder(),
+            results: results.clone(),
         };
-        callers.spawn(worker.work(window));
+        callers.spawn(worker.work());
     }
 
     let cost = watch(window, &target.measured(settings), &ended, progress).await?;
-    let mut tally = Tally::new(window);
     while let Some(worked) = callers.join_next().await {
-        tally.merge(worked.map_err(Failure::refused)?);
+        worked.map_err(Failure::refused)?;
+    }
+    let mut tally = Tally::new(window);
+    for results in results.into_iter().filter_map(Arc::into_inner) {
+        tally.merge(results.into_inner().unwrap_or_else(PoisonError::into_inner).0);
     }
     pace.backlog().into_iter().for_each(|due| tally.never_started(due));
     Ok(Run { tally, cost, slices: timeline.slices(), slice_width: timeline.width() })
@@ -106,6 +113,9 @@ async fn watch(
     Ok(after.since(&before))
 }
 
+/// What some of the clients have measured.
+type Results = Arc<Mutex<(Tally, SliceRecorder)>>;
+
 /// One benchmark client, which generates operations and runs them one at a time.
 struct Worker {
     caller: Caller,
@@ -113,12 +123,11 @@ struct Worker {
     pace: Pace,
     frontier: Arc<Frontier>,
     ended: Arc<AtomicU64>,
-    recorder: SliceRecorder,
+    results: Results,
 }
 
 impl Worker {
-    async fn work(mut self, window: Window) -> Tally {
-        let mut tally = Tally::new(window);
+    async fn work(mut self) {
         while let Some(started) = self.pace.next().await {
             let operation = self.generator.next();
             let kind = operation.kind();
@@ -133,14 +142,17 @@ impl Worker {
             }
             self.ended.fetch_add(1, Ordering::Relaxed);
             let failed = result.is_err();
-            self.recorder.ended(started, ended, !failed);
-            tally.ended(kind, started, ended, result);
+            {
+                let (tally, recorder) =
+                    &mut *self.results.lock().unwrap_or_else(PoisonError::into_inner);
+                recorder.ended(started, ended, !failed);
+                tally.ended(kind, started, ended, result);
+            }
             if failed {
                 sleep(PAUSE_AFTER_ERROR).await;
             }
             // Calls to an embedded database may never yield, which would starve the other tasks.
             tokio::task::consume_budget().await;
         }
-        tally
     }
 }

@@ -1,7 +1,7 @@
 //! The results over time: the window is divided into slices of equal length.
 //!
 //! An operation and its latency count in the slice in which the operation ended. So if a target stalls, there is an
-//! empty slice, followed by one with long latencies. Each client counts its own operations, and adds them to a slice
+//! empty slice, followed by one with long latencies. Each recorder counts the operations of some clients, and adds them to a slice
 //! when the slice is over, so that clients hardly wait for each other.
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -53,7 +53,7 @@ impl Timeline {
         Self { window, width, slices: (0..count).map(|_| Mutex::new(Slice::new())).collect() }
     }
 
-    /// Creates the recorder of a client.
+    /// Creates a recorder.
     pub(super) fn recorder(&self) -> SliceRecorder {
         SliceRecorder { timeline: self.clone(), at: 0, slice: Slice::new() }
     }
@@ -70,11 +70,11 @@ impl Timeline {
     }
 }
 
-/// Counts the operations of one client.
+/// Counts the operations of some clients.
 #[derive(Debug)]
 pub(super) struct SliceRecorder {
     timeline: Timeline,
-    /// The index of the time slice that is being counted. It only increases, because a client runs one operation at a time.
+    /// The index of the time slice that is being counted.
     at: usize,
     slice: Slice,
 }
