@@ -485,3 +485,19 @@ fn a_cluster_refuses_invalid_settings() {
     let new = Cluster::start_in(dir, &["--dir", "new", "--nodes", "2"]);
     assert_eq!(new.pids().len(), 2);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn nodes_get_the_batch_policy_unless_the_user_has_chosen_a_priority() {
+    const SCHED_BATCH: &str = "3";
+    // These are the fields 19 and 41.
+    let nice_and_policy = |process: &str| {
+        let stat = fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
+        let fields: Vec<_> = stat.rsplit_once(')').expect("a name").1.split_whitespace().collect();
+        [fields[16], fields[38]].map(str::to_owned)
+    };
+    let own = nice_and_policy("thread-self");
+    let expected = if own == ["0", "0"] { ["0", SCHED_BATCH].map(str::to_owned) } else { own };
+    let cluster = Cluster::start(&["--nodes", "1"]);
+    assert_eq!(nice_and_policy(&cluster.pids()[0].to_string()), expected);
+}

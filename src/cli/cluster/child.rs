@@ -10,6 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
 use super::plan::NodePlan;
+use super::scheduling::use_batch_policy;
 use crate::cli::serve::{ReadyLine, RemovedLine};
 
 /// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of `stator serve`.
@@ -91,6 +92,7 @@ impl Child {
         if !plan.is_first {
             remove_variables(&mut command, &SINGLE_NODE_VARIABLES);
         }
+        use_batch_policy();
         let mut process = command.spawn()?;
         let missing = || io::Error::other("the process has no pipes");
         let stdout = process.stdout.take().ok_or_else(missing)?;

@@ -30,6 +30,7 @@ mod rebuild;
 mod record;
 mod regions;
 mod restart;
+mod scheduling;
 mod start;
 mod supervise;
 
