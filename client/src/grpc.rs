@@ -170,7 +170,8 @@ impl Shared {
                     node.report_failure();
                     reasons.push(format!("{}: {reason}", node.endpoint()));
                     // The node may have left the cluster.
-                    let is_routed = preference.endpoints().iter().any(|it| it == node.endpoint());
+                    let is_routed =
+                        preference.endpoints().iter().any(|it| **it == *node.endpoint());
                     if let Some(table_name) = preference.table_name().filter(|_| is_routed) {
                         self.refresh(table_name);
                     }
@@ -191,7 +192,7 @@ impl Shared {
     fn received(
         self: &Arc<Self>,
         response: NodeResponse,
-        preference: &Preference,
+        preference: &Preference<'_>,
         node: &Node,
     ) -> Result<Answered> {
         match response.result {
@@ -224,7 +225,7 @@ impl Shared {
     fn update_routes(
         self: &Arc<Self>,
         table_name: &str,
-        preference: &Preference,
+        preference: &Preference<'_>,
         node: &Node,
         received: &Received,
     ) {

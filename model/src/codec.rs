@@ -51,6 +51,9 @@ use crate::value::{AttributeValue, Item};
 
 pub(crate) use decode::{check_name, check_name_length};
 
+/// The tags and lengths of a typical attribute, in bytes.
+const ATTRIBUTE_FRAMING_BYTES: usize = 11;
+
 /// The field numbers of the messages.
 mod field {
     /// The field number of `Item.attributes` and `Map.entries`.
@@ -105,7 +108,7 @@ impl EncodedItem {
     /// Encodes an item in canonical form.
     #[must_use]
     pub fn encode(item: &Item) -> Self {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(item_size(item) + item.len() * ATTRIBUTE_FRAMING_BYTES);
         encode::put_entries(&mut out, item);
         Self(Bytes::from(out))
     }
@@ -165,7 +168,14 @@ impl EncodedItem {
     /// # Errors
     /// The errors of [`decode`](Self::decode), for the part of the bytes that was read.
     pub fn attribute(&self, name: &str) -> Result<Option<AttributeValue>> {
-        self.attributes(&[name]).map(|mut found| found.remove(name))
+        let mut reader = wire::Reader::new(&self.0);
+        while !reader.is_empty() {
+            let (found, value) = decode::entry(reader.only_field(u64::from(field::ENTRIES))?)?;
+            if found == name {
+                return decode::Decoder::new(&self.0).value(value, TOP_LEVEL).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the top-level attributes with these names, without decoding the others.
@@ -209,7 +219,7 @@ fn corrupt_item_error(error: Error) -> Error {
 /// # Errors
 /// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is empty or too long.
 pub fn key_of_encoded(schema: &KeySchema, item: &EncodedItem) -> Result<Key> {
-    Key::of_item(schema, &key_attributes_of_encoded(schema, item)?)
+    Key::of_attributes(schema, |name| item.attribute(name))
 }
 
 /// Returns the key attributes that an encoded item has, without decoding the other attributes.

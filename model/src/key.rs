@@ -19,6 +19,8 @@ mod range;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Borrow;
+
 use bytes::Bytes;
 
 use crate::error::{Error, ErrorCode, Result};
@@ -70,12 +72,20 @@ impl Key {
     /// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is empty or too
     /// long.
     pub fn of_item(schema: &KeySchema, item: &Item) -> Result<Self> {
+        Self::of_attributes(schema, |name| Ok(item.get(name)))
+    }
+
+    /// Extracts the primary key from an item whose attributes `find` returns.
+    pub(crate) fn of_attributes<V: Borrow<AttributeValue>>(
+        schema: &KeySchema,
+        find: impl Fn(&str) -> Result<Option<V>>,
+    ) -> Result<Self> {
         Self::build(schema, |attribute, part, out| {
-            let value = item.get(&attribute.name).ok_or_else(|| {
+            let value = find(&attribute.name)?.ok_or_else(|| {
                 invalid(format_args!("Missing the key {} in the item", attribute.name))
                     .with_code(ErrorCode::KeyMismatch)
             })?;
-            append_value(attribute, part, value, type_mismatch, out)
+            append_value(attribute, part, value.borrow(), type_mismatch, out)
         })
     }
 

@@ -253,6 +253,16 @@ pub fn next_within(input: &mut BytesMut, bytes_max: usize) -> Next {
     Next::Frame(input.split_to(length).freeze())
 }
 
+/// Prepares a receive buffer for the next read, which should have space for at least `missing` bytes. If the buffer must grow, it gets space for `bytes` or more.
+///
+/// Frames that are still in use keep their buffer, so growing it allocates a new one. This fills most of the old one first.
+pub fn make_room(input: &mut BytesMut, missing: usize, bytes: usize) {
+    let has_room = input.capacity() - input.len() >= missing.max(bytes / 4);
+    if !input.try_reclaim(missing.max(bytes)) && !has_room {
+        input.reserve(missing.max(bytes));
+    }
+}
+
 /// Returns the call number from the header of a partly received frame. `None` if that field has not arrived yet.
 #[must_use]
 pub fn number(input: &[u8]) -> Option<u32> {

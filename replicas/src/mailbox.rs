@@ -5,7 +5,7 @@
 //! - [`Mailbox::push`] is for events of the node itself, such as a completed write or a message from a
 //!   peer. It fails only if the mailbox is closed, because a host that misses such an event may hang.
 //!   The sources of these events limit their number.
-//! - [`Mailbox::try_push`] is for requests. It fails if too many events wait, so that overload is reported at once.
+//! - [`Mailbox::try_leave`] and [`Mailbox::try_push`] are for requests. They fail if too many events wait, so that overload is reported at once.
 //!
 //! # Performance
 //! Producers and the consumer share one vector behind one lock. The lock is held only to add an event or to swap the

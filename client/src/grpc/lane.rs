@@ -314,7 +314,7 @@ async fn receive(
     // When the last unanswered ping was sent.
     let mut silent: Option<Instant> = None;
     loop {
-        input.reserve(READ_BYTES);
+        lane::make_room(&mut input, 0, READ_BYTES);
         let is_idle = silent.is_none() && shared.lock().pending.is_empty();
         let read = tokio::select! {
             // Read before checking the timeouts, in case this task was delayed.

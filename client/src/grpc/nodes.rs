@@ -63,7 +63,7 @@ impl Nodes {
 
     /// Returns the nodes to try, in order: the preferred ones, the configured ones in rotation, and then all others that
     /// are known. Nodes to avoid come last.
-    pub(super) fn candidates<'a>(&'a self, preferred: &'a [String]) -> Candidates<'a> {
+    pub(super) fn candidates<'a>(&'a self, preferred: &'a [Arc<str>]) -> Candidates<'a> {
         let mut nodes: Vec<_> = preferred.iter().filter_map(|name| self.node(name)).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.seeds.len();
         let (before, after) = self.seeds.split_at(turn);
@@ -109,7 +109,7 @@ impl Nodes {
 /// The nodes to try for a request. Most requests need only the first, so the discovered nodes are listed on demand.
 pub(super) struct Candidates<'a> {
     nodes: &'a Nodes,
-    preferred: &'a [String],
+    preferred: &'a [Arc<str>],
     next: std::vec::IntoIter<Arc<Node>>,
     /// The preferred and configured nodes to avoid. `None` once they are in `next`.
     avoided: Option<Vec<Arc<Node>>>,
@@ -123,7 +123,7 @@ impl Iterator for Candidates<'_> {
             return Some(node);
         }
         let mut rest = self.avoided.take()?;
-        let is_other = |node: &&Arc<Node>| !self.preferred.contains(&node.endpoint);
+        let is_other = |node: &&Arc<Node>| self.preferred.iter().all(|it| **it != *node.endpoint);
         rest.extend(self.nodes.discovered().values().filter(is_other).cloned());
         let now = Instant::now();
         rest.sort_by_cached_key(|node| node.is_avoided(now));

@@ -54,42 +54,42 @@ struct TableRoutes {
 struct Partition {
     first_hash: u64,
     last_hash: u64,
-    leader: Option<String>,
-    replicas: Vec<String>,
+    leader: Option<Arc<str>>,
+    replicas: Vec<Arc<str>>,
 }
 
 /// The nodes to try first for a request.
 #[derive(Debug, Default)]
-pub(super) struct Preference {
-    table_name: Option<String>,
+pub(super) struct Preference<'a> {
+    table_name: Option<&'a str>,
     hash: Option<u64>,
-    leader: Option<String>,
-    endpoints: Vec<String>,
+    /// Whether the first endpoint is that of the leader.
+    has_leader: bool,
+    endpoints: Vec<Arc<str>>,
 }
 
-impl Preference {
+impl Preference<'_> {
     /// The table, if the request reads or writes its items.
-    pub(super) fn table_name(&self) -> Option<&str> {
-        self.table_name.as_deref()
+    pub(super) const fn table_name(&self) -> Option<&str> {
+        self.table_name
     }
 
     /// The nodes to try first, in order.
-    pub(super) fn endpoints(&self) -> &[String] {
+    pub(super) fn endpoints(&self) -> &[Arc<str>] {
         &self.endpoints
     }
 
     /// Whether this node was expected to be the leader.
     pub(super) fn leads(&self, endpoint: &str) -> bool {
-        self.leader.as_deref() == Some(endpoint)
+        self.has_leader && *self.endpoints[0] == *endpoint
     }
 }
 
 impl RouteCache {
     /// Returns the nodes to try first for this request.
-    pub(super) fn preference(&self, request: &Request) -> Preference {
+    pub(super) fn preference<'a>(&self, request: &'a Request) -> Preference<'a> {
         let Some((table_name, strongly)) = target(request) else { return Preference::default() };
-        let mut preference =
-            Preference { table_name: Some(table_name.to_owned()), ..Preference::default() };
+        let mut preference = Preference { table_name: Some(table_name), ..Preference::default() };
         let Some(routes) = self.routes(table_name) else { return preference };
         // Without a valid key, send the request to any node, which returns the error.
         preference.hash = hash_of(request, &routes.schema);
@@ -104,7 +104,7 @@ impl RouteCache {
         if let (true, Some(leader)) = (strongly, &partition.leader) {
             endpoints.retain(|endpoint| endpoint != leader);
             endpoints.insert(0, leader.clone());
-            preference.leader = Some(leader.clone());
+            preference.has_leader = true;
         }
         preference.endpoints = endpoints;
         preference
@@ -147,7 +147,8 @@ impl RouteCache {
 
     /// Updates the leader of a partition. Returns false if the hint does not fit the known routes.
     pub(super) fn update_leader(&self, table_name: &str, hint: &RouteHint) -> bool {
-        let leader = (!hint.leader_endpoint.is_empty()).then(|| hint.leader_endpoint.clone());
+        let leader =
+            (!hint.leader_endpoint.is_empty()).then(|| hint.leader_endpoint.as_str().into());
         self.update_partition(table_name, hint.first_hash, |routes, partition| {
             let fits = routes.0 == hint.table_id
                 && routes.1 <= hint.generation
@@ -161,7 +162,12 @@ impl RouteCache {
     }
 
     /// Removes this node as the leader of the request's partition.
-    pub(super) fn remove_leader(&self, table_name: &str, preference: &Preference, endpoint: &str) {
+    pub(super) fn remove_leader(
+        &self,
+        table_name: &str,
+        preference: &Preference<'_>,
+        endpoint: &str,
+    ) {
         let Some(hash) = preference.hash else { return };
         self.update_partition(table_name, hash, |_, partition| {
             if partition.leader.as_deref() == Some(endpoint) {
@@ -226,8 +232,8 @@ impl TableRoutes {
             return Err(broken("unknown hash function"));
         }
         let schema = response.key_schema.ok_or_else(|| broken("no key schema"))?;
-        let nodes: BTreeMap<u64, String> =
-            response.nodes.into_iter().map(|node| (node.node_id, node.endpoint)).collect();
+        let nodes: BTreeMap<u64, Arc<str>> =
+            response.nodes.into_iter().map(|node| (node.node_id, node.endpoint.into())).collect();
         let mut partitions: Vec<_> = response
             .partitions
             .into_iter()
@@ -247,7 +253,7 @@ impl TableRoutes {
             table_id: response.table_id,
             schema: schema.try_into()?,
             generation: response.generation,
-            endpoints: nodes.into_values().collect(),
+            endpoints: nodes.values().map(ToString::to_string).collect(),
             received: Instant::now(),
             partitions,
         })

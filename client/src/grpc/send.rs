@@ -52,6 +52,16 @@ pub(super) async fn send(
             None => {}
         }
     }
+    // The future of a gRPC call is large, and requests on lanes would have to copy it.
+    Box::pin(send_by_grpc(node, request, options, level)).await
+}
+
+async fn send_by_grpc(
+    node: &Arc<Node>,
+    request: &Request,
+    options: &CallOptions,
+    level: ReturnConsumedCapacity,
+) -> Result<NodeResponse, Unreachable> {
     let effect = Effect::of(request);
     let mut client = node.client().await?;
     let request = request.clone();

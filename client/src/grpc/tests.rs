@@ -474,7 +474,7 @@ fn endpoints_are_checked() {
     }
     // An endpoint that is configured without `http://` must match the same endpoint in a route, which has the scheme.
     let transport = transport(&["127.0.0.1:7400", "http://127.0.0.1:7401/"]);
-    let preferred = ["http://127.0.0.1:7400".to_owned()];
+    let preferred = ["http://127.0.0.1:7400".into()];
     let nodes: Vec<_> = transport.shared.nodes.candidates(&preferred).collect();
     let names: Vec<_> = nodes.iter().map(|node| node.endpoint()).collect();
     assert_eq!(names, ["http://127.0.0.1:7400", "http://127.0.0.1:7401"]);

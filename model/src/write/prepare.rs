@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{Action, PreparedWrite};
 use crate::api::{DeleteItem, Names, PutItem, ReturnValues, UpdateItem, Values, WriteRequest};
-use crate::codec::{EncodedItem, key_attributes_of_encoded};
+use crate::codec::{EncodedItem, key_attributes_of_encoded, key_of_encoded};
 use crate::error::{Error, ErrorCode, Result};
 use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{Condition, ExpressionKind, Substitutions, Update};
 use crate::key::{Key, LocalIndexKey};
 use crate::limits::{ITEM_BYTES_MAX, LOGGED_WRITE_BYTES_MAX};
 use crate::schema::KeySchema;
-use crate::value::Item;
 
 impl PutItem {
     /// Checks the write against the table's key schema and parses its expressions.
@@ -30,7 +29,7 @@ impl PutItem {
             return_values: self.return_values,
             return_old_on_condition_failure: self.return_old_on_condition_failure,
             return_item_collection_metrics: self.return_item_collection_metrics,
-            ..prepare_put(&self.item, schema, Key::of_item)?
+            ..prepare_put(&self.item, schema, key_of_encoded)?
         })
     }
 }
@@ -105,7 +104,9 @@ impl WriteRequest {
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         match self {
             // Use `of_key_attributes` instead of `of_item`: in a batch, DynamoDB reports an invalid key with a different message than in PutItem.
-            Self::Put(item) => prepare_put(item, schema, Key::of_key_attributes),
+            Self::Put(item) => prepare_put(item, schema, |schema, item| {
+                Key::of_key_attributes(schema, &key_attributes_of_encoded(schema, item)?)
+            }),
             Self::Delete(key) => Ok(PreparedWrite::unconditional(
                 Key::of_key_attributes(schema, key)?,
                 Action::Delete,
@@ -167,10 +168,10 @@ pub(crate) fn check_size(item: &EncodedItem) -> Result<EncodedItem> {
 fn prepare_put(
     item: &EncodedItem,
     schema: &KeySchema,
-    key_of: fn(&KeySchema, &Item) -> Result<Key>,
+    key_of: fn(&KeySchema, &EncodedItem) -> Result<Key>,
 ) -> Result<PreparedWrite> {
     let item = check_size(item)?;
-    let key = key_of(schema, &key_attributes_of_encoded(schema, &item)?)?;
+    let key = key_of(schema, &item)?;
     for index in &schema.local_indexes {
         LocalIndexKey::of_item(index, &key, &item)?;
     }

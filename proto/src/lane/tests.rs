@@ -75,3 +75,16 @@ fn lanes_only_accept_requests_with_short_answers() {
     assert!(takes(&short.into()) && takes(&GetItem::default().into()));
     assert!(!takes(&long.into()));
 }
+
+#[test]
+fn a_receive_buffer_is_filled_before_a_new_one_is_allocated() {
+    let mut input = BytesMut::new();
+    make_room(&mut input, 4, 1000);
+    input.put_bytes(1, 500);
+    let (frame, start) = (input.split_to(499), input.as_ptr());
+    make_room(&mut input, 4, 1000);
+    assert_eq!(input.as_ptr(), start);
+    make_room(&mut input, 2000, 1000);
+    assert!(input.capacity() - input.len() >= 2000);
+    assert_eq!((&input[..], frame.len()), (&[1][..], 499));
+}

@@ -255,17 +255,10 @@ impl LaneConnection {
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>, missing: usize) -> Poll<io::Result<usize>> {
-        self.input.reserve(missing.max(READ_BYTES));
-        loop {
-            ready!(self.stream.poll_read_ready(cx))?;
-            match self.stream.try_read_buf(&mut self.input) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                read => {
-                    self.has_received = true;
-                    return Poll::Ready(read);
-                }
-            }
-        }
+        lane::make_room(&mut self.input, missing, READ_BYTES);
+        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx));
+        self.has_received = true;
+        Poll::Ready(read)
     }
 
     fn put(&mut self, node: &Inner, answered: Answered) {

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use prost::Message as _;
 use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
 use stator_machine::net::TcpStream;
-use stator_proto::lane::{Next, PEER_HELLO, next_within};
+use stator_proto::lane::{Next, PEER_HELLO, make_room, next_within};
 use stator_proto::peer::v1 as wire;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -128,14 +128,19 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
     loop {
         match next_within(&mut input, PEER_MESSAGE_BYTES_MAX) {
             Next::Frame(frame) => {
-                let batch = wire::MessageBatch::decode(frame)?;
+                let mut batch = wire::MessageBatch::decode(frame)?;
+                // Batches that have arrived together share a turn of the host.
+                while let Next::Frame(frame) = next_within(&mut input, PEER_MESSAGE_BYTES_MAX) {
+                    batch = join(batch, wire::MessageBatch::decode(frame)?);
+                }
                 if !receiver.receive(batch).await {
                     return Ok(());
                 }
             }
             Next::Part(frame_bytes) => {
                 // Allocate for the bytes that arrive, not for the length that the sender claims.
-                input.reserve(READ_BYTES.min(frame_bytes - input.len()).max(READ_BYTES / 8));
+                let missing = READ_BYTES.min(frame_bytes - input.len());
+                make_room(&mut input, missing, READ_BYTES);
                 if timeout(SILENCE_MAX, stream.read_buf(&mut input)).await?? == 0 {
                     return Ok(());
                 }
@@ -143,6 +148,12 @@ async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Res
             Next::Broken => return Err(io::ErrorKind::InvalidData.into()),
         }
     }
+}
+
+/// Returns a batch with the messages of both, and the sender's state from the later one.
+fn join(mut earlier: wire::MessageBatch, later: wire::MessageBatch) -> wire::MessageBatch {
+    earlier.messages.extend(later.messages);
+    wire::MessageBatch { messages: earlier.messages, run: later.run.or(earlier.run), ..later }
 }
 
 /// Passes a message to the host of its Raft group. Drops it if the sending replica does not belong to the node `from`.

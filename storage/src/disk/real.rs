@@ -10,6 +10,9 @@ use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 
 use crate::disk::{Disk, DiskFile};
 
+/// Larger writes are split. Linux caches a write in one folio of its size, and each later sync of a page visits the whole folio.
+const WRITE_BYTES_MAX: usize = 64 << 10;
+
 /// A real directory.
 ///
 /// [`Disk::create`] reserves the file's blocks, so writing to it never fails because the disk is full. After
@@ -136,7 +139,8 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        self.0.write_all_at(data, offset)
+        let mut pieces = (offset..).step_by(WRITE_BYTES_MAX).zip(data.chunks(WRITE_BYTES_MAX));
+        pieces.try_for_each(|(offset, piece)| self.0.write_all_at(piece, offset))
     }
 
     fn sync_data(&self) -> io::Result<()> {

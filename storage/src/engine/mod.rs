@@ -220,15 +220,13 @@ fn check(batch: &Batch) -> Result<()> {
     }
 }
 
-/// The last change of each key in a batch. Not all engines keep the order of changes within a batch.
+/// The last change of each key in a batch, in the order of the keys. Not all engines keep the order of changes within a batch.
 #[cfg(any(feature = "engine-fjall", feature = "engine-sled"))]
-fn last_changes(batch: &Batch) -> impl Iterator<Item = &Change> {
-    batch
-        .changes
-        .iter()
-        .map(|change| (change.key(), change))
-        .collect::<std::collections::BTreeMap<_, _>>()
-        .into_values()
+fn last_changes(batch: &Batch) -> Vec<&Change> {
+    let mut changes: Vec<_> = batch.changes.iter().rev().collect();
+    changes.sort_by_key(|change| &change.key()[..]);
+    changes.dedup_by_key(|change| change.key());
+    changes
 }
 
 /// A range in the form that the standard library's maps use.

@@ -65,11 +65,12 @@ fn every_key_has_the_leader_of_its_range_first_and_every_replica_once() {
     let leaders = [1, 2, 3, 1];
     let cache = cache(1, &leaders);
     for number in 0..200 {
-        let preference = cache.preference(&put(number));
+        let request = put(number);
+        let preference = cache.preference(&request);
         let leader = endpoint(leaders[(hash(number) >> 62) as usize]);
         assert!(preference.leads(&leader));
-        assert_eq!(preference.endpoints()[0], leader);
-        let mut all = preference.endpoints().to_vec();
+        assert_eq!(*preference.endpoints()[0], leader);
+        let mut all: Vec<_> = preference.endpoints().iter().map(ToString::to_string).collect();
         all.sort();
         assert_eq!(all, [1, 2, 3].map(endpoint), "node 99 has no endpoint");
     }
@@ -79,7 +80,7 @@ fn every_key_has_the_leader_of_its_range_first_and_every_replica_once() {
 fn range_bounds_are_inclusive() {
     let cache = cache(1, &[1, 2]);
     let routes = cache.routes("t").unwrap();
-    let leader = |hash| routes.partition(hash).unwrap().leader.clone().unwrap();
+    let leader = |hash| routes.partition(hash).unwrap().leader.as_ref().unwrap().to_string();
     let middle = 1 << 63;
     assert_eq!([0, middle - 1].map(leader), [endpoint(1), endpoint(1)]);
     assert_eq!([middle, u64::MAX].map(leader), [endpoint(2), endpoint(2)]);
@@ -157,7 +158,8 @@ fn a_hint_is_used_only_if_it_fits() {
     }
     let cache = cache(5, &[1]);
     assert!(cache.update_leader("t", &hint));
-    let preference = cache.preference(&put(1));
+    let request = put(1);
+    let preference = cache.preference(&request);
     assert!(preference.leads("http://new:1"));
     assert_eq!(preference.endpoints().len(), 4, "a leader need not be among the replicas");
     assert!(!cache.update_leader("unknown", &hint));
@@ -166,11 +168,12 @@ fn a_hint_is_used_only_if_it_fits() {
 #[test]
 fn a_removed_leader_remains_a_replica() {
     let cache = cache(1, &[1, 1]);
-    let preference = cache.preference(&put(1));
+    let request = put(1);
+    let preference = cache.preference(&request);
     cache.remove_leader("t", &preference, &endpoint(2));
     assert!(cache.preference(&put(1)).leads(&endpoint(1)), "the removal was for another node");
     cache.remove_leader("t", &preference, &endpoint(1));
-    let after = cache.preference(&put(1));
+    let after = cache.preference(&request);
     assert!(!after.leads(&endpoint(1)));
     assert_eq!(after.endpoints().len(), 3);
 }

@@ -64,7 +64,7 @@ fn names_stay_in_the_directory() {
 fn the_first_read_is_from_the_disk() {
     let dir = tempfile::tempdir().unwrap();
     let disk = RealDisk::open(dir.path()).unwrap();
-    let bytes = vec![7; 1 << 20];
+    let bytes: Vec<u8> = (0..1 << 20).map(|at| (at % 251) as u8).collect();
     disk.create("a", 1 << 20).unwrap().write_at(&bytes, 0).unwrap();
     let mut read = vec![0; 1 << 20];
     let from_disk = read_from_disk(dir.path(), || {

@@ -31,15 +31,15 @@ pub struct Image {
 /// The values that proposed but unapplied entries write, by engine key: item images, or the sizes of item collections.
 #[derive(Debug)]
 pub struct Overlay<V = Image> {
-    /// The images of each key, with the indexes of their entries, oldest first.
-    images: BTreeMap<Bytes, Vec<(u64, V)>>,
-    /// The index of each entry in flight with the keys that it writes, oldest entry first.
-    entries: VecDeque<(u64, Vec<Bytes>)>,
+    /// The index of each entry in flight with the keys and images that it writes, oldest entry first.
+    entries: VecDeque<(u64, Vec<(Bytes, V)>)>,
+    /// Where the newest image of each key is: the index of its entry, and its position there.
+    newest: BTreeMap<Bytes, (u64, usize)>,
 }
 
 impl<V> Default for Overlay<V> {
     fn default() -> Self {
-        Self { images: BTreeMap::new(), entries: VecDeque::new() }
+        Self { entries: VecDeque::new(), newest: BTreeMap::new() }
     }
 }
 
@@ -53,7 +53,9 @@ impl<V> Overlay<V> {
     /// The image of this key from the newest entry that writes it, and the index of that entry.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<(u64, &V)> {
-        self.images.get(key)?.last().map(|(index, image)| (*index, image))
+        let &(index, position) = self.newest.get(key)?;
+        let entry = self.entries.partition_point(|(entry, _)| *entry < index);
+        Some((index, &self.entries[entry].1[position].1))
     }
 
     /// Adds the image of a key after the entry at this index, which must be the newest entry.
@@ -61,22 +63,19 @@ impl<V> Overlay<V> {
     /// # Panics
     /// If the overlay contains images of a newer entry.
     pub fn put(&mut self, index: u64, key: Bytes, image: V) {
-        let stack = self.images.entry(key.clone()).or_default();
-        match stack.last_mut() {
-            Some((top, old)) if *top == index => *old = image,
-            _ => {
-                match self.entries.back_mut() {
-                    Some((newest, keys)) if *newest == index => keys.push(key),
-                    newest => {
-                        assert!(
-                            newest.is_none_or(|(newest, _)| *newest < index),
-                            "an image of an entry before the newest"
-                        );
-                        self.entries.push_back((index, vec![key]));
-                    }
-                }
-                stack.push((index, image));
-            }
+        let last = self.entries.back().map(|(last, _)| *last);
+        assert!(last <= Some(index), "an image of an entry before the newest");
+        if last != Some(index) {
+            self.entries.push_back((index, Vec::new()));
+        }
+        let Some((_, images)) = self.entries.back_mut() else { return };
+        let end = (index, images.len());
+        let newest = self.newest.entry(key.clone()).or_insert(end);
+        if newest.0 == index && *newest != end {
+            images[newest.1].1 = image;
+        } else {
+            *newest = end;
+            images.push((key, image));
         }
     }
 
@@ -85,8 +84,17 @@ impl<V> Overlay<V> {
     pub fn applied(&mut self, index: u64) -> Vec<(Bytes, V)> {
         let mut left = Vec::new();
         while self.entries.front().is_some_and(|(entry, _)| *entry <= index) {
-            let (entry, keys) = self.entries.pop_front().unwrap_or_default();
-            self.remove(entry, keys, &mut left);
+            let (_, images) = self.entries.pop_front().unwrap_or_default();
+            if left.is_empty() {
+                left = images;
+            } else {
+                left.extend(images);
+            }
+        }
+        for (key, _) in &left {
+            if self.newest.get(key).is_some_and(|(entry, _)| *entry <= index) {
+                self.newest.remove(key);
+            }
         }
         left
     }
@@ -94,22 +102,11 @@ impl<V> Overlay<V> {
     /// Removes the images of the entry at this index, which was refused, and of all later ones, which were evaluated on
     /// top of it.
     pub fn refused(&mut self, index: u64) {
-        while self.entries.back().is_some_and(|(entry, _)| *entry >= index) {
-            let (entry, keys) = self.entries.pop_back().unwrap_or_default();
-            self.remove(entry, keys, &mut Vec::new());
-        }
-    }
-
-    /// Removes the images of one entry for these keys.
-    fn remove(&mut self, entry: u64, keys: Vec<Bytes>, left: &mut Vec<(Bytes, V)>) {
-        for key in keys {
-            let Some(stack) = self.images.get_mut(&key) else { continue };
-            let image = stack.iter().position(|(index, _)| *index == entry);
-            let image = image.map(|at| stack.remove(at));
-            if stack.is_empty() {
-                self.images.remove(&key);
-            }
-            left.extend(image.map(|(_, image)| (key, image)));
+        self.entries.retain(|(entry, _)| *entry < index);
+        self.newest.clear();
+        for (entry, images) in &self.entries {
+            let keys = images.iter().map(|(key, _)| key.clone());
+            self.newest.extend(keys.zip((0..).map(|position| (*entry, position))));
         }
     }
 
@@ -121,13 +118,13 @@ impl<V> Overlay<V> {
     /// How many keys have an image.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.images.len()
+        self.newest.len()
     }
 
     /// Whether no key has an image.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.images.is_empty()
+        self.newest.is_empty()
     }
 }
 

@@ -50,7 +50,7 @@ fn an_entry_that_writes_a_key_twice_leaves_one_image() {
     let none = Image { item: None, ..image(0) };
     overlay.put(10, key(1), none.clone());
     assert_eq!(overlay.get(&key(1)), Some((10, &none)));
-    assert_eq!(overlay.images[&key(1)].len(), 2);
+    assert_eq!(overlay.entries.iter().flat_map(|(_, images)| images).count(), 2);
     overlay.refused(10);
     assert_eq!(size(&overlay, 1), Some(99));
 }
