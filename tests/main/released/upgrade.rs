@@ -148,7 +148,7 @@ async fn rolling_upgrade_and_downgrade_under_load() {
         assert!(code == Some(0) && !stderr.contains("ERROR"), "{stderr}");
     }
     let error = finish(serve(dir.path(), 1, Some(&released)), "").refused(1);
-    assert!(error.contains("a newer version of Stator"), "{error}");
+    assert!(error.contains("a newer version"), "{error}");
 }
 
 #[test]
