@@ -147,7 +147,10 @@ async fn rolling_upgrade_and_downgrade_under_load() {
         let (code, stderr) = node.terminate();
         assert!(code == Some(0) && !stderr.contains("ERROR"), "{stderr}");
     }
-    let error = finish(serve(dir.path(), 1, Some(&released)), "").refused(1);
+    // Without --parent-pipe, because the end of the input could stop the node first.
+    let mut old = program_at(&released, dir.path());
+    old.args(["serve", "--admin-listen", "off", "--listen", ADDRESSES[1], "--data-dir", "node-1"]);
+    let error = finish(old, "").refused(1);
     assert!(error.contains("a newer version"), "{error}");
 }
 
