@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_machine::random;
-use stator_replicas::host::Outbound as _;
 
 use super::Inner;
 use super::start::{StartError, refused};
@@ -89,9 +88,7 @@ pub(super) async fn ask_peers(node: &Inner) -> Result<(), StartError> {
         });
         let _ = tokio::time::timeout(ASK_TIMEOUT, asked).await;
     }
-    peers.runs.enter(Phase::Serving);
-    // Announce the run at once, also to nodes that no replica has a message for.
-    peers.nodes().into_iter().for_each(|other| peers.ping(other));
+    peers.begin_serving();
     match peers.runs.phase() {
         Phase::Refused(refusal) => Err(refused(store_refusal(node, refusal).await)),
         _ => Ok(()),

@@ -214,3 +214,6 @@ pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageB
         run: peers.runs.announced().map(Into::into),
     }
 }
+
+#[cfg(all(test, feature = "grpc"))]
+mod tests;

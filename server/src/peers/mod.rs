@@ -39,7 +39,7 @@ use self::grpc::{Channel, Client, Credentials};
 use self::introduction::OwnIdentity;
 use self::peer::Peer;
 use self::queue::{Pool, Pushed, Queue};
-use self::runs::Runs;
+use self::runs::{Phase, Runs};
 use self::tickets::Tickets;
 use crate::clock::cluster::ClusterClock;
 use crate::metrics::Metrics;
@@ -172,6 +172,12 @@ impl Peers {
         let credentials = Credentials::new(&self.own, Some(id));
         *self.credentials.write().unwrap_or_else(PoisonError::into_inner) = credentials;
         *self.cluster_id.write().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
+    }
+
+    /// Lets this node serve, unless it was refused. Announces its run at once, also to nodes that no replica has a message for (R34).
+    pub(crate) fn begin_serving(&self) {
+        self.runs.enter(Phase::Serving);
+        self.nodes().into_iter().for_each(|other| self.ping(other));
     }
 
     /// Marks a node as disconnected, until a new connection passes `check_acceptor`.
