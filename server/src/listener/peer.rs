@@ -264,8 +264,11 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::SkipLostWritesResponse>, Status> {
         let wire::SkipLostWritesRequest { group, index } = request.into_inner();
         self.node.membership.raise_format().map_err(Status::failed_precondition)?;
-        let skipped = self.node.service.lifecycle.skip_lost_writes(GroupId(group), index).await;
-        skipped.map_err(Status::failed_precondition)?;
+        // With the index 0, the caller only prepares this node for the skips of other nodes.
+        if index > 0 {
+            let skipped = self.node.service.lifecycle.skip_lost_writes(GroupId(group), index).await;
+            skipped.map_err(Status::failed_precondition)?;
+        }
         Ok(Response::new(wire::SkipLostWritesResponse {}))
     }
 

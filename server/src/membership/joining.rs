@@ -127,6 +127,7 @@ impl Membership {
         if let Some(former) = members().find(is_taken) {
             self.remove_former_node(former, cx).await?;
         }
+        all.iter().for_each(|node| self.record_node(node.into()));
         let id = self.id_for(request.incarnation, cx).await?;
         let record = NodeRecord {
             id,
@@ -137,7 +138,7 @@ impl Membership {
             state: NodeState::Active,
         };
         self.service.records(cx).put(&record.to_item()).await?;
-        all.iter().chain([&record]).for_each(|node| self.record_node(node.into()));
+        self.record_node((&record).into());
         let founders = self.dir.iter().flat_map(|dir| dir.identity().catalog);
         let founders =
             founders.map(|it| wire::NodeAddress { node_id: it.node_id, address: it.address });

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use stator_model::api::{Query, QueryAnswer};
 use stator_model::{Error, Result};
-use stator_storage::partition::query;
+use stator_storage::partition::{PartitionSpec, query};
 use tokio::time::Instant;
 
 use super::{JOIN_AGAIN, Membership};
@@ -187,17 +187,19 @@ impl Membership {
     /// even before the catalog has a leader (R8). Directories of older versions have no `members.toml`.
     pub(crate) fn load_nodes(&self) -> Result<()> {
         let replica = self.service.replicas.get(CATALOG_GROUP);
-        let Some(replica) = replica.filter(|it| self.peers.is_some() && it.data.note().is_some())
-        else {
-            return Ok(());
-        };
+        let replica = replica.filter(|it| self.peers.is_some() && it.data.note().is_some());
+        replica.map_or(Ok(()), |replica| self.load_nodes_from(&replica.spec))
+    }
+
+    /// Loads the other nodes from a replica of the catalog, which need not run.
+    pub(crate) fn load_nodes_from(&self, catalog: &PartitionSpec) -> Result<()> {
         let request = Query {
             key_condition_expression: "kind = :kind".into(),
             expression_attribute_values: [(":kind".to_owned(), "node".into())].into(),
             ..Query::default()
         };
         let prepared = request.prepare(&catalog_schema())?;
-        let page = query(self.service.engine.as_ref(), &replica.spec, &prepared, &mut || false);
+        let page = query(self.service.engine.as_ref(), catalog, &prepared, &mut || false);
         let page = page.map_err(|error| Error::internal(format!("{error:?}")))?;
         for item in QueryAnswer::from(page).items {
             self.record_node((&NodeRecord::from_item(&item.decode()?)?).into());

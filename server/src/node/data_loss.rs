@@ -9,9 +9,11 @@
 //!
 //! Before that, each group that may have lost committed entries [`skips`] their indexes, because streams and feeds may have seen them.
 //! Each other group first decides on its last entries without this node, which may have helped to commit them and would vote against them.
+//! If a group has [`replaced`] its replica on this node, the old one is deleted, and the log of the new one is repaired.
 //! All steps can be repeated until the marker of the refusal is deleted.
 
 pub(crate) mod logs;
+mod replaced;
 mod skips;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,18 +37,21 @@ use crate::runtime::run_on_storage;
 
 /// How long another node may take to apply the rest of a replica's log.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long to wait for a group to decide on its last entries. It may need this node after all, if another replica is damaged.
-const DECISION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a group may take to decide on its last entries, in multiples of the setting `request_timeout`.
+const DECISION_TIMEOUTS: u32 = 6;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How often to log why the node waits.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// How many records are appended at once.
 const RECORDS_AT_ONCE: usize = 1024;
 
+/// The logs of the other nodes.
+type LogsByGroup = BTreeMap<GroupId, Vec<wire::GroupLog>>;
+
 /// Repairs the log, makes the other nodes accept this one, and returns the replicas to start. Waits until all other nodes answer.
 ///
 /// # Errors
-/// This node was removed, its log conflicts with that of another node, or the disk failed.
+/// This node was removed, its log conflicts with that of another node, a group does not decide on its last entries, or the disk failed.
 pub(super) async fn accept(
     node: &Inner,
     marker: &StaleMarker,
@@ -55,10 +60,18 @@ pub(super) async fn accept(
 ) -> Result<Inventory, String> {
     let peers = node.peers.clone().ok_or("this node has no peers")?;
     let mut answers = skip_lost_writes(node, &peers, NodeId(marker.refused_by)).await?;
+    // The repairs and the snapshots that follow may need the newer format, and the copy may be older than that format (R36).
+    if skips::old_version(&answers).is_none() {
+        node.membership.raise_format()?;
+    }
     answers.remove(&node.id());
     let last_run = answers.values().map(|answer| answer.caller_run_number).max().unwrap_or(0);
-    let logs = answers.into_values().flat_map(|answer| answer.groups);
-    let Repairs { records, missing_groups } = plan(node, &mut recovery, inventory, logs);
+    let mut logs = LogsByGroup::new();
+    for log in answers.into_values().flat_map(|answer| answer.groups) {
+        logs.entry(GroupId(log.group)).or_default().push(log);
+    }
+    replaced::delete(node, &mut recovery, inventory, &logs).await?;
+    let Repairs { records, missing_groups } = plan(node, &mut recovery, logs);
     let (dir, runs) = (node.config.data_dir.clone(), peers.clone());
     on_storage(node, move |_| runs.runs.start_over(&dir, last_run, &missing_groups)).await?;
     for batch in records.chunks(RECORDS_AT_ONCE) {
@@ -82,7 +95,8 @@ async fn skip_lost_writes(
     witness: NodeId,
 ) -> Result<ClusterLogs, String> {
     let (mut last_plan, mut done) = (None, BTreeSet::new());
-    let (mut logged, mut first_round): (Option<Instant>, _) = (None, None);
+    let (mut logged, mut first_newest): (Option<Instant>, _) = (None, None);
+    let (timeout, mut undecided_since) = (node.config.request_timeout * DECISION_TIMEOUTS, None);
     loop {
         let answers = logs::ask_all(node, peers).await;
         if node.state.has_failed() || peers.is_removed(node.id()) {
@@ -92,25 +106,19 @@ async fn skip_lost_writes(
             Ok(answers) => {
                 check_history(node, peers, witness, &answers)?;
                 let plan = skips::plan(node.id(), &answers);
-                let (since, newest) = first_round
-                    .get_or_insert_with(|| (Instant::now(), skips::newest_entries(&answers)));
-                let undecided = skips::undecided(newest, &answers);
+                let newest = first_newest.get_or_insert_with(|| skips::newest_entries(&answers));
                 // The nodes answer at different moments. Only a second round shows that none of them has started its replicas in between.
                 if last_plan.take_if(|last| *last == plan).is_none() {
                     last_plan = Some(plan);
                     Ok(())
                 } else if !plan.is_empty() {
                     carry_out(node, peers, &plan, &answers, &mut done).await
-                } else if let Some(group) = undecided.filter(|_| since.elapsed() < DECISION_TIMEOUT)
-                {
+                } else if let Some(group) = skips::undecided(newest, &answers) {
+                    if undecided_since.get_or_insert_with(Instant::now).elapsed() >= timeout {
+                        return Err(describe_undecided(group, timeout));
+                    }
                     Err(format!("group {group} has not committed its last entries"))
                 } else {
-                    if let Some(group) = undecided {
-                        tracing::warn!(
-                            group,
-                            "a group commits nothing without this node: its last writes may be lost"
-                        );
-                    }
                     skips::warn_about_old_versions(&answers);
                     return Ok(answers);
                 }
@@ -125,6 +133,15 @@ async fn skip_lost_writes(
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+}
+
+/// The error message for a group whose last entries this node could help to overwrite.
+fn describe_undecided(group: u64, timeout: Duration) -> String {
+    format!(
+        "cannot accept the loss of data yet: group {group} has not committed its last writes within {timeout:?}, and starting this node could \
+         lose them. Check with `stator status` that the other nodes reach each other and have free disk space, then start this node again \
+         with the same code"
+    )
 }
 
 /// Checks that this node's data directory is an earlier state of the cluster that the other nodes describe.
@@ -160,8 +177,10 @@ async fn carry_out(
     answers: &ClusterLogs,
     done: &mut BTreeSet<GroupId>,
 ) -> Result<(), String> {
+    if done.is_empty() && skips::old_version(answers).is_none() {
+        raise_formats(peers, answers).await?;
+    }
     for &Skip { group, node: at, index } in plan {
-        let is_serving = answers.get(&at).is_some_and(|answer| !answer.is_recovering);
         let skipped = if done.contains(&group) {
             continue;
         } else if at == node.id() {
@@ -169,7 +188,7 @@ async fn carry_out(
             let spec = spec.ok_or("the replica is damaged")?;
             node.membership.raise_format()?;
             on_storage(node, move |it| skip_stored(it, &spec, index).map(drop)).await
-        } else if is_serving {
+        } else if skips::is_serving(at, answers) {
             let request = wire::SkipLostWritesRequest { group: group.0, index };
             let answer = peers.skip_lost_writes(at, request, SKIP_TIMEOUT).await;
             answer.map(drop).map_err(|failure| failure.to_string())
@@ -184,6 +203,22 @@ async fn carry_out(
     Ok(())
 }
 
+/// Closes the serving nodes' directories to older programs, which cannot read the snapshot of a replica that has skipped (R36).
+async fn raise_formats(peers: &Peers, answers: &ClusterLogs) -> Result<(), String> {
+    for &other in answers.keys().filter(|node| skips::is_serving(**node, answers)) {
+        // A node raises its format before each skip, and the index 0 skips nothing.
+        let request = wire::SkipLostWritesRequest::default();
+        let answer = peers.skip_lost_writes(other, request, SKIP_TIMEOUT).await;
+        answer.map_err(|why| format!("node {other} cannot raise its format: {why}"))?;
+    }
+    Ok(())
+}
+
+/// The log with the highest commit index.
+fn newest_log(logs: &[wire::GroupLog]) -> Option<&wire::GroupLog> {
+    logs.iter().max_by_key(|log| log.commit_index)
+}
+
 /// The changes to the log.
 #[derive(Default)]
 struct Repairs {
@@ -193,19 +228,13 @@ struct Repairs {
 }
 
 /// Decides the repairs from the logs of the other nodes, and applies them to `recovery`.
-fn plan(
-    node: &Inner,
-    recovery: &mut Recovery,
-    inventory: &Inventory,
-    logs: impl Iterator<Item = wire::GroupLog>,
-) -> Repairs {
-    let mut by_group = BTreeMap::<_, Vec<_>>::new();
-    logs.for_each(|log| by_group.entry(GroupId(log.group)).or_default().push(log));
+fn plan(node: &Inner, recovery: &mut Recovery, logs: LogsByGroup) -> Repairs {
     let mut repairs = Repairs::default();
-    for (group, others) in by_group {
-        let Some(newest) = others.iter().max_by_key(|log| log.commit_index) else { continue };
+    for (group, others) in logs {
+        let Some(newest) = newest_log(&others) else { continue };
         let mark = Mark { index: newest.commit_index, term: newest.commit_term };
-        let own = node.stored_logs.get(group);
+        let is_in_use = recovery.groups.get(&group).is_some_and(|it| !it.tombstone);
+        let own = node.stored_logs.get(group).filter(|_| is_in_use);
         let own_term = |index| node.resources.log.term(group, index);
         let has_entry = match own {
             Some(own) => own.commit >= mark.index || own_term(mark.index) == Some(mark.term),
@@ -213,8 +242,7 @@ fn plan(
                 let added_at = ReplicaId(newest.caller_replica_id).added_at();
                 let is_removed =
                     recovery.groups.get(&group).is_some_and(|it| it.added_at >= added_at);
-                let is_deleting = inventory.delete.iter().any(|it| it.group() == group);
-                if newest.caller_replica_id == 0 || is_removed || is_deleting {
+                if newest.caller_replica_id == 0 || is_removed {
                     continue;
                 }
                 repairs.missing_groups.push(group.0);

@@ -12,7 +12,7 @@ use stator_machine::net::TcpListener;
 use super::assembly::{assemble_node, open_storage, start_replication};
 use super::sockets::Sockets;
 use super::storage::{FileStorage, Storage};
-use super::stored_replicas::{add_founders, resume};
+use super::stored_replicas::{add_founders, load_stored_nodes, resume};
 use super::{Node, data_loss, rebuild, stale};
 use crate::config::{EngineKind, NodeConfig};
 use crate::dir::runs::StaleMarker;
@@ -126,8 +126,8 @@ impl Node {
         stale::begin_run(&node.inner, accepted_loss.is_some()).await;
         add_founders(&node.inner, &identity);
         if let Some(marker) = &accepted_loss {
+            load_stored_nodes(&node.inner, &identity, &inventory).map_err(refused)?;
             // Other nodes may accept their losses at the same time, and need this node's answers for that.
-            node.inner.membership.merge_roster(identity.members.clone());
             node.listen(sockets.take())?;
             let repaired = data_loss::accept(&node.inner, marker, recovery, &inventory).await;
             inventory =

@@ -4,6 +4,7 @@ use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
 
 use super::Inner;
+use crate::catalog::records::CATALOG_GROUP;
 use crate::membership::identity::NodeIdentity;
 
 /// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the catalog if this node is a founder.
@@ -22,6 +23,19 @@ pub(super) async fn resume(
         return Ok(());
     }
     node.membership.create_catalog().await
+}
+
+/// Loads the other nodes before the replicas start. `members.toml` may lack some, and directories of older versions do not have it.
+pub(super) fn load_stored_nodes(
+    node: &Inner,
+    identity: &NodeIdentity,
+    inventory: &Inventory,
+) -> stator_model::Result<()> {
+    if let Some(catalog) = inventory.start.iter().find(|found| found.spec.group == CATALOG_GROUP) {
+        node.membership.load_nodes_from(&catalog.spec)?;
+    }
+    node.membership.merge_roster(identity.members.clone());
+    Ok(())
 }
 
 /// Loads the addresses and identities of the founders.

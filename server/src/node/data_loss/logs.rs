@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::join_all;
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::Resources;
@@ -68,7 +68,9 @@ pub(super) async fn ask_all(node: &Inner, peers: &Peers) -> Result<ClusterLogs, 
         peers.describe_logs(other, wire::DescribeLogsRequest { catalog }, CALL_TIMEOUT).await
     };
     let others = peers.nodes();
-    let answers = try_join_all(others.iter().map(|other| ask(*other))).await;
+    // One failure must not cancel the other calls: their rosters may show that the failing node was removed.
+    let answers = join_all(others.iter().map(|other| ask(*other))).await;
+    let answers: Result<Vec<_>, _> = answers.into_iter().collect();
     let answers = answers.map_err(|failure| failure.to_string())?;
     if others != peers.nodes() {
         return Err("the nodes of the cluster have changed".to_owned());

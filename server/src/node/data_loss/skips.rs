@@ -58,11 +58,12 @@ pub(super) fn newest_entries(answers: &ClusterLogs) -> BTreeMap<u64, LogEnd> {
     newest.collect()
 }
 
-/// A group that has neither committed nor replaced its entry in `newest`.
+/// A group that has neither committed nor replaced its entry in `newest`. An entry that no serving node has any more does not count: its table was deleted.
 pub(super) fn undecided(newest: &BTreeMap<u64, LogEnd>, answers: &ClusterLogs) -> Option<u64> {
+    let current = newest_entries(answers);
     by_group(answers).into_iter().find_map(|(group, replicas)| {
         let committed = replicas.iter().map(|(_, log)| (log.commit_term, log.commit_index)).max();
-        (committed < newest.get(&group).copied()).then_some(group)
+        (committed < newest.get(&group).min(current.get(&group)).copied()).then_some(group)
     })
 }
 
@@ -76,7 +77,7 @@ fn by_group(answers: &ClusterLogs) -> BTreeMap<u64, Replicas<'_>> {
     groups
 }
 
-fn is_serving(node: NodeId, answers: &ClusterLogs) -> bool {
+pub(super) fn is_serving(node: NodeId, answers: &ClusterLogs) -> bool {
     answers.get(&node).is_some_and(|answer| !answer.is_recovering)
 }
 
@@ -101,7 +102,8 @@ pub(super) fn warn_about_old_versions(answers: &ClusterLogs) {
     }
 }
 
-fn old_version(answers: &ClusterLogs) -> Option<NodeId> {
+/// A node that cannot read the positions of groups that have skipped.
+pub(super) fn old_version(answers: &ClusterLogs) -> Option<NodeId> {
     answers
         .iter()
         .find(|(_, answer)| answer.newest_format < WITH_MEMBER_CHANGES)
@@ -190,6 +192,16 @@ mod tests {
         let newest = newest_entries(&answers);
         assert_eq!(undecided(&newest, &answers), Some(9));
         groups_of(&mut answers, 3)[1] = log(9, &[1, 2, 3], 24, 7);
+        assert_eq!(undecided(&newest, &answers), None);
+    }
+
+    #[test]
+    fn a_deleted_group_has_nothing_to_decide() {
+        let mut answers = cluster(&[1]);
+        let newest = newest_entries(&answers);
+        for node in [2, 3] {
+            groups_of(&mut answers, node).remove(1);
+        }
         assert_eq!(undecided(&newest, &answers), None);
     }
 

@@ -63,7 +63,7 @@ fn voters(partition: &PartitionDescription) -> BTreeSet<u64> {
 }
 
 /// Waits until the catalog and all other partitions are on exactly these nodes.
-async fn wait_until_on(cluster: &Cluster, number: usize, nodes: [u64; 3]) {
+pub(super) async fn wait_until_on(cluster: &Cluster, number: usize, nodes: [u64; 3]) {
     let is_on = |seen: &DescribeClusterResponse| {
         seen.partitions.iter().all(|partition| voters(partition) == nodes.into())
     };
@@ -91,7 +91,7 @@ pub(super) async fn set_state(cluster: &Cluster, node_id: u64, state: NodeState)
     }
 }
 
-async fn set_table_copies(cluster: &Cluster, copies: u32) {
+pub(super) async fn set_table_copies(cluster: &Cluster, copies: u32) {
     let request = v1::SetTableCopiesRequest { table_name: TABLE.into(), copies: Some(copies) };
     let deadline = Instant::now() + TEST_TIMEOUT;
     while let Err(status) = client(cluster, 0).await.set_table_copies(request.clone()).await {

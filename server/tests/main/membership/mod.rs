@@ -1,5 +1,6 @@
 //! Creating, joining and stopping nodes, and how they identify each other.
 
+mod accepted_loss;
 mod founding;
 mod healing;
 pub(crate) mod joining;

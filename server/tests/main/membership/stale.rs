@@ -26,7 +26,7 @@ async fn start() -> Cluster {
 }
 
 /// Puts the item, and waits until all running nodes have it.
-async fn write(cluster: &Cluster, value: &str) {
+pub(super) async fn write(cluster: &Cluster, value: &str) {
     put(&cluster.any(), "music", "song", value).await;
     cluster.wait_equal().await;
 }
@@ -44,7 +44,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn copy_of(cluster: &Cluster, number: usize) -> TempDir {
+pub(super) fn copy_of(cluster: &Cluster, number: usize) -> TempDir {
     let backup = tempfile::tempdir().expect("a directory");
     copy(&cluster.config(number).data_dir, backup.path());
     backup

@@ -124,6 +124,15 @@ impl Cluster {
         self.begin_shutdown(number).await.expect("without a panic");
     }
 
+    /// Like [`Self::stop`], but hands over no leadership.
+    pub(crate) async fn stop_without_hand_over(&mut self, number: usize) {
+        let node = self.nodes[number].take().expect("the node runs");
+        Arc::into_inner(node)
+            .expect("no other reference to the node")
+            .shutdown_with_cluster()
+            .await;
+    }
+
     /// Like [`Self::stop`], but does not wait.
     pub(crate) fn begin_shutdown(&mut self, number: usize) -> tokio::task::JoinHandle<()> {
         let node = self.nodes[number].take().expect("the node runs");
