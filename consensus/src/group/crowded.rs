@@ -1,7 +1,7 @@
 //! The messages that a leader leaves out on a crowded host, which has many groups that are awake.
 //!
 //! There, heartbeats and lease renewals would outnumber the messages with entries. So a leader skips a heartbeat if its followers have just had another
-//! message, and renews its lease only while clients read. Neither affects safety: followers hear from it at least every second heartbeat interval, and a
+//! message, and renews its lease only for some seconds after a read has lacked one. Neither affects safety: followers hear from it at least every second heartbeat interval, and a
 //! read without a lease asks a quorum.
 
 use raft::eraftpb::MessageType;

@@ -102,6 +102,9 @@ impl<V> Overlay<V> {
     /// Removes the images of the entry at this index, which was refused, and of all later ones, which were evaluated on
     /// top of it.
     pub fn refused(&mut self, index: u64) {
+        if self.entries.back().is_none_or(|(last, _)| *last < index) {
+            return;
+        }
         self.entries.retain(|(entry, _)| *entry < index);
         self.newest.clear();
         for (entry, images) in &self.entries {
