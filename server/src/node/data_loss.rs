@@ -99,6 +99,8 @@ async fn skip_lost_writes(
     let (timeout, mut undecided_since) = (node.config.request_timeout * DECISION_TIMEOUTS, None);
     loop {
         let answers = logs::ask_all(node, peers).await;
+        // A node that was away needs time for its elections.
+        undecided_since.take_if(|_| answers.is_err());
         if node.state.has_failed() || peers.is_removed(node.id()) {
             return Err(node.state.failure().unwrap_or_else(|| node.membership.was_removed()));
         }
@@ -139,8 +141,8 @@ async fn skip_lost_writes(
 fn describe_undecided(group: u64, timeout: Duration) -> String {
     format!(
         "cannot accept the loss of data yet: group {group} has not committed its last writes within {timeout:?}, and starting this node could \
-         lose them. Check with `stator status` that the other nodes reach each other and have free disk space, then start this node again \
-         with the same code"
+         lose them. Check with `stator status` that the other nodes reach each other, have free disk space and have no damaged replica \
+         (repair one with --rebuild-engine), then start this node again with the same code"
     )
 }
 

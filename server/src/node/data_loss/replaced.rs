@@ -10,6 +10,7 @@ use stator_replicas::Resources;
 use stator_replicas::inventory::Inventory;
 use stator_storage::log::{GroupRecovery, Record, Recovery};
 use stator_storage::partition::discard;
+use stator_storage::partition::spec::list_each_spec;
 
 use super::{LogsByGroup, RECORDS_AT_ONCE, append, newest_log, on_storage};
 use crate::node::Inner;
@@ -29,6 +30,11 @@ pub(super) async fn delete(
     if returned.is_empty() {
         return Ok(());
     }
+    // With a damaged record, the inventory deletes nothing, and the old data would meet the new replica's log.
+    on_storage(node, |it| {
+        list_each_spec(it.engine.as_ref())?.into_iter().try_for_each(|(_, spec)| spec.map(drop))
+    })
+    .await?;
     let mut tombstones = Vec::new();
     for (&group, new) in &returned {
         let added_at = new - 1;

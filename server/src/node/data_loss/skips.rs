@@ -58,7 +58,7 @@ pub(super) fn newest_entries(answers: &ClusterLogs) -> BTreeMap<u64, LogEnd> {
     newest.collect()
 }
 
-/// A group that has neither committed nor replaced its entry in `newest`. An entry that no serving node has any more does not count: its table was deleted.
+/// A group that has neither committed nor replaced its entry in `newest`. A group that has since lost its serving quorum, or was deleted, does not count.
 pub(super) fn undecided(newest: &BTreeMap<u64, LogEnd>, answers: &ClusterLogs) -> Option<u64> {
     let current = newest_entries(answers);
     by_group(answers).into_iter().find_map(|(group, replicas)| {
