@@ -73,7 +73,7 @@ fn one_survivor_of_three_restores_the_cluster() {
     let returned = [("first", &first), ("second", &second)].map(|(data, dead)| {
         let mut command = program(dir);
         let address = endpoint(dead).trim_start_matches("http://");
-        command.args(["serve", "--listen", address, "--data-dir", data]);
+        command.args(["serve", "--listen", address, "--admin-listen", "off", "--data-dir", data]);
         std::thread::spawn(move || finish(command, ""))
     });
     for node in returned {
