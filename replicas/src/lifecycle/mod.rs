@@ -43,6 +43,7 @@ pub struct Lifecycle {
     host: HostMailbox,
     applier: ApplyMailbox,
     known_items: Arc<KnownItems>,
+    image_bytes_max: usize,
     on_removal: Box<dyn Fn(&PartitionSpec) + Send + Sync>,
     rebuild: Rebuild,
     /// Held while replicas are created or removed.
@@ -66,12 +67,20 @@ impl Lifecycle {
             host: loops.host.clone(),
             applier: loops.applier.clone(),
             known_items: Arc::new(known_items),
+            image_bytes_max: usize::MAX,
             on_removal: Box::new(on_removal),
             rebuild: Rebuild::default(),
             change_lock: Arc::default(),
             deletion_lock: Arc::default(),
             deleting: Arc::default(),
         }
+    }
+
+    /// Sets the limit of [`PartitionEvaluator::with_image_bytes_max`](stator_storage::partition::PartitionEvaluator::with_image_bytes_max)
+    /// for all replicas. The simulator needs it for its small log.
+    #[must_use]
+    pub fn with_image_bytes_max(self, image_bytes_max: usize) -> Self {
+        Self { image_bytes_max, ..self }
     }
 
     /// Stops a replica because of a fault that was found outside its host.

@@ -91,7 +91,8 @@ impl Lifecycle {
         let add = ApplyEvent::Add { group, applier, applied, view: view.clone() };
         self.applier.0.push(add);
         let evaluator =
-            PartitionEvaluator::new(self.node.engine.clone(), spec, self.known_items.clone());
+            PartitionEvaluator::new(self.node.engine.clone(), spec, self.known_items.clone())
+                .with_image_bytes_max(self.image_bytes_max);
         self.start_group(StartGroup { spec: group_spec, recovered, fresh, evaluator, view });
         Ok(())
     }

@@ -138,7 +138,8 @@ impl World {
         let outbox = Outbox { node, world: world.clone(), snapshots: sender };
         let (loops, handles) = connect(&resources, &options, Arc::new(outbox));
         let known_items = KnownItems::new(ITEM_CACHE_BYTES, [1, 2]);
-        let lifecycle = Lifecycle::new(resources.clone(), &handles, known_items, |_| ());
+        let lifecycle = Lifecycle::new(resources.clone(), &handles, known_items, |_| ())
+            .with_image_bytes_max(self.plan.image_bytes_max());
         let endpoint = Arc::new(Endpoint {
             node,
             world,

@@ -40,7 +40,7 @@ pub(crate) struct Callers {
     slots: Vec<ItemSlot>,
     contended: usize,
     large_per_mille: u64,
-    /// The limit for the padding of a long batch, whose new and old items share one record of the small log.
+    /// The limit for the padding of a batch, whose items share one record of the small log.
     batch_pad_max: usize,
     pub(crate) items: Vec<TrackedItem>,
     pub(crate) callers: Vec<Option<u64>>,
@@ -103,7 +103,7 @@ impl Callers {
             slots: Vec::new(),
             contended: plan.contended,
             large_per_mille: plan.large_per_mille,
-            batch_pad_max: plan.log.segment_bytes as usize / 9,
+            batch_pad_max: plan.log.segment_bytes as usize / 5,
             items: Vec::new(),
             callers: vec![None; plan.callers],
             calls: BTreeMap::new(),
@@ -257,7 +257,7 @@ impl Callers {
         let group = self.items[parts[0].0].name.group;
         let mut writes = Vec::new();
         let mut begun = Vec::new();
-        let mut pad_left = if parts.len() > 4 { self.batch_pad_max } else { usize::MAX };
+        let mut pad_left = self.batch_pad_max;
         for (item, input) in parts.iter().copied() {
             let pad = self.pad().min(pad_left);
             pad_left -= pad;
@@ -287,18 +287,20 @@ impl Callers {
         for (at, part) in ended.parts.iter().enumerate() {
             let tick = self.tick();
             let tracked = &mut self.items[part.item];
-            match (end, part.input) {
-                (CallResult::Answered(outputs), _) => {
-                    let output = outputs[at];
-                    tracked.history.answer(part.number, tick, output);
-                    tracked.last = last_after(part.input, output, tracked.last);
+            let output = match end {
+                CallResult::Answered(outputs) => outputs[at],
+                CallResult::Unknown if !matches!(part.input, Input::Get) => {
+                    tracked.uncertain += 1;
+                    continue;
                 }
-                (CallResult::Aborted, _) | (CallResult::Unknown, Input::Get) => {
-                    tracked.history.forget(part.number);
-                    aborted
-                        .extend(id_of(part.input).filter(|_| matches!(end, CallResult::Aborted)));
-                }
-                (CallResult::Unknown, _) => tracked.uncertain += 1,
+                CallResult::Aborted | CallResult::Unknown => None,
+            };
+            if let Some(output) = output {
+                tracked.history.answer(part.number, tick, output);
+                tracked.last = last_after(part.input, output, tracked.last);
+            } else {
+                tracked.history.forget(part.number);
+                aborted.extend(id_of(part.input));
             }
         }
         aborted
@@ -382,7 +384,8 @@ impl Callers {
 }
 
 pub(crate) enum CallResult<'a> {
-    Answered(&'a [crate::history::Output]),
+    /// The output of each part, or `None` if the part did not fit into the entry and had no effect.
+    Answered(&'a [Option<crate::history::Output>]),
     Aborted,
     Unknown,
 }

@@ -1,7 +1,7 @@
 //! The events of a call: start, send, reply, retry and timeout.
 
 use stator_consensus::{GroupId, Refusal};
-use stator_storage::partition::PartitionOutcome;
+use stator_storage::partition::{PartitionOutcome, WriteError};
 
 use crate::history::Output;
 use crate::requests::content_of;
@@ -120,17 +120,23 @@ impl World {
             }
             Reply::Refused(refusal) => return self.schedule_retry(call, group, refusal),
             Reply::Found(found) => {
-                content_of(found.as_ref()).map(|content| vec![Output::Now(content)])
+                content_of(found.as_ref()).map(|content| vec![Some(Output::Now(content))])
             }
             Reply::Outcome(outcome) => {
-                let outputs = pending.parts.iter().zip(write_outcomes(outcome));
-                outputs.map(|(part, outcome)| output_of(part.input, outcome)).collect()
+                let outcomes = pending.parts.iter().zip(write_outcomes(outcome));
+                let outputs = outcomes.map(|(part, outcome)| match outcome {
+                    Err(WriteError::NoRoom) => Ok(None),
+                    _ => output_of(part.input, outcome).map(Some),
+                });
+                outputs.collect()
             }
         };
         match outputs {
             Ok(outputs) => {
-                let failed = outputs.iter().filter(|output| matches!(output, Output::Failed(_)));
+                let failed = outputs.iter().filter(|it| matches!(it, Some(Output::Failed(_))));
                 self.coverage.add("conditions failed", failed.count() as u64);
+                let left_out = outputs.iter().filter(|output| output.is_none());
+                self.coverage.add("writes that did not fit into an entry", left_out.count() as u64);
                 self.finish(caller, call, &CallResult::Answered(&outputs));
             }
             Err(message) => self.fail(format!("call {call}: {message}")),

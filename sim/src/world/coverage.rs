@@ -18,6 +18,7 @@ pub const REQUIRED: &[&str] = &[
     "uncertain answers",
     "redirects",
     "conditions failed",
+    "writes that did not fit into an entry",
     "overlay conflicts",
     "entries evaluated but not proposed",
     "catalog changes",

@@ -22,6 +22,9 @@ pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
 /// The minimum time that replicas get to converge after the final writes and reads.
 pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
 
+/// More than the headers of an entry and of its log record.
+const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
+
 /// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug needs a lost node.
 const FIRST_LOSS_SEED: u64 = 100;
 
@@ -135,6 +138,11 @@ impl Plan {
     pub(crate) const fn fill_bytes(&self) -> usize {
         fill_bytes(&self.log)
     }
+
+    /// The bytes of old and new items that one request may add to a full entry, so that the entry fits into a record of the log.
+    pub(crate) const fn image_bytes_max(&self) -> usize {
+        record_bytes_max(&self.log) - self.config.entry_bytes_max - ENTRY_OVERHEAD_BYTES
+    }
 }
 
 fn config(rng: &mut Rng) -> Config {
@@ -165,9 +173,13 @@ fn within_log(config: Config, log: &LogOptions) -> Config {
     // An entry can exceed `entry_bytes_max`, because the size estimate of its last request omits old item images. Leave
     // space for a few large items.
     let excess_bytes_max = 7 * fill_bytes(log);
-    let record_bytes_max = (log.segment_bytes / 4) as usize;
+    let record_bytes_max = record_bytes_max(log);
     let entry_bytes_max = config.entry_bytes_max.min(record_bytes_max - excess_bytes_max);
     Config { entry_bytes_max, ..config }.within_log(log.budget_bytes, 3 * record_bytes_max)
+}
+
+const fn record_bytes_max(log: &LogOptions) -> usize {
+    (log.segment_bytes / 4) as usize
 }
 
 const fn fill_bytes(log: &LogOptions) -> usize {

@@ -90,6 +90,8 @@ pub struct PartitionEvaluator {
     in_flight: VecDeque<InFlightEntry>,
     /// How many more bytes of images the current request may add for the change log, beyond its estimated weight.
     image_budget: usize,
+    /// The value of `image_budget` at the start of a request.
+    image_budget_max: usize,
     /// The capacity that the current request has consumed, if it is metered.
     usage: Option<Usage>,
 }
@@ -110,8 +112,16 @@ impl PartitionEvaluator {
             state: PartitionState::default(),
             in_flight: VecDeque::new(),
             image_budget: 0,
+            image_budget_max: IMAGE_BUDGET_BYTES,
             usage: None,
         }
+    }
+
+    /// Lowers the bytes of old and new items that one request may add to an entry, for a log with small records.
+    /// Writes beyond the limit end with [`WriteError::NoRoom`].
+    #[must_use]
+    pub fn with_image_bytes_max(self, bytes: usize) -> Self {
+        Self { image_budget_max: bytes.min(IMAGE_BUDGET_BYTES), ..self }
     }
 
     /// The counters of the partition after all entries in flight.
@@ -211,7 +221,7 @@ impl Evaluator for PartitionEvaluator {
     ) -> Result<Evaluated<PartitionOutcome>> {
         assert_eq!(self.term, Some(draft.term), "evaluates in a term that it does not lead");
         let filled = draft.payload.len();
-        self.image_budget = IMAGE_BUDGET_BYTES;
+        self.image_budget = self.image_budget_max;
         let evaluated = match request {
             PartitionRequest::Write(write) => {
                 let (outcome, rests_on) = self.write(&write, draft)?;

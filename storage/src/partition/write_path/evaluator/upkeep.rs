@@ -6,9 +6,9 @@ use stator_model::error::Error as RequestError;
 use stator_model::key::{Key, LocalIndexKey};
 use stator_model::write::{Action, PreparedWrite};
 
+use super::PartitionEvaluator;
 use super::item_changes::{Cause, PartitionState};
 use super::write::OldItem;
-use super::{IMAGE_BUDGET_BYTES, PartitionEvaluator};
 use crate::error::{Error, Result};
 use crate::key::{hex, local_index_key, primary_key};
 use crate::machine::Draft;
@@ -198,7 +198,7 @@ impl PartitionEvaluator {
         if let Some(expiry) = expiry {
             let found = self.find(&key)?;
             let (written, old) = (found.stamp, found.into_old_item(&key)?);
-            let is_first = self.image_budget == IMAGE_BUDGET_BYTES;
+            let is_first = self.image_budget == self.image_budget_max;
             let at = match &old.image {
                 Some(image) => expiry::expires_at(image, &expiry.attribute)?,
                 None => None,
