@@ -1,7 +1,6 @@
 //! `stator cluster` with real processes, some of which are killed.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,7 +12,7 @@ use stator_test_support::process::{
     Database, Running, directory, eventually, finish, program, runs, signal, texts,
 };
 
-fn cluster(dir: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn cluster(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = program(dir);
     command.args(["cluster", "--json"]).args(arguments);
     command
@@ -420,84 +419,4 @@ fn no_restart_leaves_killed_nodes_down() {
     assert_eq!(code, Some(0), "{stderr}");
     assert!(stderr.contains("node 3") && stderr.contains("signal: 9"), "{stderr}");
     assert!(!stderr.contains("error:"), "a notice must not be printed as an error: {stderr}");
-}
-
-#[test]
-fn a_cluster_refuses_invalid_settings() {
-    let dir = directory();
-    let refused =
-        |arguments: &[&str], code: i32| finish(cluster(dir.path(), arguments), "").refused(code);
-    for (arguments, parts) in [
-        (["--engine", "memory"], ["--engine", "expected fjall or sled"]),
-        (["--engine", "rocks"], ["--engine", "expected fjall or sled"]),
-        (["--memory", "1MiB"], ["memory = 1MiB", "128MiB"]),
-        (["--nodes", "0"], ["--nodes", "0"]),
-        (["--base-port", "65530"], ["--base-port 65530", "65535"]),
-    ] {
-        let output = refused(&arguments, 2);
-        assert!(parts.iter().all(|part| output.contains(part)), "{output}");
-    }
-    let mut misspelt = cluster(dir.path(), &[]);
-    misspelt.env("STATOR_LOG_BUGDET", "1GiB");
-    let output = finish(misspelt, "").refused(2);
-    assert!(
-        output.contains("STATOR_LOG_BUGDET") && output.contains("STATOR_LOG_BUDGET"),
-        "{output}"
-    );
-    assert!(!dir.path().join("stator-data").exists(), "nothing was touched");
-
-    fs::create_dir(dir.path().join("mine")).expect("created");
-    fs::write(dir.path().join("mine/letter.txt"), "mine").expect("written");
-    let output = refused(&["--dir", "mine"], 1);
-    assert!(output.contains("--dir mine") && output.contains("letter.txt"), "{output}");
-    assert_eq!(fs::read_dir(dir.path().join("mine")).expect("read").count(), 1);
-    fs::create_dir(dir.path().join("alone")).expect("created");
-    fs::write(dir.path().join("alone/node.toml"), "").expect("written");
-    let output = refused(&["--dir", "alone"], 1);
-    assert!(output.contains("stator serve"), "{output}");
-
-    // The second node's port is in use: all nodes stop, and the error names this node. The port is below the range of
-    // outgoing connections, which could use its neighbours.
-    let ports = (0..100).map(|n| 10_000 + (std::process::id() + 97 * n) % 20_000);
-    let taken = ports.filter_map(|port| u16::try_from(port).ok()).find_map(|port| {
-        let _neighbours: Vec<_> = [port - 10, port - 9]
-            .map(|port| TcpListener::bind(("127.0.0.1", port)))
-            .into_iter()
-            .collect::<Result<_, _>>()
-            .ok()?;
-        TcpListener::bind(("127.0.0.1", port)).ok()
-    });
-    let taken = taken.expect("a port");
-    let port = taken.local_addr().expect("an address").port();
-    let base = (port - 10).to_string();
-    let output = refused(&["--dir", "new", "--base-port", &base], 1);
-    assert!(output.contains("node 2") && output.contains(&format!("127.0.0.1:{port}")), "{output}");
-    assert!(output.contains("--base-port") && !dir.path().join("new").exists(), "{output}");
-
-    // If no node has data yet, the options can override the ports, nodes and engine in `cluster.json`.
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
-    let record = json!({
-        "format": 1, "engine": "sled", "base_port": port, "endpoints": [url(port)], "admin": [url(port + 1)],
-        "pids": [null], "supervisor": null,
-    });
-    fs::create_dir(dir.path().join("new")).expect("created");
-    fs::write(dir.path().join("new/cluster.json"), record.to_string()).expect("written");
-    let new = Cluster::start_in(dir, &["--dir", "new", "--nodes", "2"]);
-    assert_eq!(new.pids().len(), 2);
-}
-
-#[cfg(target_os = "linux")]
-#[test]
-fn nodes_get_the_batch_policy_unless_the_user_has_chosen_a_priority() {
-    const SCHED_BATCH: &str = "3";
-    // These are the fields 19 and 41.
-    let nice_and_policy = |process: &str| {
-        let stat = fs::read_to_string(format!("/proc/{process}/stat")).expect("it runs");
-        let fields: Vec<_> = stat.rsplit_once(')').expect("a name").1.split_whitespace().collect();
-        [fields[16], fields[38]].map(str::to_owned)
-    };
-    let own = nice_and_policy("thread-self");
-    let expected = if own == ["0", "0"] { ["0", SCHED_BATCH].map(str::to_owned) } else { own };
-    let cluster = Cluster::start(&["--nodes", "1"]);
-    assert_eq!(nice_and_policy(&cluster.pids()[0].to_string()), expected);
 }

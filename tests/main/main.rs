@@ -11,6 +11,8 @@ mod catalog;
 mod cli;
 #[cfg(feature = "cli")]
 mod cluster;
+#[cfg(feature = "cli")]
+mod cluster_settings;
 mod consumer;
 mod embedded;
 #[cfg(feature = "cli")]

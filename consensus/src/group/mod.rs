@@ -7,7 +7,7 @@
 //!
 //! - `start`: the initial state of a replica. `leading`: leadership, evaluation, proposals. `answers`: answers to
 //!   requests and reads.
-//! - `ready`: Raft's readies, the log, the applier. `log_space`: truncation, and snapshots for followers.
+//! - `incoming`: messages of peers. `ready`: Raft's readies, the log, the applier. `log_space`: truncation, and snapshots for followers.
 //! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep of idle groups.
 //! - `membership`: changes of the group's members. `status`: the reported state of a replica. `crowded`: fewer messages among many groups.
 //!
@@ -19,6 +19,7 @@
 mod answers;
 mod campaign;
 mod crowded;
+mod incoming;
 mod leading;
 mod log_space;
 mod membership;
@@ -30,8 +31,8 @@ mod transfer;
 
 use std::sync::Arc;
 
+use raft::RawNode;
 use raft::eraftpb::{Message, MessageType};
-use raft::{INVALID_INDEX, RawNode};
 use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
@@ -58,7 +59,7 @@ use crate::read_index::ReadIndexQueue;
 use crate::request_queue::RequestQueue;
 use crate::sleep::Sleep;
 use crate::store::Store;
-use crate::types::{GroupSpec, NodeId, PeerMessage, ReplicaId};
+use crate::types::{GroupSpec, NodeId, ReplicaId};
 
 /// The host state that a group uses during one turn: settings, time, limits and output.
 pub(crate) struct Context<'a, E: Evaluator, T> {
@@ -224,92 +225,6 @@ impl<E: Evaluator, T> Group<E, T> {
             // A leader's unapplied entries are already counted in `in_flight`.
             backlog: if self.leading.is_some() { 0 } else { self.apply_queue.backlog() },
         }
-    }
-
-    /// Checks a peer's message and passes it to Raft.
-    pub(crate) fn step(
-        &mut self,
-        cx: &mut Context<'_, E, T>,
-        peer: &PeerMessage,
-        takes_entries: bool,
-    ) -> Result<(), Fault> {
-        // Messages for the previous replica of the group on this node are normal for a while (R30).
-        if peer.to.added_at() < self.spec.replica.added_at() {
-            return Ok(());
-        }
-        let mut message = match admission::admit(peer, &self.spec, &self.node.raft) {
-            Ok(message) => message,
-            Err(reason) => {
-                cx.effects.refused_messages += 1;
-                let (group, from) = (peer.group.0, peer.from.0);
-                tracing::warn!(group, from, reason, "dropped a peer's message");
-                return Ok(());
-            }
-        };
-        self.wake_for(cx, &message);
-        let is_promised = self.promise.is_valid(cx.now_ns) && !planted(Mutation::NoPromise);
-        if admission::requests_vote(&message) && is_promised {
-            cx.effects.promises_kept += 1;
-            return Ok(());
-        }
-        match message.get_msg_type() {
-            MessageType::MsgAppend if cx.log_full_since.is_some() => {
-                self.drop_new_entries(cx, &mut message);
-            }
-            // Drop new entries if this follower applies too slowly or its node lacks disk space or memory (R11, R12);
-            // the leader resends them. Only committed entries count as backlog, because uncommitted ones may need the
-            // dropped entries to commit.
-            MessageType::MsgAppend
-                if !message.entries.is_empty()
-                    && (!takes_entries || self.has_large_backlog(cx)) =>
-            {
-                cx.effects.throttled_messages += 1;
-                return Ok(());
-            }
-            MessageType::MsgTimeoutNow if !self.may_accept_transfer(cx, &message) => return Ok(()),
-            MessageType::MsgAppendResponse if self.is_stale_rejection(&message) => return Ok(()),
-            _ => {}
-        }
-        if !self.defer_snapshot_request(&mut message) {
-            return Ok(());
-        }
-        if admission::is_from_leader(&message) && message.term >= self.node.raft.term {
-            self.promise.renew(cx.now_ns);
-        }
-        let message =
-            if planted(Mutation::MatchesAnything) { self.force_match(message) } else { message };
-        let offered = self.offered_in(&message);
-        match self.node.step(message) {
-            Ok(()) | Err(raft::Error::StepPeerNotFound | raft::Error::ProposalDropped) => {}
-            Err(error) => return Err(format!("Raft refused a message: {error}")),
-        }
-        self.accept_offered(cx, offered);
-        self.switch_to_committed(cx)
-    }
-
-    /// Whether too many entries are left to apply, in this group or in all groups of the host.
-    fn has_large_backlog(&self, cx: &Context<'_, E, T>) -> bool {
-        let host_backlog = cx.others.backlog.saturating_add(self.footprint().backlog);
-        self.apply_queue.bytes() > cx.config.apply_backlog_bytes_max
-            || host_backlog > cx.config.host_apply_backlog_bytes_max
-    }
-
-    /// Whether this is an outdated rejection of an index that the follower has since acknowledged. It could make
-    /// raft-rs go back to truncated entries, and then never send to that follower again.
-    fn is_stale_rejection(&self, answer: &Message) -> bool {
-        let matched = self.node.raft.prs().get(answer.from).map_or(0, |progress| progress.matched);
-        answer.reject && answer.request_snapshot == INVALID_INDEX && answer.index <= matched
-    }
-
-    /// A deliberate bug for mutation tests: changes an append so that it passes Raft's log matching check.
-    fn force_match(&self, mut message: Message) -> Message {
-        if message.get_msg_type() == MessageType::MsgAppend
-            && message.index <= self.node.raft.raft_log.last_index()
-            && let Ok(term) = self.node.raft.raft_log.term(message.index)
-        {
-            message.log_term = term;
-        }
-        message
     }
 
     /// Advances the clock by one tick. Returns whether `finish` has work to do; for most groups it has none.
