@@ -100,6 +100,7 @@ impl TcpStream {
     }
 
     /// Waits for bytes to read.
+    #[deprecated = "use `AsyncRead`, which needs no extra system call to find the socket empty"]
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &self.0 {
             Stream::Real(stream) => stream.poll_read_ready(cx),
@@ -111,6 +112,7 @@ impl TcpStream {
     ///
     /// # Errors
     /// `WouldBlock` if no bytes have arrived.
+    #[deprecated = "use `AsyncRead`, which needs no extra system call to find the socket empty"]
     pub fn try_read_buf(&self, buf: &mut impl BufMut) -> io::Result<usize> {
         match &self.0 {
             Stream::Real(stream) => stream.try_read_buf(buf),

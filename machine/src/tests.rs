@@ -63,6 +63,7 @@ async fn sockets_belong_to_the_machine_of_their_thread() {
 }
 
 #[tokio::test]
+#[expect(deprecated, reason = "deprecated methods must keep working")]
 async fn real_sockets_carry_bytes_both_ways() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).await.expect("a port");
     let port = listener.local_addr().expect("an address").port();
