@@ -49,8 +49,8 @@ use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 use crate::views::Views;
 
-/// Maximum bytes of entries in a step that another thread runs.
-const QUICK_BYTES_MAX: usize = 32 << 10;
+/// Maximum bytes of entries in a step that another thread runs. The entries that busy followers have put off should fit.
+const QUICK_BYTES_MAX: usize = 128 << 10;
 
 /// The parts of a node that the applier uses.
 pub struct ApplyLinks {
