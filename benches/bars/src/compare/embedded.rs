@@ -27,6 +27,7 @@ pub(super) const CLAIM: &str = "In one process: a get within 1.5x of the bare en
 
 const TABLE: &str = "embedded";
 const CALLERS: u64 = 64;
+const TURNS: u32 = 7;
 const GROUP: GroupId = GroupId(1);
 
 pub(super) fn run(lab: &mut Lab) -> Outcome {
@@ -41,20 +42,17 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     runtime.block_on(prepare(&client, records));
     let bare = Bare::open(&lab.dir().join("bare"), records);
 
-    let mut times = [const { Vec::new() }; 4];
-    for _ in 0..rounds {
-        let found = [
-            runtime.block_on(gets(&client, records, time)),
-            bare.gets(records, time),
-            runtime.block_on(puts(&client, records, time)),
-            bare.puts(records, time),
-        ];
-        times.iter_mut().zip(found).for_each(|(times, took)| times.push(took));
-    }
-    let [get, bare_get, put, bare_put] = times.map(|mut times| {
-        times.sort_by(f64::total_cmp);
-        times[times.len() / 2]
-    });
+    // Gets come first, while both engines have had the same writes. Later, their memtables and files differ.
+    let (get, bare_get) = in_turns(
+        time * rounds,
+        |turn| runtime.block_on(gets(&client, records, turn)),
+        |turn| bare.gets(records, turn),
+    );
+    let (put, bare_put) = in_turns(
+        time * rounds,
+        |turn| runtime.block_on(puts(&client, records, turn)),
+        |turn| bare.puts(records, turn),
+    );
     let mut tell = |what: &str, own: f64, parts: f64, most: f64| {
         let told = format!("{} µs, the bare parts {} µs", figure(own), figure(parts));
         outcome.figure(format!("a {what}"), told);
@@ -70,6 +68,21 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
         "the database did not close in good order",
     );
     outcome
+}
+
+/// Runs two measurements in turns, for `time` each. Returns the median of each.
+fn in_turns(
+    time: Duration,
+    own: impl Fn(Duration) -> f64,
+    bare: impl Fn(Duration) -> f64,
+) -> (f64, f64) {
+    let turn = time / TURNS;
+    let (own, bare) = (0..TURNS).map(|_| (own(turn), bare(turn))).unzip();
+    let median = |mut times: Vec<f64>| {
+        times.sort_by(f64::total_cmp);
+        times[times.len() / 2]
+    };
+    (median(own), median(bare))
 }
 
 fn key(n: u64) -> String {
