@@ -19,6 +19,7 @@ pub struct Config {
     /// remaining groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
     /// A host that has logged more entries than this in the last tick is busy. It broadcasts no commits, and its followers apply entries in batches.
+    /// A host with more than four times as many awake groups is crowded. It leaves out some heartbeats and lease renewals.
     pub busy_entries: u64,
     /// The time between two batches of entries that the followers of a busy host apply. The last batch waits for a tick.
     pub follower_apply_every: Duration,

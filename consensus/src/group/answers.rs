@@ -62,7 +62,7 @@ impl<E: Evaluator, T> Group<E, T> {
     /// Queues a strong read until a quorum confirms the leadership. Used when the leader has no valid lease.
     pub(crate) fn read(&mut self, cx: &mut Context<'_, E, T>, token: T, deadline_ns: u64) {
         self.sleep.wake();
-        self.note_unleased_read(cx);
+        self.record_unleased_read(cx);
         if self.reads.len() >= cx.config.waiting_max {
             cx.effects.refuse(token, Refusal::Throttled);
         } else {
@@ -84,7 +84,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if self.lease.holds(cx.now_ns) || planted(Mutation::OutcomeWithoutLease) {
             self.reads.admit(rests_on, waiter);
         } else {
-            self.note_unleased_read(cx);
+            self.record_unleased_read(cx);
             self.reads.wait(waiter);
         }
     }
@@ -116,7 +116,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(request) = self.reads.next_request(leading.term, cx.now_ns, cx.tick) {
             cx.effects.read_indexes += 1;
             self.node.read_index(request.context());
-            self.note_broadcast(cx);
+            self.record_broadcast(cx);
         }
     }
 

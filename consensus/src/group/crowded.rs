@@ -10,8 +10,6 @@ use stator_storage::machine::Evaluator;
 
 use super::{Context, Group};
 
-/// A host is crowded if more of its groups than this are awake.
-pub(crate) const CROWDED_GROUPS: usize = 128;
 /// For how many ticks after a read that needed a quorum the lease is renewed.
 const RENEWAL_TICKS: u64 = 200;
 
@@ -24,12 +22,12 @@ pub(super) struct Activity {
 
 impl<E: Evaluator, T> Group<E, T> {
     /// Records that this leader has sent an entry or a read index request to its followers.
-    pub(super) const fn note_broadcast(&mut self, cx: &Context<'_, E, T>) {
+    pub(super) const fn record_broadcast(&mut self, cx: &Context<'_, E, T>) {
         self.activity.skips_heartbeats_until = cx.tick + cx.config.heartbeat_ticks as u64;
     }
 
     /// Records that a client has needed a quorum, because there was no lease.
-    pub(super) const fn note_unleased_read(&mut self, cx: &Context<'_, E, T>) {
+    pub(super) const fn record_unleased_read(&mut self, cx: &Context<'_, E, T>) {
         self.activity.renews_lease_until = cx.tick + RENEWAL_TICKS;
     }
 

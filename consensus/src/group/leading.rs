@@ -269,7 +269,7 @@ impl<E: Evaluator, T> Group<E, T> {
         };
         if is_accepted {
             cx.effects.proposed += 1;
-            self.note_broadcast(cx);
+            self.record_broadcast(cx);
             self.pending.add(index, bytes + outcome_bytes, std::mem::take(&mut self.drafted));
         } else {
             self.withdraw_entry(cx, index);

@@ -38,7 +38,6 @@ use stator_storage::mutation::{Mutation, planted};
 
 use self::answers::Waiter;
 use self::crowded::Activity;
-pub(crate) use self::crowded::CROWDED_GROUPS;
 use self::leading::Leading;
 use self::log_space::OutgoingSnapshot;
 use self::ready::ReadyOutput;

@@ -28,7 +28,7 @@ use self::lifecycle::Removed;
 use self::load::Load;
 use self::turn::Turn;
 use crate::config::Config;
-use crate::group::{CROWDED_GROUPS, Footprint, Group, GroupStatus};
+use crate::group::{Footprint, Group, GroupStatus};
 use crate::read_back::{LimitedLogReader, LogReader};
 use crate::sleep::Peers;
 use crate::types::{Class, GroupId, NodeId, PeerMessage, Refusal};
@@ -181,7 +181,7 @@ impl<E: Evaluator, T> Host<E, T> {
             tick: self.tick,
             commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config),
             defers_applying: self.load.defers(now_ns),
-            is_crowded: self.awake.len() > CROWDED_GROUPS,
+            is_crowded: self.awake.len() as u64 > self.config.busy_entries.saturating_mul(4),
             log_full_since: self.log_full_since,
             retiring: self.retiring,
             message_bytes: 0,

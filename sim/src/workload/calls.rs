@@ -123,9 +123,9 @@ impl World {
                 content_of(found.as_ref()).map(|content| vec![Some(Output::Now(content))])
             }
             Reply::Outcome(outcome) => {
-                let outcomes = pending.parts.iter().zip(write_outcomes(outcome));
-                let outputs = outcomes.map(|(part, outcome)| match outcome {
-                    Err(WriteError::NoRoom) => Ok(None),
+                let outcomes = pending.parts.iter().zip(write_outcomes(outcome)).enumerate();
+                let outputs = outcomes.map(|(at, (part, outcome))| match outcome {
+                    Err(WriteError::NoRoom) if at > 0 || !self.plan.fits_every_item() => Ok(None),
                     _ => output_of(part.input, outcome).map(Some),
                 });
                 outputs.collect()

@@ -24,6 +24,8 @@ pub(crate) const SETTLE_NS: Ns = 5 * SECOND;
 
 /// More than the headers of an entry and of its log record.
 const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
+/// More than a padded item with its key.
+const LARGE_ITEM_BYTES_MAX: usize = 9_500;
 
 /// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug needs a lost node.
 const FIRST_LOSS_SEED: u64 = 100;
@@ -125,7 +127,7 @@ impl Plan {
         self
     }
 
-    /// Makes the hosts of some plans count as busy under the simulator's light load, so that their followers put off entries.
+    /// Makes the hosts of some plans count as busy and crowded under the simulator's light load, so that they put off entries and leave out heartbeats.
     pub(crate) const fn with_busy_hosts(mut self, seed: u64) -> Self {
         if seed >= FIRST_LOSS_SEED && seed.is_multiple_of(3) {
             self.config.busy_entries = 1;
@@ -142,6 +144,11 @@ impl Plan {
     /// The bytes of old and new items that one request may add to a full entry, so that the entry fits into a record of the log.
     pub(crate) const fn image_bytes_max(&self) -> usize {
         record_bytes_max(&self.log) - self.config.entry_bytes_max - ENTRY_OVERHEAD_BYTES
+    }
+
+    /// Whether the first write of a request always fits into its entry. Its budget counts the new item, the old one, and the old one's index keys.
+    pub(crate) const fn fits_every_item(&self) -> bool {
+        self.large_per_mille == 0 || self.image_bytes_max() >= 3 * LARGE_ITEM_BYTES_MAX
     }
 }
 
