@@ -141,8 +141,9 @@ async fn skip_lost_writes(
 fn describe_undecided(group: u64, timeout: Duration) -> String {
     format!(
         "cannot accept the loss of data yet: group {group} has not committed its last writes within {timeout:?}, and starting this node could \
-         lose them. Check with `stator status` that the other nodes reach each other, have free disk space and have no damaged replica \
-         (repair one with --rebuild-engine), then start this node again with the same code"
+         lose them. Check with `stator status` that the other nodes reach each other and have free disk space, then start this node again with \
+         the same code. If another replica of the group is damaged, the group has lost its quorum: stop that node, remove both nodes with \
+         `stator node remove --lost`, and let them join again with empty directories"
     )
 }
 

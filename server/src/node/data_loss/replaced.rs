@@ -10,9 +10,9 @@ use stator_replicas::Resources;
 use stator_replicas::inventory::Inventory;
 use stator_storage::log::{GroupRecovery, Record, Recovery};
 use stator_storage::partition::discard;
-use stator_storage::partition::spec::list_each_spec;
 
 use super::{LogsByGroup, RECORDS_AT_ONCE, append, newest_log, on_storage};
+use crate::membership::JOIN_AGAIN;
 use crate::node::Inner;
 
 /// Removes the replaced replicas from the log, from `recovery` and from the engine.
@@ -30,11 +30,10 @@ pub(super) async fn delete(
     if returned.is_empty() {
         return Ok(());
     }
-    // With a damaged record, the inventory deletes nothing, and the old data would meet the new replica's log.
-    on_storage(node, |it| {
-        list_each_spec(it.engine.as_ref())?.into_iter().try_for_each(|(_, spec)| spec.map(drop))
-    })
-    .await?;
+    // With a damaged record, the inventory may not delete the replica, and the old data would meet the new replica's log.
+    if let Some(damage) = inventory.failed.values().next() {
+        return Err(format!("cannot accept the loss of data: {damage}; {JOIN_AGAIN}"));
+    }
     let mut tombstones = Vec::new();
     for (&group, new) in &returned {
         let added_at = new - 1;

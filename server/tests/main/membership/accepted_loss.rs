@@ -7,6 +7,10 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1::NodeState;
 use stator_server::Node;
 use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
+use stator_storage::engine::{self, Batch, EngineOptions};
+use stator_storage::key::EngineKey;
+use stator_storage::machine::GroupId;
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep};
@@ -178,8 +182,8 @@ async fn a_node_that_was_removed_after_the_backup_is_not_awaited() {
     assert_eq!(get(&node, TABLE, "song").await.as_deref(), Some("new"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_was_replaced_after_the_backup_starts_from_a_repaired_log() {
+/// Crashes a node whose replica of the table was replaced after its backup. Returns the cluster, the node's number and the backup.
+async fn with_replaced_replica() -> (Cluster, usize, TempDir) {
     let mut cluster = start(|_| {}).await;
     write(&cluster, "old").await;
     // At least one of these nodes loses its replica, and gets another one.
@@ -190,8 +194,30 @@ async fn a_replica_that_was_replaced_after_the_backup_starts_from_a_repaired_log
     write(&cluster, "new").await;
     cluster.crash(stale).await;
     put(&cluster.node(0), TABLE, "song", "newer").await;
+    let [backup] = backups.into_iter().nth(stale - 1).expect("a backup");
+    cluster.set_up(stale, |config| config.data_dir = backup.path().to_owned());
+    (cluster, stale, backup)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_replica_with_a_damaged_record_is_refused() {
+    let (mut cluster, stale, backup) = with_replaced_replica().await;
+    let (group, _) = replica_statuses(&cluster, 0).await.pop_last().expect("the table");
+    accept_loss(&mut cluster, stale).await;
+    let (dir, kind) = (backup.path().join("engine"), cluster.config(stale).engine);
+    let engine = engine::open(&dir, kind, &EngineOptions::default()).expect("opened").engine;
+    let mut batch = Batch::default();
+    batch.put(EngineKey::Applied { group: GroupId(group) }.encode(), "damaged");
+    engine.write(&batch).and_then(|()| engine.flush()).expect("written");
+    drop(engine);
+    let why = cluster.start_error(stale).await;
+    assert!(why.contains("cannot accept the loss of data") && why.contains("--join"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_was_replaced_after_the_backup_starts_from_a_repaired_log() {
+    let (mut cluster, stale, _backup) = with_replaced_replica().await;
     let (group, before) = replica_statuses(&cluster, 0).await.pop_last().expect("the table");
-    cluster.set_up(stale, |config| config.data_dir = backups[stale - 1][0].path().to_owned());
     accept_loss(&mut cluster, stale).await;
     cluster.restart(stale).await;
     cluster.wait_equal().await;
