@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use stator::{AttributeValue, Client, EncodedItem, Item, KeyType};
+use stator_server::config::NodeConfig;
 use stator_storage::disk::RealDisk;
 use stator_storage::engine::{self, Batch, Engine, EngineKind, EngineOptions};
 use stator_storage::log::{Log, LogEntry, LogOptions, Mark, Record};
@@ -27,7 +28,8 @@ pub(super) const CLAIM: &str = "In one process: a get within 1.5x of the bare en
 
 const TABLE: &str = "embedded";
 const CALLERS: u64 = 64;
-const TURNS: u32 = 7;
+/// Gets leave no work behind, so each round has several short turns of them.
+const GET_TURNS: u32 = 3;
 const GROUP: GroupId = GroupId(1);
 
 pub(super) fn run(lab: &mut Lab) -> Outcome {
@@ -44,14 +46,14 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
 
     // Gets come first, while both engines have had the same writes. Later, their memtables and files differ.
     let (get, bare_get) = in_turns(
-        time * rounds,
-        |turn| runtime.block_on(gets(&client, records, turn)),
-        |turn| bare.gets(records, turn),
+        GET_TURNS * rounds,
+        || runtime.block_on(gets(&client, records, time / GET_TURNS)),
+        || bare.gets(records, time / GET_TURNS),
     );
     let (put, bare_put) = in_turns(
-        time * rounds,
-        |turn| runtime.block_on(puts(&client, records, turn)),
-        |turn| bare.puts(records, turn),
+        rounds,
+        || runtime.block_on(puts(&client, records, time)),
+        || bare.puts(records, time),
     );
     let mut tell = |what: &str, own: f64, parts: f64, most: f64| {
         let told = format!("{} µs, the bare parts {} µs", figure(own), figure(parts));
@@ -70,14 +72,9 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     outcome
 }
 
-/// Runs two measurements in turns, for `time` each. Returns the median of each.
-fn in_turns(
-    time: Duration,
-    own: impl Fn(Duration) -> f64,
-    bare: impl Fn(Duration) -> f64,
-) -> (f64, f64) {
-    let turn = time / TURNS;
-    let (own, bare) = (0..TURNS).map(|_| (own(turn), bare(turn))).unzip();
+/// Runs two measurements in turns. Returns the median of each.
+fn in_turns(turns: u32, own: impl Fn() -> f64, bare: impl Fn() -> f64) -> (f64, f64) {
+    let (own, bare) = (0..turns).map(|_| (own(), bare())).unzip();
     let median = |mut times: Vec<f64>| {
         times.sort_by(f64::total_cmp);
         times[times.len() / 2]
@@ -160,8 +157,10 @@ struct Bare {
 
 impl Bare {
     fn open(dir: &Path, records: u64) -> Self {
-        // The cache holds all items, as in the database.
-        let (kind, options) = (EngineKind::Fjall, EngineOptions::default());
+        // The memtables and the cache are as large as those of the database.
+        let memory = NodeConfig::default().memory_plan();
+        let (kind, mut options) = (EngineKind::Fjall, EngineOptions::default());
+        (options.cache_bytes, options.buffer_bytes) = (memory.engine_cache, memory.engine_buffers);
         let engine = engine::open(&dir.join("engine"), kind, &options).expect("an engine").engine;
         for first in (0..records).step_by(100) {
             let mut batch = Batch::default();

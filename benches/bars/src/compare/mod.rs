@@ -73,12 +73,11 @@ const ROWS: [Row; 14] = [
     Row { name: "latency", claim: latency::CLAIM, run: latency::run, when: When::Compared },
     Row { name: "embedded", claim: embedded::CLAIM, run: embedded::run, when: When::Always },
     Row { name: "one-writer", claim: one_writer::CLAIM, run: one_writer::run, when: When::Always },
+    Row { name: "growth", claim: growth::CLAIM, run: growth::run, when: When::Asked },
     Row { name: "cost", claim: cost::CLAIM, run: cost::run, when: When::Always },
     Row { name: "query", claim: query::CLAIM, run: query::run, when: When::Always },
     Row { name: "followed", claim: followed::CLAIM, run: followed::run, when: When::Always },
     Row { name: "building", claim: building::CLAIM, run: building::run, when: When::Asked },
-    // This row leaves 13 GB of items in the cluster, which would slow down the rows above.
-    Row { name: "growth", claim: growth::CLAIM, run: growth::run, when: When::Asked },
     Row { name: "log", claim: log::CLAIM, run: log::run, when: When::Asked },
     Row { name: "soak", claim: soak::CLAIM, run: soak::run, when: When::Named },
 ];
