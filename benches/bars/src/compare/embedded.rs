@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use stator::{AttributeValue, Client, EncodedItem, Item, KeyType};
+use stator_model::key::hash64;
 use stator_server::config::NodeConfig;
 use stator_storage::disk::RealDisk;
 use stator_storage::engine::{self, Batch, Engine, EngineKind, EngineOptions};
@@ -84,6 +85,13 @@ fn in_turns(turns: u32, own: impl Fn() -> f64, bare: impl Fn() -> f64) -> (f64, 
 
 fn key(n: u64) -> String {
     format!("user{n:016}")
+}
+
+/// The key in the bare engine. It begins with a tag and a hash, as in the database. Records that are loaded in key order would fill files that do not overlap, and
+/// most gets would skip the memtable.
+fn engine_key(n: u64) -> Vec<u8> {
+    let key = key(n);
+    [b"i".as_slice(), &hash64(key.as_bytes()).to_be_bytes(), key.as_bytes()].concat()
 }
 
 fn item(n: u64, round: u64) -> Item {
@@ -165,7 +173,9 @@ impl Bare {
         for first in (0..records).step_by(100) {
             let mut batch = Batch::default();
             let items = first..records.min(first + 100);
-            items.for_each(|n| batch.put(key(n), EncodedItem::encode(&item(n, 0)).into_bytes()));
+            items.for_each(|n| {
+                batch.put(engine_key(n), EncodedItem::encode(&item(n, 0)).into_bytes())
+            });
             engine.write(&batch).expect("written");
         }
         std::fs::create_dir_all(dir.join("log")).expect("a directory");
@@ -177,7 +187,7 @@ impl Bare {
     fn gets(&self, records: u64, time: Duration) -> f64 {
         let (begun, mut count, mut n) = (Instant::now(), 0, 0);
         while begun.elapsed() < time {
-            let found = self.engine.get(key(next(&mut n, records)).as_bytes()).expect("read");
+            let found = self.engine.get(&engine_key(next(&mut n, records))).expect("read");
             let item = EncodedItem::from_bytes(found.expect("it is there")).decode();
             assert!(item.is_ok_and(|item| item.len() == 2));
             count += 1;
@@ -195,7 +205,7 @@ impl Bare {
                 let n = next(&mut n, records);
                 let value = EncodedItem::encode(&item(n, count)).into_bytes();
                 data.extend_from_slice(&value);
-                batch.put(key(n), value);
+                batch.put(engine_key(n), value);
                 count += 1;
             }
             self.append(data.into());
