@@ -207,7 +207,7 @@ async fn a_replaced_replica_with_a_damaged_record_is_refused() {
     let (dir, kind) = (backup.path().join("engine"), cluster.config(stale).engine);
     let engine = engine::open(&dir, kind, &EngineOptions::default()).expect("opened").engine;
     let mut batch = Batch::default();
-    batch.put(EngineKey::Applied { group: GroupId(group) }.encode(), "damaged");
+    batch.put(EngineKey::Applied { group: GroupId(group) }.encode(), vec![1, 0, 0]);
     engine.write(&batch).and_then(|()| engine.flush()).expect("written");
     drop(engine);
     let why = cluster.start_error(stale).await;
