@@ -112,6 +112,12 @@ impl Default for Config {
 }
 
 impl Config {
+    /// A host with more awake groups than this is crowded.
+    pub(crate) const fn crowded_groups(&self) -> u64 {
+        const GROUPS_PER_BUSY_ENTRY: u64 = 4;
+        self.busy_entries.saturating_mul(GROUPS_PER_BUSY_ENTRY)
+    }
+
     /// Checks that the settings are valid together.
     ///
     /// # Errors

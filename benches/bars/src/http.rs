@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, free_ports, stator};
-use crate::report::Outcome;
+use crate::report::{Outcome, float_median};
 use crate::{Scale, root};
 use stator_test_support::process::{directory, eventually, finish_within};
 
@@ -100,9 +100,7 @@ fn bench(dir: &Path, scale: Scale, what: &[&str], options: &[&str]) -> Option<Va
 
 /// The median of a value.
 fn middle(runs: &[Value], name: &str) -> f64 {
-    let mut all: Vec<f64> = runs.iter().filter_map(|run| run[name].as_f64()).collect();
-    all.sort_by(f64::total_cmp);
-    all[all.len() / 2]
+    float_median(runs.iter().filter_map(|run| run[name].as_f64()).collect())
 }
 
 /// Another implementation of DynamoDB's API. Its process ends when this is dropped.

@@ -92,6 +92,12 @@ pub(crate) fn median<T: Ord + Copy>(values: &[T]) -> Option<T> {
     sorted.get(sorted.len() / 2).copied()
 }
 
+/// The median of at least one figure; the upper one of two.
+pub(crate) fn float_median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    figures[figures.len() / 2]
+}
+
 /// The start of the page.
 const HEAD: &str = "# Benchmarks\n\nAll current figures, each with its method. `scripts/compare.sh` measures Stator beside etcd and beside bare parts of itself; \
 `scripts/bars.sh` measures recovery, start and resources. Both use the release build. The nodes of both databases run with the scheduling policy `SCHED_BATCH`. Each script writes the sections that it ran. \

@@ -181,7 +181,7 @@ impl<E: Evaluator, T> Host<E, T> {
             tick: self.tick,
             commit_broadcasts_left: self.load.commit_broadcasts_left(&self.config),
             defers_applying: self.load.defers(now_ns),
-            is_crowded: self.awake.len() as u64 > self.config.busy_entries.saturating_mul(4),
+            is_crowded: self.awake.len() as u64 > self.config.crowded_groups(),
             log_full_since: self.log_full_since,
             retiring: self.retiring,
             message_bytes: 0,

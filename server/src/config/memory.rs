@@ -1,6 +1,7 @@
 //! How a node splits its memory.
 
 use stator_consensus::Config;
+use stator_storage::engine::EngineOptions;
 
 /// The parts of a node's memory, in bytes. Their sum is less than the whole: the rest is for memory that is not counted, such as the indexes
 /// and filters of an engine, connections and code.
@@ -58,6 +59,14 @@ impl MemoryPlan {
             host_cache_bytes_max: ceiling.host_cache_bytes_max.min(bytes(6)),
             ..ceiling
         }
+    }
+
+    /// The options of an engine with this cache and these buffers.
+    #[must_use]
+    pub fn engine_options(&self) -> EngineOptions {
+        let mut options = EngineOptions::default();
+        (options.cache_bytes, options.buffer_bytes) = (self.engine_cache, self.engine_buffers);
+        options
     }
 
     /// The memory for the queues to all peers together: a quarter of `queues`.

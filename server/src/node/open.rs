@@ -6,7 +6,7 @@ use std::sync::Arc;
 use stator_replicas::disk_space::make_room_to_open;
 use stator_replicas::inventory::Inventory;
 use stator_replicas::snapshots::files::SnapshotFiles;
-use stator_storage::engine::{Engine, EngineKind, EngineOptions, Opened};
+use stator_storage::engine::{Engine, EngineKind, Opened};
 use stator_storage::log::{Log, LogOptions, Recovery};
 use stator_storage::{Error, Result};
 use tokio::time::Instant;
@@ -97,7 +97,7 @@ pub(super) fn open(
     let log_ms = begun.elapsed().as_millis();
     let rebuilt = dir.filter(|_| is_rebuilt);
     let old_engine = rebuilt.map(set_aside).transpose()?.flatten();
-    let opened = cx.storage.open_engine(&engine_dir, kind, &engine_options(&plan));
+    let opened = cx.storage.open_engine(&engine_dir, kind, &plan.engine_options());
     let opened =
         opened.inspect_err(|_| tracing::error!("the engine cannot be opened: {WAY_OUT}"))?;
     let engine = trusted(opened)?;
@@ -138,13 +138,6 @@ fn open_snapshots(dir: &DataDir, min_free: u64, cx: &OpenContext) -> Result<Snap
     // If the free space is unknown, try to write.
     let has_room = move || storage.free_bytes(&of).map_or(true, |free| free >= min_free);
     SnapshotFiles::open(disk, Box::new(has_room), cx.clock.clone()).map_err(opening)
-}
-
-fn engine_options(plan: &crate::config::MemoryPlan) -> EngineOptions {
-    let mut options = EngineOptions::default();
-    options.cache_bytes = plan.engine_cache;
-    options.buffer_bytes = plan.engine_buffers;
-    options
 }
 
 /// What an operator can do about a damaged or incomplete engine.

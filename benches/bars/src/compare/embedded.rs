@@ -11,7 +11,7 @@ use stator::{AttributeValue, Client, EncodedItem, Item, KeyType};
 use stator_model::key::hash64;
 use stator_server::config::NodeConfig;
 use stator_storage::disk::RealDisk;
-use stator_storage::engine::{self, Batch, Engine, EngineKind, EngineOptions};
+use stator_storage::engine::{self, Batch, Engine, EngineKind};
 use stator_storage::log::{Log, LogEntry, LogOptions, Mark, Record};
 use stator_storage::machine::GroupId;
 use tokio::runtime::Runtime;
@@ -21,7 +21,7 @@ use super::judge::{Bar, judge};
 use super::lab::{Lab, Lengths};
 use super::plot::figure;
 use crate::Scale;
-use crate::report::Outcome;
+use crate::report::{Outcome, float_median};
 use stator_test_support::process::PATIENCE;
 
 pub(super) const CLAIM: &str = "In one process: a get within 1.5x of the bare engine's get and the decoding of its item (100,000 items of 400 bytes, cached); \
@@ -76,11 +76,7 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
 /// Runs two measurements in turns. Returns the median of each.
 fn in_turns(turns: u32, own: impl Fn() -> f64, bare: impl Fn() -> f64) -> (f64, f64) {
     let (own, bare) = (0..turns).map(|_| (own(), bare())).unzip();
-    let median = |mut times: Vec<f64>| {
-        times.sort_by(f64::total_cmp);
-        times[times.len() / 2]
-    };
-    (median(own), median(bare))
+    (float_median(own), float_median(bare))
 }
 
 fn key(n: u64) -> String {
@@ -166,10 +162,9 @@ struct Bare {
 impl Bare {
     fn open(dir: &Path, records: u64) -> Self {
         // The memtables and the cache are as large as those of the database.
-        let memory = NodeConfig::default().memory_plan();
-        let (kind, mut options) = (EngineKind::Fjall, EngineOptions::default());
-        (options.cache_bytes, options.buffer_bytes) = (memory.engine_cache, memory.engine_buffers);
-        let engine = engine::open(&dir.join("engine"), kind, &options).expect("an engine").engine;
+        let options = NodeConfig::default().memory_plan().engine_options();
+        let opened = engine::open(&dir.join("engine"), EngineKind::Fjall, &options);
+        let engine = opened.expect("an engine").engine;
         for first in (0..records).step_by(100) {
             let mut batch = Batch::default();
             let items = first..records.min(first + 100);

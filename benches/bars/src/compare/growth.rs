@@ -14,7 +14,7 @@ use crate::cluster::{disk_read_bytes, processor_time};
 use crate::report::Outcome;
 
 pub(super) const CLAIM: &str = "Throughput of puts and strongly consistent gets at 10 million items: at least 70% of that at 100,000; with 1,000 partitions: \
-    at least 70% of that with 12. Each table has a cluster of its own. Its compactions end before each round, and its files are read into the page cache before each run. A cold get \
+    at least 70% of that with 12. Each table has a cluster of its own. Its compactions get up to 30 s to end before each round, and its files are read into the page cache before each run. A cold get \
     runs before that reading. (Takes about half an hour and 30 GiB of disk; run when it is named, or with `--all`.)";
 
 /// The runs of a round: the name, the workload, and whether the engines' files are read first.
