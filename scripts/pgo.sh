@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Builds the fastest program, target/pgo/stator: the profile `dist`, optimized with a recording of its own work (profile-guided optimization).
+# Builds the fastest program, target/pgo/stator: the Cargo profile `dist` with profile-guided optimization.
 #   scripts/pgo.sh
-# It builds twice, and runs a local cluster on free ports in between. It needs LLVM's tools: rustup component add llvm-tools.
+# It builds twice, with a training run on a local cluster in between, and ignores RUSTFLAGS. It needs `rustup component add llvm-tools`.
 set -euo pipefail
-if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# //p' "$0"; fi
+if (($#)); then exec sed -n '2,/^set/s/^# //p' "$0"; fi
 cd "$(dirname "$0")/.."
+# The training run uses the default settings.
+unset "${!STATOR_@}"
 
 host=$(rustc --print host-tuple)
 profdata=$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata
@@ -16,15 +18,16 @@ fi
 work=$(mktemp -d)
 cluster=
 stop_cluster() {
-  if [[ $cluster ]]; then kill "$cluster" && wait "$cluster"; fi
+  local pid=$cluster
   cluster=
+  [[ -z $pid ]] || { kill "$pid" 2>/dev/null && wait "$pid"; }
 }
 trap 'stop_cluster || true; rm -r "$work"' EXIT
 
-# `--target` keeps the flag away from build scripts. Both builds use one Cargo profile, because the recording names functions by a hash of it.
+# `--target` keeps the flag away from build scripts. Both builds use one Cargo profile, because the profile data names functions by a hash of it.
 build() { CARGO_ENCODED_RUSTFLAGS=$1 cargo build --profile dist --target "$host" --target-dir target/pgo/build; }
 program=$PWD/target/pgo/build/$host/dist/stator
-recording=$PWD/target/pgo/stator.profdata
+profile_data=$PWD/target/pgo/stator.profdata
 
 fail() {
   cat "$work/log" >&2
@@ -44,12 +47,13 @@ start_cluster() {
       export STATOR_ENDPOINTS
       return
     fi
+    kill -0 "$cluster" 2>/dev/null || break
     sleep 0.1
   done
   fail "the cluster did not start"
 }
 
-# Code that this does not run is optimized for size, so it covers each protocol and each common kind of request.
+# Code that this does not run is optimized for size, so it covers each protocol, and the common requests.
 train() {
   for _ in 1 2 3; do bench --workload put; done
   for workload in get get-eventual a f churn; do bench --no-load --workload "$workload"; done
@@ -65,9 +69,9 @@ build -Cprofile-generate
 export LLVM_PROFILE_FILE=$work/%m.profraw
 start_cluster
 train
-# A process writes its recording when it exits.
-stop_cluster
-"$profdata" merge --output "$recording" "$work"/*.profraw
-build "-Cprofile-use=$recording"
-cp "$program" target/pgo/stator
+# A process writes its profile data when it exits.
+stop_cluster || fail "the cluster did not stop cleanly"
+"$profdata" merge --output "$profile_data" "$work"/*.profraw
+build "-Cprofile-use=$profile_data"
+cp -f "$program" target/pgo/stator
 echo "built target/pgo/stator"

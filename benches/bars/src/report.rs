@@ -92,7 +92,7 @@ pub(crate) fn median<T: Ord + Copy>(values: &[T]) -> Option<T> {
     sorted.get(sorted.len() / 2).copied()
 }
 
-/// The median of at least one figure; the upper one of two.
+/// The median. For an even count, returns the upper middle value. Panics without figures.
 pub(crate) fn float_median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures[figures.len() / 2]
