@@ -1,15 +1,10 @@
 //! Bugs that tests can plant, one at a time, to check that the simulator finds them.
 //!
-//! Each bug breaks a rule of the design, see `docs/rules.md`. Without the feature `mutations`, [`planted`] always returns false,
-//! and the compiler removes the bugs. No other feature enables it, and it does not compile without debug assertions.
+//! Each bug breaks a rule of the design, see `docs/rules.md`. [`planted`] always returns false, and the compiler removes the bugs,
+//! unless a build has both the feature `mutations` and debug assertions. Only tests enable that feature.
 //!
 //! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to one. Instead, there are bugs
 //! that queue too many entries for a stalled engine, and that do not restore a failed one.
-
-#[cfg(all(feature = "mutations", not(debug_assertions)))]
-compile_error!(
-    "the feature `mutations` plants bugs: a build without debug assertions must not have it"
-);
 
 /// A bug that can be planted, with the rule that it breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -222,16 +217,20 @@ thread_local! {
 }
 
 /// Plants a bug in this thread. `None` removes it.
+///
+/// # Panics
+/// The build has no debug assertions, so it contains no bugs to plant.
 #[cfg(feature = "mutations")]
 pub fn plant(mutation: Option<Mutation>) {
     PLANTED.set(mutation);
+    assert!(mutation.is_none_or(planted), "planted bugs need debug assertions: use --profile sim");
 }
 
 /// Whether this bug is planted in this thread.
 #[cfg(feature = "mutations")]
 #[must_use]
 pub fn planted(mutation: Mutation) -> bool {
-    PLANTED.get() == Some(mutation)
+    cfg!(debug_assertions) && PLANTED.get() == Some(mutation)
 }
 
 /// Always false, because this build has no bugs to plant.

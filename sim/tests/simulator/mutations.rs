@@ -66,6 +66,7 @@ macro_rules! mutations {
     ($($name:ident => $mutation:ident,)*) => {
         $(
             #[test]
+            #[ignore = "takes many minutes if the stored seed is outdated; CI runs it"]
             fn $name() {
                 find(Mutation::$mutation, stringify!($name));
             }

@@ -1,11 +1,11 @@
 //! The databases that the tests use, and how they connect.
 //!
-//! The tests of a process share the databases, which run until the process ends. The next process deletes their files.
+//! Tests share the databases, which stop soon after the last test that uses them. The next process deletes their files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
@@ -59,37 +59,59 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 });
 
 pub(crate) fn run(test: impl Future<Output = ()>) {
+    let databases = Databases::shared();
     RUNTIME.block_on(test);
+    // Keep them for the next test, but not for the rest of the process: idle nodes with many tables slow other tests down.
+    std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_secs(1));
+        drop(databases);
+    });
 }
 
-static MEMORY: OnceCell<Database> = OnceCell::const_new();
-static DISK: OnceCell<Database> = OnceCell::const_new();
-static SINGLE_NODE: OnceCell<Nodes> = OnceCell::const_new();
-static SLED: OnceCell<Nodes> = OnceCell::const_new();
-static CLUSTER: OnceCell<Nodes> = OnceCell::const_new();
+/// The databases of all deployments. Each starts at its first use.
+#[derive(Default)]
+struct Databases {
+    memory: OnceCell<Database>,
+    disk: OnceCell<Database>,
+    single_node: OnceCell<Nodes>,
+    sled: OnceCell<Nodes>,
+    cluster: OnceCell<Nodes>,
+}
+
+impl Databases {
+    /// Returns the databases that other tests use, or else new ones.
+    fn shared() -> Arc<Self> {
+        static CURRENT: Mutex<Weak<Databases>> = Mutex::new(Weak::new());
+        let mut current = CURRENT.lock().expect("not poisoned");
+        let databases = current.upgrade().unwrap_or_default();
+        *current = Arc::downgrade(&databases);
+        databases
+    }
+}
 
 impl Deployment {
     pub(crate) async fn client(self) -> Client {
+        let Databases { memory, disk, single_node, sled, cluster } = &*Databases::shared();
         match self {
             Self::Memory => {
                 let open = || async { stator::in_memory().await.expect("opens") };
-                MEMORY.get_or_init(open).await.client()
+                memory.get_or_init(open).await.client()
             }
             Self::Disk => {
                 let open = || async { stator::open(directory("disk")).await.expect("opens") };
-                DISK.get_or_init(open).await.client()
+                disk.get_or_init(open).await.client()
             }
             Self::SingleNode => {
-                let node = SINGLE_NODE.get_or_init(|| Nodes::start("served", 1)).await;
+                let node = single_node.get_or_init(|| Nodes::start("served", 1)).await;
                 long_timeout_client(Recorder(node.transport()))
             }
             Self::Sled => {
                 let start = || Nodes::start_on(EngineKind::Sled, "sled", 1);
-                SLED.get_or_init(start).await.client()
+                sled.get_or_init(start).await.client()
             }
-            Self::Cluster => CLUSTER.get_or_init(|| Nodes::start("cluster", 3)).await.client(),
+            Self::Cluster => cluster.get_or_init(|| Nodes::start("cluster", 3)).await.client(),
             Self::AnyNode => {
-                CLUSTER.get_or_init(|| Nodes::start("cluster", 3)).await.round_robin_client()
+                cluster.get_or_init(|| Nodes::start("cluster", 3)).await.round_robin_client()
             }
         }
     }
@@ -133,8 +155,9 @@ pub(crate) async fn wait_until_deleted(client: &Client, table: &str) {
     }
 }
 
-/// Creates a directory for this process. Deletes those of processes that have ended.
+/// Returns the path of a new directory for this process. Deletes those of processes that have ended.
 fn directory(name: &str) -> PathBuf {
+    static DIRECTORIES: AtomicUsize = AtomicUsize::new(0);
     let tmp = Path::new(env!("CARGO_TARGET_TMPDIR"));
     if let Ok(entries) = std::fs::read_dir(tmp) {
         for entry in entries.flatten() {
@@ -147,7 +170,8 @@ fn directory(name: &str) -> PathBuf {
             }
         }
     }
-    tmp.join(format!("api-{}-{name}", std::process::id()))
+    let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
+    tmp.join(format!("api-{}-{number}-{name}", std::process::id()))
 }
 
 /// Nodes with listeners, in this process.
