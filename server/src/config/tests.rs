@@ -311,7 +311,7 @@ fn tls_settings_are_refused_and_never_suggested() {
 #[test]
 fn errors_name_the_invalid_value_and_the_allowed_ones() {
     for (text, start, allowed) in [
-        ("listen = 'localhost:7400'", "listen = \"localhost:7400\"", "an IP address and a port"),
+        ("listen = 'db1:7400'", "listen = \"db1:7400\"", "an IP address and a port"),
         ("listen = 7400", "listen = 7400", "an IP address and a port"),
         ("admin_listen = 'no'", "admin_listen = \"no\"", "or off"),
         (

@@ -228,7 +228,9 @@ impl Value for ReplaceAfter {
 
 impl Value for SocketAddr {
     fn parse(text: &str) -> Result<Self, String> {
-        text.parse().map_err(|_| {
+        // Other host names are refused, because they can have several addresses, or change them.
+        let loopback = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
+        loopback.as_deref().unwrap_or(text).parse().map_err(|_| {
             "expected an IP address and a port, as in 127.0.0.1:7400 or [::1]:7400".into()
         })
     }

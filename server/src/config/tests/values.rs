@@ -1,4 +1,4 @@
-//! Sizes and times, and how memory is split.
+//! Addresses, sizes and times, and how memory is split.
 
 use std::time::Duration;
 
@@ -7,6 +7,13 @@ use proptest::prelude::*;
 use super::super::value::{Value, show};
 use super::super::{ByteSize, MemoryPlan, NodeConfig, PartialConfig};
 use super::refusal;
+
+#[test]
+fn localhost_is_the_loopback_address() {
+    let settings = PartialConfig::from_toml("listen = 'localhost:8000'").expect("valid");
+    assert_eq!(settings.listen, Some(([127, 0, 0, 1], 8000).into()));
+    assert!(refusal("listen = 'localhost'").contains("an IP address and a port"));
+}
 
 #[test]
 fn the_default_memory_is_split_as_expected() {
