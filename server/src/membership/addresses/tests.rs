@@ -1,0 +1,63 @@
+//! Which addresses replace a known one, and the warnings about missing connections.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::*;
+use crate::node::Node;
+use crate::runtime::run_blocking;
+use crate::testing::start_cluster;
+
+#[test]
+fn a_missing_connection_is_reported_once_in_each_long_absence() {
+    let misses = Misses::default();
+    let reports =
+        |count| (0..count).filter(|_| misses.is_overdue(Connection::Catalog, false)).count();
+    assert_eq!(reports(MISSES_BEFORE_WARNING - 1), 0);
+    assert!(!misses.is_overdue(Connection::Catalog, true));
+    assert_eq!([MISSES_BEFORE_WARNING - 1, 1, 100].map(reports), [0, 1, 0]);
+}
+
+async fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+fn peers(node: &Node) -> &Peers {
+    node.inner.peers.as_deref().expect("a node of a cluster")
+}
+
+/// Waits until `node` is connected to `other`, and then gives it a wrong address for that node.
+async fn apply_outdated_record(node: &Node, other: &Node) {
+    wait_until("the connection", || peers(node).is_connected(other.inner.id())).await;
+    // The node's own address is safe to use, because the node refuses calls that are for another one.
+    let address = node.inner.membership.record.address.clone();
+    let record = KnownNode::from(&other.inner.membership.record);
+    node.inner.membership.record_node(KnownNode { address, ..record });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_connected_node_itself_replaces_its_address() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let nodes = start_cluster(directory.path()).await;
+    let [own, moved, third] = [0, 1, 2].map(|at| nodes[at].inner.membership.as_ref());
+    let (id, address) = (moved.record.id, &moved.record.address);
+
+    apply_outdated_record(&nodes[0], &nodes[1]).await;
+    let mut answer = own.describe_members(id, address);
+    assert_eq!(own.address_of(id).as_ref(), Some(address));
+    let known = answer.nodes.iter_mut().find(|node| node.node_id == id.0).expect("a known node");
+    assert_eq!(&known.address, address, "the roster is repaired too");
+
+    // The third node is connected to the moved one, and has an outdated address for it.
+    known.address.clone_from(&own.record.address);
+    answer.connected_node_ids = vec![third.record.id.0, own.record.id.0, id.0];
+    own.merge_answer(peers(&nodes[0]), answer);
+    assert_eq!(own.address_of(id).as_ref(), Some(address));
+    // Joining threads would block the runtime.
+    run_blocking(move || drop(nodes)).await.expect("dropped");
+}
