@@ -36,8 +36,13 @@ pub(crate) fn spec(replica: u64) -> Arc<PartitionSpec> {
 
 /// Starts a cluster of three nodes, with their data in a directory.
 pub(crate) async fn start_cluster(directory: &Path) -> Vec<Node> {
+    start_cluster_with(directory, NodeConfig::default()).await
+}
+
+/// Like [`start_cluster`], but takes the other settings from `config`.
+pub(crate) async fn start_cluster_with(directory: &Path, config: NodeConfig) -> Vec<Node> {
     let port = ([127, 0, 0, 1], 0).into();
-    let any = NodeConfig { listen: port, admin_listen: Some(port), ..NodeConfig::default() };
+    let any = NodeConfig { listen: port, admin_listen: Some(port), ..config };
     let mut sockets = Vec::new();
     for _ in 0..3 {
         sockets.push(Sockets::bind(&any).await.expect("a port"));

@@ -15,7 +15,6 @@ use stator_proto::peer::v1 as wire;
 use super::addresses::Misses;
 use super::joining::NODES_MAX;
 use super::{JOIN_AGAIN, Membership};
-use crate::catalog::format::WITH_MEMBER_CHANGES;
 use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::config::is_address;
 use crate::dir::members::{KnownNode, StoredMembers};
@@ -57,24 +56,20 @@ impl From<&NodeRecord> for KnownNode {
 
 impl Membership {
     /// Exchanges rosters with the other nodes in turn, until it is cancelled. Also keeps the cluster's clock informed of the catalog's nodes.
+    ///
+    /// The exchange also repairs addresses, so it runs in every format. A node that knows no rosters answers with a harmless error.
     pub(crate) async fn exchange_rosters(self: Arc<Self>) {
         let Some(peers) = &self.peers else { return };
         for round in 0_usize.. {
             tokio::time::sleep(EXCHANGE_INTERVAL).await;
-            // Nodes of older formats know no rosters, and their catalog cannot move. A node that joins
-            // asks all the same: if nobody can reach it, the format stays old, and only the answers tell why.
-            let is_old = (1..WITH_MEMBER_CHANGES).contains(&self.catalog.required_format());
-            if !is_old || !self.service.config.join.is_empty() {
-                let nodes = peers.nodes();
-                let in_turn = nodes.iter().cycle().skip(round * ASKED_AT_ONCE % nodes.len().max(1));
-                let asked = in_turn.take(ASKED_AT_ONCE.min(nodes.len()));
-                let ask = |node: &NodeId| {
-                    peers.describe_members(*node, self.roster_request(), EXCHANGE_TIMEOUT)
-                };
-                let (answers, ()) =
-                    join(join_all(asked.map(ask)), self.find_moved_nodes(peers)).await;
-                answers.into_iter().flatten().for_each(|answer| self.merge_answer(peers, answer));
-            }
+            let nodes = peers.nodes();
+            let in_turn = nodes.iter().cycle().skip(round * ASKED_AT_ONCE % nodes.len().max(1));
+            let asked = in_turn.take(ASKED_AT_ONCE.min(nodes.len()));
+            let ask = |node: &NodeId| {
+                peers.describe_members(*node, self.roster_request(), EXCHANGE_TIMEOUT)
+            };
+            let (answers, ()) = join(join_all(asked.map(ask)), self.find_moved_nodes(peers)).await;
+            answers.into_iter().flatten().for_each(|answer| self.merge_answer(peers, answer));
             let catalog = self.service.catalog_configuration();
             self.service.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
             self.store_roster().await;

@@ -5,9 +5,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::*;
+use crate::catalog::format;
+use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::runtime::run_blocking;
-use crate::testing::start_cluster;
+use crate::testing::{start_cluster, start_cluster_with};
 
 #[test]
 fn a_missing_connection_is_reported_once_in_each_long_absence() {
@@ -58,6 +60,25 @@ async fn only_a_connected_node_itself_replaces_its_address() {
     answer.connected_node_ids = vec![third.record.id.0, own.record.id.0, id.0];
     own.merge_answer(peers(&nodes[0]), answer);
     assert_eq!(own.address_of(id).as_ref(), Some(address));
+    // Joining threads would block the runtime.
+    run_blocking(move || drop(nodes)).await.expect("dropped");
+}
+
+/// The catalog cannot repair the address of its own leader, because a read of the catalog needs that address.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_of_the_catalog_repairs_its_address_in_the_first_format() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = NodeConfig { newest_format: format::FIRST, ..NodeConfig::default() };
+    let nodes = start_cluster_with(directory.path(), config).await;
+    let find_leader = || nodes.iter().position(|node| node.inner.service.leads_catalog());
+    wait_until("a leader", || find_leader().is_some()).await;
+    let at = find_leader().unwrap_or_default();
+    let (leader, follower) = (&nodes[at], &nodes[(at + 1) % nodes.len()]);
+
+    apply_outdated_record(follower, leader).await;
+    let record = &leader.inner.membership.record;
+    let is_repaired = || peers(follower).address(record.id).as_ref() == Some(&record.address);
+    wait_until("the repair of the address", is_repaired).await;
     // Joining threads would block the runtime.
     run_blocking(move || drop(nodes)).await.expect("dropped");
 }
