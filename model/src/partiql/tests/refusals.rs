@@ -244,3 +244,21 @@ fn a_select_reads_at_most_50_keys() {
         assert_eq!(found, parts.ok_or(too_many), "{condition}");
     }
 }
+
+#[test]
+fn lists_that_multiply_to_very_many_keys_are_refused() {
+    let list = |name: &str, quote: &str, numbers: std::ops::Range<u32>| {
+        let values: Vec<_> = numbers.map(|number| format!("{quote}{number}{quote}")).collect();
+        format!("{name} IN [{}]", values.join(","))
+    };
+    let (albums, tracks) = (list("album", "'", 0..100), list("track", "", 0..100));
+    for condition in [
+        // The full product has 100^11 branches.
+        format!("{albums}{}", format!(" AND {tracks}").repeat(10)),
+        // Only the last album matches, so a truncated product would contain no key.
+        format!("{albums} AND {tracks} AND {}", list("album", "'", 99..199)),
+    ] {
+        let why = refused(&format!("SELECT * FROM tracks WHERE {condition}"), &[]);
+        assert_eq!(why, "Too many decomposed read operations for a given query.", "{condition}");
+    }
+}

@@ -132,6 +132,45 @@ async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
     }
 }
 
+#[tokio::test]
+async fn the_sort_keys_of_one_partition_key_are_on_one_page() {
+    const LONG: Duration = Duration::from_secs(60);
+    let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
+    node.wait_ready(LONG).await.expect("ready");
+    let cx = || node.inner.service.background_context(LONG);
+    let attribute = |name: &str| json!({"AttributeName": name, "AttributeType": "N"});
+    let key = |name: &str, kind: &str| json!({"AttributeName": name, "KeyType": kind});
+    let table = json!({
+        "TableName": "music",
+        "KeySchema": [key("album", "HASH"), key("track", "RANGE")],
+        "AttributeDefinitions": [attribute("album"), attribute("track")],
+        "BillingMode": "PAY_PER_REQUEST",
+    });
+    call(&node, "CreateTable", &table, &cx()).await;
+    let name = json!({"TableName": "music"});
+    while call(&node, "DescribeTable", &name, &cx()).await["Table"]["TableStatus"] != "ACTIVE" {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let numbers: Vec<_> = (0..50).map(|number| number.to_string()).collect();
+    for number in &numbers {
+        for (album, track) in [("0", number.as_str()), (number.as_str(), "0")] {
+            let item = json!({"album": {"N": album}, "track": {"N": track}});
+            call(&node, "PutItem", &json!({"TableName": "music", "Item": item}), &cx()).await;
+        }
+    }
+    let list = numbers.join(",");
+    for (condition, count, has_token) in [
+        (format!("album = 0 AND track IN [{list}]"), 50, false),
+        (format!("album IN [{list}] AND track = 0"), super::PARTS_PER_PAGE, true),
+    ] {
+        let text = format!("SELECT * FROM music WHERE {condition}");
+        let body = json!({"Statement": text, "ConsistentRead": true});
+        let page = call(&node, "ExecuteStatement", &body, &cx()).await;
+        let items = page["Items"].as_array().expect("items");
+        assert_eq!((items.len(), page["NextToken"].is_string()), (count, has_token), "{condition}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_damaged_token_is_invalid(name in "[a-z]{1,9}", at in any::<prop::sample::Index>(), new in "[A-Za-z0-9+/=]") {
