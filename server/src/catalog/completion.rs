@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use stator_model::schema::{IndexStatus, TableStatus};
+use stator_model::{ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
 use tokio::time::{Instant, timeout};
 
@@ -59,6 +60,23 @@ impl Service {
 }
 
 impl TableOperations {
+    /// Passes the result of a creation on. A caller that loses against another one usually ignores
+    /// the refusal and uses the table, so the refusal waits until the table is ready.
+    pub(crate) async fn await_rival_creation(
+        &self,
+        table_name: &str,
+        created: Result<TableRecord>,
+        cx: &CallContext,
+    ) -> Result<TableRecord> {
+        if created.as_ref().is_err_and(|error| error.kind() == ErrorKind::ResourceInUse)
+            && let Ok(Some(rival)) = self.service.table_record(table_name, cx).await
+            && rival.describe().status == TableStatus::Creating
+        {
+            self.complete(&rival, cx).await;
+        }
+        created
+    }
+
     /// Waits until the change that has produced the record `changed` is complete, and until the
     /// nodes that answer have dropped their cached records of the table.
     pub(crate) async fn complete(&self, changed: &TableRecord, cx: &CallContext) {

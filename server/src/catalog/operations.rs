@@ -53,7 +53,17 @@ impl TableOperations {
         request: &CreateTable,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
-        let record = self.create_table_with(request, |first| first, None, cx).await?;
+        self.create_and_complete(request, None, cx).await
+    }
+
+    async fn create_and_complete(
+        &self,
+        request: &CreateTable,
+        copies: Option<u8>,
+        cx: &CallContext,
+    ) -> Result<CreateTableAnswer> {
+        let created = self.create_record(request, |first| first, None, copies, cx).await;
+        let record = self.await_rival_creation(&request.table_name, created, cx).await?;
         self.complete(&record, cx).await;
         Ok(CreateTableAnswer { table: record.describe() })
     }

@@ -175,18 +175,8 @@ impl TableCall {
                 let Change::Create(options) = &self.change else {
                     return Err(Error::internal("a table without options"));
                 };
-                // If a table of this name is being created or deleted, report that. The typed API would only report that it exists.
-                let other = node.service.table_record(&create.table_name, cx).await?;
-                if let Some(other) = other.filter(is_busy) {
-                    return Err(busy(&other, "changed"));
-                }
-                let most = node.config.table_partitions;
-                let partitions = options.first_partitions().map(|needed| needed.min(most));
-                let create =
-                    CreateTable { partitions: create.partitions.or(partitions), ..create.clone() };
-                node.tables
-                    .create_table_with(&create, |settings| settings, Some(options.to_json()?), cx)
-                    .await?
+                let created = create_table(node, create, options, cx).await;
+                node.tables.await_rival_creation(&create.table_name, created, cx).await?
             }
             Request::UpdateTable(update) => {
                 let now_ms = node.service.clock.wall_ms();
@@ -225,6 +215,24 @@ impl TableCall {
             _ => error.into(),
         }
     }
+}
+
+/// Stores the record of a new table.
+async fn create_table(
+    node: &Inner,
+    create: &CreateTable,
+    options: &Options,
+    cx: &CallContext,
+) -> Result<TableRecord> {
+    // If a table of this name is being created or deleted, report that. The typed API would only report that it exists.
+    let other = node.service.table_record(&create.table_name, cx).await?;
+    if let Some(other) = other.filter(is_busy) {
+        return Err(busy(&other, "changed"));
+    }
+    let most = node.config.table_partitions;
+    let partitions = options.first_partitions().map(|needed| needed.min(most));
+    let create = CreateTable { partitions: create.partitions.or(partitions), ..create.clone() };
+    node.tables.create_table_with(&create, |settings| settings, Some(options.to_json()?), cx).await
 }
 
 /// Whether a table is being created or deleted.

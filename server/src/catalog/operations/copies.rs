@@ -32,9 +32,7 @@ impl TableOperations {
             Some(_) => Some(self.storable_copies(request.copies, cx).await?),
             None => None,
         };
-        let record = self.create_record(&request.table, |first| first, None, copies, cx).await?;
-        self.complete(&record, cx).await;
-        Ok(CreateTableAnswer { table: record.describe() })
+        self.create_and_complete(&request.table, copies, cx).await
     }
 
     pub(crate) async fn set_cluster_copies(
