@@ -16,14 +16,23 @@ const TASK_TIMEOUT: Duration = Duration::from_secs(5);
 impl Node {
     /// Hands over the leaderships of the node, and then stops it.
     pub async fn shutdown(self) {
-        self.inner.state.leave();
+        self.leave().await;
         self.hand_over_all().await;
-        self.shutdown_with_cluster().await;
+        self.stop().await;
     }
 
     /// Stops the node without handing over its leaderships, because all nodes of the cluster stop.
-    pub async fn shutdown_with_cluster(mut self) {
+    pub async fn shutdown_with_cluster(self) {
+        self.leave().await;
+        self.stop().await;
+    }
+
+    async fn leave(&self) {
         self.inner.state.leave();
+        self.inner.service.await_all_indexes().await;
+    }
+
+    async fn stop(mut self) {
         // Listeners accept no more connections, finish their requests, and end. So do the tasks.
         self.inner.state.stop();
         for mut task in self.tasks.drain(..) {

@@ -54,6 +54,20 @@ impl Service {
         is_current
     }
 
+    /// Waits briefly until all indexes have the writes that this node has answered. A node does this
+    /// before it stops, because it does not remember the writes after a restart.
+    pub(crate) async fn await_all_indexes(&self) {
+        let cx = &self.background_context(4 * WAIT_MAX);
+        let names = self.recent_writes.table_names(self.clock.monotonic_ns());
+        let waits = names.iter().map(|name| async move {
+            let Ok(table) = self.table(name, cx).await else { return };
+            for index in &table.record.settings.indexes {
+                self.await_index(&table, &index.index.name, cx).await;
+            }
+        });
+        let _ = tokio::time::timeout(WAIT_MAX, join_all(waits)).await;
+    }
+
     /// Sorts partitions by their leaders. If a leader is unknown, all voters are listed.
     fn leaders_of(&self, table: &Table, groups: &[GroupId]) -> BTreeMap<NodeId, Vec<u64>> {
         let mut nodes: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();

@@ -26,6 +26,7 @@ pub(crate) struct RecentWrites(Mutex<BTreeMap<u32, TableWrites>>);
 
 #[derive(Default)]
 struct TableWrites {
+    name: String,
     in_flight: usize,
     /// The number of the last write that has ended.
     last: u64,
@@ -106,8 +107,15 @@ impl RecentWrites {
             let now_ns = clock.monotonic_ns();
             tables.retain(|_, table| table.in_flight > 0 || table.is_recent(now_ns));
         }
-        tables.entry(table_id).or_default().in_flight += 1;
+        let new = || TableWrites { name: table.record.name.clone(), ..TableWrites::default() };
+        tables.entry(table_id).or_insert_with(new).in_flight += 1;
         Some(PendingWrite { writes: self, clock, table_id, group })
+    }
+
+    /// Returns the names of the tables that have recent writes.
+    pub(super) fn table_names(&self, now_ns: u64) -> Vec<String> {
+        let tables = self.tables();
+        tables.values().filter(|it| it.is_recent(now_ns)).map(|it| it.name.clone()).collect()
     }
 
     /// Returns the writes that a read of an index should show. `None` if the table has no recent

@@ -106,6 +106,36 @@ async fn every_node_finds_a_change_done() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn callers_that_create_the_same_table_can_all_use_it() {
+    let (_cluster, clients) = three_nodes().await;
+    let create_and_use = async |mut client: Client| {
+        let created = client.call("CreateTable", &table("orders", "id")).await;
+        let item = json!({"id": {"S": "7"}, "city": {"S": "Oslo"}});
+        once(&mut client, "PutItem", json!({"TableName": "orders", "Item": item})).await;
+        once(&mut client, "Query", in_oslo()).await;
+        created.status
+    };
+    let mut statuses = futures::future::join_all(clients.map(create_and_use)).await;
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 400, 400]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_shows_the_writes_from_before_a_restart() {
+    let mut cluster = Cluster::start(1, |config| config.timing = Default::default()).await;
+    once(&mut Client::to(&cluster.node(0)).await, "CreateTable", table("orders", "id")).await;
+    for count in 1..=3 {
+        let item = json!({"id": {"S": count.to_string()}, "city": {"S": "Oslo"}});
+        let put = json!({"TableName": "orders", "Item": item});
+        once(&mut Client::to(&cluster.node(0)).await, "PutItem", put).await;
+        cluster.stop(0).await;
+        cluster.restart(0).await;
+        let mut client = Client::to(&cluster.node(0)).await;
+        assert_eq!(once(&mut client, "Query", in_oslo()).await["Count"], count);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_read_only_the_records_that_change() {
     let (cluster, mut clients) = three_nodes().await;
     let listings = || (0..3).map(|at| metric(&cluster.node(at), "stator_catalog_listings_total"));
