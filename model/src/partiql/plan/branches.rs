@@ -63,7 +63,7 @@ fn expand<'a>(condition: &'a Condition, schema: &KeySchema) -> Option<Vec<Branch
         let conditions = vec![Rc::new(condition.clone())];
         Branch { conditions, is_exact: !names_key, ..Branch::unrestricted(schema) }
     };
-    let branches = match condition {
+    let mut branches: Vec<_> = match condition {
         _ if !names_key => Vec::new(),
         Condition::All(parts) => return of_all(parts, schema),
         Condition::Any(parts) => {
@@ -90,6 +90,7 @@ fn expand<'a>(condition: &'a Condition, schema: &KeySchema) -> Option<Vec<Branch
     if !branches.iter().any(Branch::selects_keys) {
         return Some(vec![filter()]);
     }
+    branches.retain(|branch| !branch.is_impossible(schema));
     (branches.len() <= BRANCHES_MAX).then_some(branches)
 }
 
@@ -131,6 +132,12 @@ impl<'a> Branch<'a> {
 
     fn selects_keys(&self) -> bool {
         self.range.is_some() || self.partition.iter().any(Option::is_some)
+    }
+
+    /// Whether this only asks for a value that no sort key can have. Without a range, it would read all sort keys in vain.
+    fn is_impossible(&self, schema: &KeySchema) -> bool {
+        let ([only], Some(sort)) = (&self.conditions[..], &schema.sort) else { return false };
+        self.range.is_none() && only.value_of(&sort.name).is_some()
     }
 
     fn agrees_with(&self, other: &Self) -> bool {

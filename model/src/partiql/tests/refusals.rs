@@ -232,6 +232,9 @@ fn a_select_reads_at_most_50_keys() {
         (format!("{} AND {}", albums(10), tracks(5)), Some(50)),
         (format!("{} AND {}", albums(17), tracks(3)), None),
         (format!("{} AND {} AND album = '1'", albums(60), tracks(2)), Some(2)),
+        // Values that no sort key can have are not read.
+        ("album = 'a' AND track IN [1, NULL, '', 2]".to_owned(), Some(2)),
+        ("album = 'a' AND (track = 1 OR track = 'x' OR track = 2)".to_owned(), Some(2)),
         // Filters do not count, and a scan has no limit.
         (format!("{} AND year IN [{}]", albums(2), list(99, "#", ",")), Some(2)),
         (format!("album = 'a' AND ({})", list(60, "track <> #", " OR ")), Some(1)),
