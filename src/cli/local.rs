@@ -83,7 +83,8 @@ impl Local {
         if let Some(dir) = &self.dir {
             options = options.dir(dir);
         }
-        self.cors.iter().fold(options, |options, origin| options.allow_origin(origin.trim()))
+        let origins = self.cors.iter().map(|origin| origin.trim().trim_end_matches('/'));
+        origins.filter(|origin| !origin.is_empty()).fold(options, LocalOptions::allow_origin)
     }
 }
 

@@ -2,19 +2,10 @@
 
 use std::ffi::OsString;
 
-/// The flags of `stator local`. They may have one dash, too, like the arguments around them.
-const OWN_FLAGS: [&str; 10] = [
-    "port",
-    "host",
-    "dir",
-    "in-memory",
-    "cors",
-    "admin-port",
-    "log-filter",
-    "json",
-    "help",
-    "version",
-];
+/// The flags of `stator local` that take a value. Flags may have one dash, too, like the arguments around them.
+const OPTIONS: [&str; 6] = ["port", "host", "dir", "cors", "admin-port", "log-filter"];
+/// Its flags without a value.
+const SWITCHES: [&str; 4] = ["in-memory", "json", "help", "version"];
 
 /// What an argument of DynamoDB Local becomes.
 enum Translation<'a> {
@@ -38,19 +29,31 @@ pub(in crate::cli) fn translate_arguments(
         translated.extend(arguments);
         return (translated, ignored);
     }
+    let is_value = |next: &OsString| !next.as_encoded_bytes().starts_with(b"-");
+    let mut is_for_java = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default();
         let (name, value) = text.split_at(text.find('=').unwrap_or(text.len()));
-        match translate(name) {
-            Some(Translation::Flag(flag)) => translated.push(format!("--{flag}{value}").into()),
+        let translation = translate(name);
+        is_for_java |= translation.is_some() && !name.starts_with("--");
+        match translation {
+            Some(Translation::Flag(flag)) => {
+                translated.push(format!("--{flag}{value}").into());
+                if value.is_empty() && !SWITCHES.contains(&flag) {
+                    translated.extend(arguments.next_if(is_value));
+                }
+            }
             Some(Translation::Implied) => {}
             Some(Translation::Ignored(values)) => {
                 ignored.push(text.to_owned());
-                let is_value = |next: &OsString| !next.as_encoded_bytes().starts_with(b"-");
                 for _ in 0..if value.is_empty() { values } else { 0 } {
                     arguments.next_if(is_value);
                 }
             }
+            // An unset variable in quotes gives an empty argument.
+            None if argument.is_empty() => {}
+            // DynamoDB Local ignores loose words, as in `-sharedDb true`.
+            None if is_for_java && is_value(&argument) => ignored.push(text.to_owned()),
             None => translated.push(argument),
         }
     }
@@ -65,7 +68,7 @@ fn translate(argument: &str) -> Option<Translation<'_>> {
         "p" => Translation::Flag("port"),
         "inMemory" => Translation::Flag("in-memory"),
         "dbPath" => Translation::Flag("dir"),
-        _ if OWN_FLAGS.contains(&name) => Translation::Flag(name),
+        _ if OPTIONS.contains(&name) || SWITCHES.contains(&name) => Translation::Flag(name),
         "sharedDb" => Translation::Implied,
         "delayTransientStatuses" | "disableTelemetry" | "optimizeDbBeforeStartup" => {
             Translation::Ignored(0)
@@ -102,7 +105,10 @@ mod tests {
                 "--dir keep --host 0.0.0.0 --port 1 --version",
                 "",
             ),
-            ("-Xmx1g --json --prot 1 --port -1 -h", "--json --prot 1 --port -1 -h", "-Xmx1g"),
+            ("-Xmx1g --json --prot --port -1 -h", "--json --prot --port -1 -h", "-Xmx1g"),
+            ("-sharedDb true  -inMemory true", "--in-memory", "true true"),
+            ("-cp a.jar com.example.Main -port 1", "--port 1", "-cp com.example.Main"),
+            ("--port 1 ./data", "--port 1 ./data", ""),
         ];
         for (given, flags, ignored) in cases {
             let expected = (format!("stator local {flags}"), ignored.to_owned());
