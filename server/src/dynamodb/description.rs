@@ -57,7 +57,7 @@ pub(super) fn describe(table: &TableDescription) -> Value {
         let replicas = table.replicas.iter().map(|replica| {
             json!({
                 "RegionName": replica.region_name,
-                "ReplicaArn": Region::new(Some(&replica.region_name)).table_arn(&table.table_name),
+                "ReplicaArn": Region::of_replica(&replica.region_name).table_arn(&table.table_name),
                 "ReplicaStatus": replica.status.name(),
             })
         });

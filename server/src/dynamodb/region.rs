@@ -12,17 +12,27 @@ use stator_model::stream::{split_arn, table_arn};
 
 use super::encryption::OWN_ACCOUNT;
 
-/// The region of a request without a signature.
-const UNSIGNED: &str = "us-east-1";
+/// The region of a request that is not signed for one of AWS's.
+const FALLBACK: &str = "us-east-1";
 
 /// The region that a client believes it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Region<'a>(&'a str);
 
 impl<'a> Region<'a> {
-    /// Uses the region from the request's signature. Falls back to the default if it is missing or not valid in an ARN.
+    /// Uses the region from the request's signature, if it has the form of AWS's, such as `eu-west-1`.
     pub(crate) fn new(signed: Option<&'a str>) -> Self {
-        Self(signed.filter(|name| crate::config::is_name(name)).unwrap_or(UNSIGNED))
+        let is_of_aws = |name: &&str| {
+            let mut parts = name.rsplit('-');
+            let has_number = parts.next().is_some_and(|last| last.parse::<u8>().is_ok());
+            has_number && parts.count() >= 2 && crate::config::is_name(name)
+        };
+        Self(signed.filter(is_of_aws).unwrap_or(FALLBACK))
+    }
+
+    /// The region of a table's replica, whatever its name.
+    pub(super) const fn of_replica(name: &'a str) -> Self {
+        Self(name)
     }
 
     pub(super) const fn name(self) -> &'a str {

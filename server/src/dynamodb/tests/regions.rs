@@ -73,7 +73,8 @@ async fn arns_have_the_region_of_the_signature() {
         (Some(""), "arn:aws:dynamodb:us-east-1"),
         (Some("a:b"), "arn:aws:dynamodb:us-east-1"),
         (Some("cn-north-1"), "arn:aws-cn:dynamodb:cn-north-1"),
-        (Some("localhost"), "arn:aws:dynamodb:localhost"),
+        (Some("localhost"), "arn:aws:dynamodb:us-east-1"),
+        (Some("local-env"), "arn:aws:dynamodb:us-east-1"),
     ] {
         let table = send_from(signed, &node, "DescribeTable", &name).await.expect("a table");
         let arn = &table["Table"]["TableArn"];
