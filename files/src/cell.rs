@@ -8,6 +8,7 @@ use stator_model::AttributeValue;
 use stator_model::value::AttributeType;
 use stator_proto::json::{self, value_from_dynamodb_json, value_from_plain_json};
 
+use crate::change::type_of;
 use crate::item;
 use crate::message::quoted;
 
@@ -17,8 +18,19 @@ use crate::message::quoted;
 pub(crate) struct Members {
     /// Whether a cell can only be plain JSON.
     pub(crate) are_plain: bool,
-    /// Whether a cell is valid with types.
+    /// Whether all members of a cell have types.
     pub(crate) are_typed: bool,
+    /// Whether a cell whose members have types is refused if one is invalid, and not read as plain JSON.
+    pub(crate) must_be_valid: bool,
+}
+
+impl Members {
+    /// Returns a note if the attribute `name` has values with and without types.
+    pub(crate) fn mix_note(self, name: &str) -> Option<String> {
+        (self.are_plain && self.are_typed).then(|| format!(
+            "{name} has cells in plain JSON, and others whose members seem to have types, as in {{\"S\": …}}. These may have been misread: write all cells in one way"
+        ))
+    }
 }
 
 /// Parses the text of a cell as a value of type `kind`. The error follows "NAME is".
@@ -57,7 +69,11 @@ pub(crate) fn parse(
 }
 
 /// Converts a value from JSON to `kind`. Null stays null. The error follows "NAME is".
-pub(crate) fn convert(value: &mut AttributeValue, kind: AttributeType) -> Result<(), String> {
+pub(crate) fn convert(
+    value: &mut AttributeValue,
+    kind: AttributeType,
+    members: &mut Members,
+) -> Result<(), String> {
     use AttributeType::{Bs, L, Ns, S, Ss};
     let found = value.attribute_type();
     if found == kind || found == AttributeType::Null {
@@ -65,7 +81,7 @@ pub(crate) fn convert(value: &mut AttributeValue, kind: AttributeType) -> Result
     }
     let plain = || json::value_to_plain_json(value);
     *value = match (&*value, kind) {
-        (AttributeValue::S(text), _) => parse(kind, text, &mut Members::default())?,
+        (AttributeValue::S(text), _) => parse(kind, text, members)?,
         (AttributeValue::N(_) | AttributeValue::Bool(_), S) => plain().to_string().into(),
         (AttributeValue::L(_), Ss | Ns | Bs) => {
             set(kind, &plain()).map_err(|why| format!("a list, {why}"))?
@@ -148,11 +164,18 @@ fn nested(
 ) -> Result<AttributeValue, String> {
     let is_expected = |value: &AttributeValue| value.attribute_type() == kind;
     let is_empty = *json == json!([]) || *json == json!({});
-    let with_types =
-        typed(kind, json).ok().or_else(|| value_from_dynamodb_json(json).ok().filter(is_expected));
-    members.are_typed |= with_types.is_some() && !is_empty;
-    if let Some(value) = with_types.filter(|_| !members.are_plain) {
-        return Ok(value);
+    let with_types = typed(kind, json)
+        .or_else(|why| value_from_dynamodb_json(json).ok().filter(is_expected).ok_or(why));
+    let has_tags = match json {
+        Value::Array(elements) => elements.iter().all(|value| type_of(value).is_some()),
+        Value::Object(map) => map.values().all(|value| type_of(value).is_some()),
+        _ => false,
+    };
+    members.are_typed |= (with_types.is_ok() || has_tags) && !is_empty;
+    match with_types {
+        Ok(value) if !members.are_plain => return Ok(value),
+        Err(why) if has_tags && members.must_be_valid => return Err(why),
+        _ => {}
     }
     let value = value_from_plain_json(json).map_err(|error| error.message().to_owned())?;
     let value = Some(value).filter(is_expected).ok_or_else(|| format!("not a {}", kind.name()))?;

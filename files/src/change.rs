@@ -154,7 +154,7 @@ fn respell(value: &Value) -> Option<Value> {
 }
 
 /// Returns the type of a value that looks like DynamoDB JSON, such as `{"S": "a"}`.
-fn type_of(value: &Value) -> Option<&str> {
+pub(crate) fn type_of(value: &Value) -> Option<&str> {
     let value = value.as_object().filter(|value| value.len() == 1)?;
     let (name, _) = value.iter().next()?;
     AttributeType::from_name(name).map(|_| name.as_str())

@@ -7,6 +7,7 @@ use std::io::{self, Cursor, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
+use crate::Options;
 use crate::compression::Bytes;
 use crate::kinds::unsupported;
 
@@ -40,13 +41,17 @@ impl Utf8 {
     ///
     /// # Errors
     /// The file cannot be read, is in UTF-32, or has a known binary format such as ZIP.
-    pub(crate) fn new(mut from: Bytes, code_page: Option<&'static Encoding>) -> io::Result<Self> {
+    pub(crate) fn new(
+        mut from: Bytes,
+        code_page: Option<&'static Encoding>,
+        options: &Options,
+    ) -> io::Result<Self> {
         let mut start = Vec::new();
         from.by_ref().take(unsupported::START_BYTES).read_to_end(&mut start)?;
         if UTF_32.iter().any(|mark| start.starts_with(mark)) {
             return Err(io::Error::other("it is in UTF-32. Save the file as UTF-8"));
         }
-        if let Some(why) = unsupported::binary(&start) {
+        if let Some(why) = unsupported::binary(&start, options) {
             return Err(io::Error::other(why));
         }
         let (encoding, mark) = Encoding::for_bom(&start).unwrap_or_else(|| {

@@ -7,6 +7,7 @@
 //! | Data Pipeline, EMR | `manifest` | those that it lists |
 //! | Spark, Glue, Hive | `_SUCCESS`, or names such as `part-00000` | all that are not hidden |
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,8 @@ pub struct Folder {
     pub files: Vec<(PathBuf, Option<u64>)>,
     /// The table's keys and indexes, if the folder has them.
     pub definition: Option<Definition>,
+    /// Notes for the user about data that the files lack.
+    pub notes: Vec<String>,
 }
 
 /// The manifest of Data Pipeline and EMR.
@@ -79,7 +82,7 @@ impl Folder {
         if export::is_export(folder) {
             let files = export::listed_files(folder)?.into_iter();
             let files = files.map(|file| (file.path, Some(file.items))).collect();
-            return Ok(Self { files, definition: None });
+            return Ok(Self { files, ..Self::default() });
         }
         let (files, definition) = if is_backup(folder) {
             let schema = parse(&folder.join(SCHEMA), SCHEMA_BYTES_MAX, Definition::of_description)?;
@@ -97,8 +100,32 @@ impl Folder {
         } else {
             (parts(folder)?, None)
         };
-        Ok(Self { files: files.into_iter().map(|path| (path, None)).collect(), definition })
+        let notes = if definition.is_some() { page_note(&files) } else { partition_note(folder) };
+        let files = files.into_iter().map(|path| (path, None)).collect();
+        Ok(Self { files, definition, notes: Vec::from_iter(notes) })
     }
+}
+
+/// Returns a note about the first gap in dynamodump's pages, which count from `0001.json`.
+fn page_note(files: &[PathBuf]) -> Option<String> {
+    let number = |path: &PathBuf| {
+        name_of(path).split('.').next().filter(|stem| stem.len() >= 4)?.parse::<u64>().ok()
+    };
+    let numbers: BTreeSet<_> = files.iter().filter_map(number).collect();
+    let missing = (1..*numbers.last()?).find(|page| !numbers.contains(page))?;
+    Some(format!(
+        "the backup is incomplete: data/{missing:04}.json is missing. Copy the whole folder"
+    ))
+}
+
+/// Returns a note if a folder is one partition of a larger output.
+fn partition_note(folder: &Path) -> Option<String> {
+    let folder = folder.canonicalize().ok()?;
+    let names: Vec<_> = folder.ancestors().take_while(|it| is_partition(it)).map(name_of).collect();
+    (!names.is_empty()).then(|| shortened(format!(
+        "the files are a partition of Spark, Glue or Hive, so the items lack {}. Write the data without partitions",
+        names.join(" and ")
+    )))
 }
 
 /// Returns a key that sorts names by the numbers in them: `2.json` comes before `10.json`.
@@ -124,7 +151,7 @@ fn has_data(folder: &Path) -> bool {
 
 /// Whether a file has a name as from Spark (`part-00000`), Glue (`run-1-part-r-00000`) or Hive
 /// (`000000_0`).
-fn is_part(name: &str) -> bool {
+pub(crate) fn is_part(name: &str) -> bool {
     let is_task = |task: &str| task.len() == 6 && task.bytes().all(|byte| byte.is_ascii_digit());
     name.starts_with("part-")
         || name.starts_with("run-") && name.contains("-part-")

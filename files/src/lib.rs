@@ -75,6 +75,8 @@ pub struct Source {
 pub struct Options {
     /// The table to read from a file that has several.
     pub table: String,
+    /// The name of the file without its folder. It identifies output of Spark and Hadoop.
+    pub file_name: String,
     /// Whether quotes in a table of text are ordinary characters.
     pub no_quotes: bool,
     /// Whether a table of text was written by [`table::Writer`]. Its spaces and rows are all kept,
@@ -139,16 +141,28 @@ impl Source {
         from: impl Read + Send + 'static,
         code_page: Option<&'static Encoding>,
     ) -> Result<Option<Self>, String> {
+        Self::open_with(from, code_page, Options::default())
+    }
+
+    /// Like [`Source::open`], with options that also apply to the recognition.
+    ///
+    /// # Errors
+    /// The errors of [`Source::open`].
+    pub fn open_with(
+        from: impl Read + Send + 'static,
+        code_page: Option<&'static Encoding>,
+        options: Options,
+    ) -> Result<Option<Self>, String> {
         let (mut sample, mut text) =
-            text::open(Box::new(from), code_page).map_err(|why| why.to_string())?;
+            text::open(Box::new(from), code_page, &options).map_err(|why| why.to_string())?;
         if sample.text.trim().is_empty() {
             return Ok(None);
         }
-        let kind = kinds::recognize(&sample)?;
+        let kind = kinds::recognize(&sample, &options)?;
         if kind.name == workbench::KIND.name {
             sample = workbench::whole(&mut text)?;
         }
-        Ok(Some(Self { kind, sample, text, options: Options::default() }))
+        Ok(Some(Self { kind, sample, text, options }))
     }
 
     /// Sets how the file is read.
@@ -244,7 +258,7 @@ impl Source {
         let mut sink = Sink::new(columns, options, each);
         let input = Input { sample, text, columns, options, sink: &mut sink };
         (self.kind.read)(input).map_err(shortened)?;
-        Ok(sink.summary)
+        Ok(sink.finish())
     }
 }
 

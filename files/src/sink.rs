@@ -1,12 +1,14 @@
 //! The last step for files of every kind: applies the user's types, checks the size, numbers the
 //! changes and collects the notes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::Value;
 use stator_model::limits::ITEM_BYTES_MAX;
 use stator_model::size::item_size;
 
+use crate::cell::Members;
 use crate::message::shortened;
 use crate::{Change, Columns, Options, Record, Summary, cell, item};
 
@@ -49,13 +51,22 @@ pub(crate) struct Sink<'a> {
     /// The number of changes so far, including invalid ones.
     pub(crate) count: u64,
     pub(crate) summary: Summary,
+    /// How the strings that are converted to maps or lists are written, by attribute.
+    members: BTreeMap<&'a str, Members>,
 }
 
 impl<'a> Sink<'a> {
     pub(crate) fn new(columns: &'a Columns, options: &Options, each: Each<'a>) -> Self {
         let absent_names = columns.types.keys().cloned().collect();
         let summary = Summary { absent_names, ..Summary::default() };
-        Self { columns, keeps_rows: options.skip_invalid, each, count: 0, summary }
+        Self {
+            columns,
+            keeps_rows: options.skip_invalid,
+            each,
+            count: 0,
+            summary,
+            members: BTreeMap::new(),
+        }
     }
 
     /// Passes on the next change, or the reason why it is invalid. `row` returns what the file has.
@@ -83,12 +94,27 @@ impl<'a> Sink<'a> {
         self.summary.notes.push(shortened(text));
     }
 
+    /// Adds the notes that need the whole file.
+    pub(crate) fn finish(mut self) -> Summary {
+        for (name, members) in std::mem::take(&mut self.members) {
+            if let Some(note) = members.mix_note(name) {
+                self.note(note);
+            } else if members.are_typed {
+                self.note(format!(
+                    "{name} has strings with members such as {{\"S\": …}}, which were read as types. If they are maps, write {name} as JSON and not as a string"
+                ));
+            }
+        }
+        self.summary
+    }
+
     fn complete(&mut self, mut change: Change) -> Result<Change, String> {
         let (Change::Put(item) | Change::Delete(item)) = &mut change;
         for (name, kind) in &self.columns.types {
             let Some(value) = item.get_mut(name) else { continue };
             self.summary.absent_names.remove(name);
-            cell::convert(value, *kind).map_err(|why| format!("{name} is {why}"))?;
+            cell::convert(value, *kind, self.members.entry(name).or_default())
+                .map_err(|why| format!("{name} is {why}"))?;
         }
         match item_size(item) {
             0..=ITEM_BYTES_MAX => Ok(change),

@@ -3,6 +3,7 @@
 mod cells;
 mod dialects;
 mod invalid;
+mod misreads;
 mod programs;
 
 use std::io::{self, Cursor, Read, Write as _};
@@ -52,9 +53,9 @@ fn load(text: &str, types: &str, options: Options) -> Result<Loaded, String> {
     let types = types.split(',').filter_map(|column| column.split_once(':'));
     let types: Vec<_> =
         types.map(|(name, kind)| (name, AttributeType::from_name(kind).unwrap())).collect();
-    let source = Source::open(Cursor::new(text.to_owned()), None)?.ok_or("empty")?;
+    let source = Source::open_with(Cursor::new(text.to_owned()), None, options)?.ok_or("empty")?;
     let mut loaded = Loaded::default();
-    loaded.summary = source.with_options(options).read_all(&columns(&types), &mut |entry| {
+    loaded.summary = source.read_all(&columns(&types), &mut |entry| {
         match entry {
             Ok(record) => loaded.changes.push(record.change),
             Err(invalid) => loaded.invalid.push(invalid),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use encoding_rs::Encoding;
 
+use crate::Options;
 use crate::compression::{Bytes, unpack};
 use crate::encoding::Utf8;
 use crate::sample::Sample;
@@ -23,8 +24,9 @@ pub(crate) type Text = BufReader<Chain<Cursor<Vec<u8>>, Bounded>>;
 pub(crate) fn open(
     from: Bytes,
     code_page: Option<&'static Encoding>,
+    options: &Options,
 ) -> io::Result<(Sample, Text)> {
-    let mut utf8 = Utf8::new(unpack(from)?, code_page)?;
+    let mut utf8 = Utf8::new(unpack(from)?, code_page, options)?;
     let sample = Sample::take(&mut utf8)?;
     let text = continued(&sample, Box::new(utf8));
     Ok((sample, text))

@@ -17,14 +17,17 @@ use serde_json::Value;
 use stator_model::Item;
 
 use self::column::Column;
-use self::header::Header;
+use self::header::{HIVE, Header};
 use self::quotes::Quotes;
 pub use self::survey::Survey;
 pub use self::writer::Writer;
 use super::{Input, Kind};
-use crate::Change;
 use crate::message::quoted;
 use crate::text::{Allowance, Text};
+use crate::{Change, folder};
+
+/// The cell that Hive writes for a missing value.
+const HIVE_NULL: &str = "\\N";
 
 pub(crate) const KIND: Kind = Kind { name: "table of text", is: |_| true, read };
 
@@ -40,8 +43,13 @@ fn read(input: Input<'_, '_>) -> Result<(), String> {
     let names = header.names.clone().unwrap_or(names);
     let mut columns = header.columns(&names, sample, columns)?;
     sink.summary.absent_names.clear();
-    let is_tsv = header.dialect.separator == b'\t' && !options.from_dump;
-    let (mut row, mut repeated, mut joined) = (StringRecord::new(), None, None);
+    let separator = header.dialect.separator;
+    let is_hive = separator == HIVE;
+    // Programs that write other separators than these often do not quote cells.
+    let may_join = !b",;".contains(&separator) && !options.from_dump;
+    let is_joined =
+        |cell: &str| cell.contains(char::from(separator)) && cell.contains(['\n', '\r']);
+    let (mut row, mut repeated, mut joined, mut null) = (StringRecord::new(), None, None, None);
     while let Some(line) = next(&mut rows, &mut row)? {
         allowance.renew();
         if !options.from_dump && repeats(&row, &names) {
@@ -51,8 +59,12 @@ fn read(input: Input<'_, '_>) -> Result<(), String> {
         if row.iter().all(|cell| if options.from_dump { cell } else { cell.trim() }.is_empty()) {
             continue;
         }
-        if is_tsv && row.iter().any(|cell| cell.contains('\t') && cell.contains(['\n', '\r'])) {
+        if may_join && row.iter().any(is_joined) {
             joined = joined.or(Some(line));
+        }
+        if is_hive && row.iter().any(|cell| cell == HIVE_NULL) {
+            null = null.or(Some(line));
+            row = row.iter().map(|cell| if cell == HIVE_NULL { "" } else { cell }).collect();
         }
         let item = item(&mut columns, &row, options.from_dump);
         sink.push(item.map(Change::Put), Some(line), || Some(json(&columns, &row)))?;
@@ -62,14 +74,32 @@ fn read(input: Input<'_, '_>) -> Result<(), String> {
     }
     if let Some(line) = joined {
         sink.note(format!(
-            "line {line}: a cell in quotes has a line break and a tab, so several rows may have become one item. If the file does not put quotes around cells, load it again with --no-quotes"
+            "line {line}: a cell in quotes has a line break and a separator, so several rows may have become one item. If the file does not put quotes around cells, load it again with --no-quotes"
         ));
     }
-    if !options.from_dump {
-        let notes =
-            column::notes(&columns, header.dialect.separator, header.is_from_console(sample));
-        notes.into_iter().for_each(|it| sink.note(it));
+    if let Some(line) = null {
+        sink.note(format!(
+            "line {line} has {HIVE_NULL}, which is null in Hive. Such cells are left out"
+        ));
     }
+    if let Some(line) = rows.get_ref().first_quoted.filter(|_| is_hive) {
+        sink.note(format!(
+            "line {line}: the quotes around a cell were removed, but Hive does not put quotes around cells. To keep them, load the file again with --no-quotes"
+        ));
+    }
+    if let Some(line) = rows.get_ref().first_escape.filter(|_| folder::is_part(&options.file_name))
+    {
+        sink.note(format!(
+            "line {line}: a cell in quotes has \\\\ or \\\", and the backslash was kept. If it is an escape of Spark, the cell was misread: write the file again with the option escape set to \""
+        ));
+    }
+    let notes = match options.from_dump {
+        false => column::notes(&columns, separator, header.has_types()),
+        // The console quotes all names, and a dump only those that need it.
+        true if sample.first_line().starts_with('"') => column::console_notes(&columns),
+        true => Vec::new(),
+    };
+    notes.into_iter().for_each(|it| sink.note(it));
     Ok(())
 }
 

@@ -1,11 +1,13 @@
 //! Recognizes formats that cannot be loaded, so that the error names the format and the way out.
 
+use crate::Options;
 use crate::sample::Sample;
 
 /// The number of bytes that [`binary`] needs. The mark of a tar archive ends there.
 pub(crate) const START_BYTES: u64 = 262;
 
 const ION: &str = "it is in Amazon Ion. Export the table again with the format DYNAMODB_JSON";
+const SNAPPY: &str = "it is compressed with Snappy. Write it again with gzip or zstd";
 const COMMENT: &str = "it starts with a comment, which JSON does not have. Remove the comment";
 
 /// The first bytes of files that are not text.
@@ -17,7 +19,7 @@ const BINARY: [(&[u8], &str); 15] = [
     (b"\xd0\xcf\x11\xe0", "it is an Excel workbook. Save the sheet as CSV"),
     (b"\xfd7zXZ\0", "it is compressed with xz. Unpack it, or compress it with gzip or zstd"),
     (b"\x04\x22\x4d\x18", "it is compressed with LZ4. Unpack it, or compress it with gzip or zstd"),
-    (b"\xff\x06\0\0sNaPpY", "it is compressed with Snappy. Write it again with gzip or zstd"),
+    (b"\xff\x06\0\0sNaPpY", SNAPPY),
     (b"\x78\x9c", "it is compressed with zlib (.deflate). Write it again with gzip or zstd"),
     (b"7z\xbc\xaf\x27\x1c", "it is a 7-Zip archive. Unpack it"),
     (b"PAR1", "it is a Parquet file. Save it as CSV or JSON"),
@@ -41,7 +43,15 @@ const TEXT: [(&str, &str); 6] = [
 ];
 
 /// Returns the error for a file that starts with these bytes, if it has a binary format.
-pub(crate) fn binary(start: &[u8]) -> Option<&'static str> {
+pub(crate) fn binary(start: &[u8], options: &Options) -> Option<&'static str> {
+    // A CSV dump starts with the name of its key, which may be `PAR1`.
+    if options.from_dump {
+        return None;
+    }
+    // Hadoop's Snappy has no mark. It starts with the length of a block, which is below 16 MiB.
+    if options.file_name.ends_with(".snappy") && start.starts_with(b"\0") {
+        return Some(SNAPPY);
+    }
     let has = |at: usize, mark: &[u8]| start.get(at..).is_some_and(|rest| rest.starts_with(mark));
     if has(0, b"BZh") && has(4, b"1AY&SY") {
         return Some("it is compressed with bzip2. Unpack it, or compress it with gzip or zstd");

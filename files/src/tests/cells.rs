@@ -30,7 +30,10 @@ fn plain(items: &[Value]) -> Vec<Change> {
 fn the_csv_of_the_console_keeps_its_types() {
     let types = "reading:M,labels:L,tags:SS,sizes:NS,keys:BS,photo:B,sold:BOOL";
     let found = load(CONSOLE, types, Options::default()).unwrap();
-    assert_eq!((found.changes, found.summary.notes), (console_items(), vec![]));
+    assert_eq!(found.changes, console_items());
+    // Other programs quote the header, too.
+    assert_eq!(found.summary.notes.len(), 2);
+    assert!(found.summary.notes.iter().all(|note| note.contains("were read as types")));
 
     let found = notes(CONSOLE);
     assert!(found[0].ends_with("--types reading:M,labels:L,tags:SS,sizes:NS,keys:SS"), "{found:?}");
@@ -41,7 +44,8 @@ fn the_csv_of_the_console_keeps_its_types() {
     // The earlier console has the types in the header.
     let header = "artist (S),year (N),reading (M),labels (L),tags (SS),sizes (NS),keys (BS),photo (B),sold (BOOL)";
     let rows = CONSOLE.split_once('\n').unwrap().1;
-    assert_eq!(read(format!("{header}\n{rows}")), Ok(console_items()));
+    let found = load(&format!("{header}\n{rows}"), "", Options::default()).unwrap();
+    assert_eq!((found.changes, found.summary.notes), (console_items(), vec![]));
 }
 
 #[test]
@@ -60,7 +64,7 @@ fn a_header_with_types_loses_no_value() {
 #[test]
 fn containers_are_noted_in_other_forms() {
     assert!(notes("artist;year;tags\na;1;{ \"x\" } \n")[0].ends_with("--types tags:SS"));
-    // Only the console's own files are read with types without a note.
+    // Only a file with types in its header is read with types without a note.
     let text = "artist;year;stock\na;1;{\"shirts\":{\"S\":\"few\"}}\n";
     let found = load(text, "stock:M", Options::default()).unwrap();
     assert!(found.summary.notes[0].contains("were read as types"));

@@ -57,8 +57,8 @@ impl Column {
         }
         let kind = self.kind.unwrap_or(AttributeType::S);
         let value = if from_dump {
-            let members = &mut Members { are_plain: true, are_typed: false };
-            cell::parse(kind, formula::unescape(text), members)
+            self.members.are_plain = true;
+            cell::parse(kind, formula::unescape(text), &mut self.members)
         } else {
             self.has_escaped |= kind == AttributeType::S && formula::unescape(text) != text;
             if self.kind.is_none() && self.container.is_none() {
@@ -74,8 +74,18 @@ impl Column {
     }
 }
 
-/// Creates the notes about the columns after the table was read.
-pub(super) fn notes(columns: &[Column], separator: u8, is_from_console: bool) -> Vec<String> {
+/// Creates the notes for a table that was read as a dump, but may be from DynamoDB's console.
+pub(super) fn console_notes(columns: &[Column]) -> Vec<String> {
+    let note = |Column { name, .. }: &Column| {
+        format!(
+            "{name} has members such as {{\"S\": …}}, which were read as maps. If they are types, as in CSV from DynamoDB's console, load the file again without --from-dump"
+        )
+    };
+    columns.iter().filter(|column| column.members.are_typed).map(note).collect()
+}
+
+/// Creates the notes about the columns after the table was read. `has_types` refers to the header.
+pub(super) fn notes(columns: &[Column], separator: u8, has_types: bool) -> Vec<String> {
     let mut notes = Vec::new();
     if columns.iter().any(|column| column.has_skipped) {
         notes.push(
@@ -95,11 +105,9 @@ pub(super) fn notes(columns: &[Column], separator: u8, is_from_console: bool) ->
         ));
     }
     for Column { name, members, thousands, .. } in columns {
-        if members.are_plain && members.are_typed {
-            notes.push(format!(
-                "{name} has cells in plain JSON, and others whose members seem to have types, as in {{\"S\": …}}. These may have been misread: write all cells in one way"
-            ));
-        } else if members.are_typed && !is_from_console {
+        if let Some(note) = members.mix_note(name) {
+            notes.push(note);
+        } else if members.are_typed && !has_types {
             notes.push(format!(
                 "{name} has members such as {{\"S\": …}}, which were read as types, as in CSV from DynamoDB's console. If they are maps, load the file again with --from-dump"
             ));

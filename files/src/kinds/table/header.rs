@@ -14,8 +14,9 @@ use crate::message::quoted;
 use crate::sample::{HEADER_ROWS, Sample};
 use crate::{Columns, Options, cell};
 
-/// The last one is Hive's.
-const SEPARATORS: &[u8] = b",;\t|\x01";
+/// The separator of Hive's tables.
+pub(super) const HIVE: u8 = 1;
+const SEPARATORS: &[u8] = &[b',', b';', b'\t', b'|', HIVE];
 /// The maximum number of columns that an error names.
 const NAMES_SHOWN: usize = 10;
 
@@ -65,8 +66,28 @@ fn rows(sample: &Sample, dialect: Dialect) -> impl Iterator<Item = StringRecord>
     dialect.rows(text).into_records().map_while(Result::ok)
 }
 
+/// Returns the separator of a dump. A dump has commas and tabs within cells only between quotes.
+fn dump_separator(sample: &Sample) -> u8 {
+    let mut unquoted = sample.text.split('"').step_by(2).flat_map(str::bytes);
+    unquoted.find(|byte| b",\t\n".contains(byte)).filter(|byte| *byte == b'\t').unwrap_or(b',')
+}
+
 impl Header {
     pub(super) fn find(
+        sample: &Sample,
+        columns: &Columns,
+        options: &Options,
+    ) -> Result<Self, String> {
+        if options.from_dump
+            && let Ok(header) = Self::search(&[dump_separator(sample)], sample, columns, options)
+        {
+            return Ok(header);
+        }
+        Self::search(SEPARATORS, sample, columns, options)
+    }
+
+    fn search(
+        separators: &[u8],
         sample: &Sample,
         columns: &Columns,
         options: &Options,
@@ -76,7 +97,7 @@ impl Header {
             false => (&[Naming::Plain, Naming::Typed], HEADER_ROWS),
         };
         let (is_spaced, has_quotes) = (!options.from_dump, !options.no_quotes);
-        let candidates = SEPARATORS.iter().flat_map(|&separator| {
+        let candidates = separators.iter().flat_map(|&separator| {
             let dialect = Dialect { separator, is_spaced, has_quotes };
             let rows = rows(sample, dialect).take(searched).enumerate();
             rows.map(move |(above, row)| (dialect, above, row))
@@ -104,9 +125,9 @@ impl Header {
         Ok(Self { dialect, above, names, naming })
     }
 
-    /// Whether the header is written as DynamoDB's console writes it: with types or in quotes.
-    pub(super) fn is_from_console(&self, sample: &Sample) -> bool {
-        self.naming == Naming::Typed || sample.first_line().starts_with('"')
+    /// Whether the header has types, which only DynamoDB's console writes.
+    pub(super) fn has_types(&self) -> bool {
+        self.naming == Naming::Typed
     }
 
     /// Returns the columns that the row `names` describes.
@@ -129,6 +150,7 @@ impl Header {
             let has_nulls = kind == Some(AttributeType::Null);
             let mut column = Column::new(name, given.type_of(name).or(kind.filter(|_| !has_nulls)));
             column.has_nulls = has_nulls;
+            column.members.must_be_valid = self.has_types();
             column.is_index = name.is_empty() && columns.last().is_none_or(|last| last.is_index);
             columns.push(column);
         }

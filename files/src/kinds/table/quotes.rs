@@ -49,8 +49,13 @@ pub(super) struct Quotes<R> {
     start: u64,
     /// The number of separators in the current row.
     separators: usize,
-    /// The last two bytes.
-    recent: [u8; 2],
+    previous: u8,
+    /// Whether the last quoted cell has a backslash before a quote.
+    has_escaped_quote: bool,
+    /// The line of the first quoted cell.
+    pub(super) first_quoted: Option<u64>,
+    /// The line of the first quoted cell with a backslash before a quote or another backslash.
+    pub(super) first_escape: Option<u64>,
     /// The error that follows the bytes that were already returned.
     error: Option<String>,
 }
@@ -82,7 +87,10 @@ impl<R> Quotes<R> {
             rows: VecDeque::new(),
             start: 1,
             separators: 0,
-            recent: [0; 2],
+            previous: 0,
+            has_escaped_quote: false,
+            first_quoted: None,
+            first_escape: None,
             error: None,
         }
     }
@@ -106,9 +114,15 @@ impl<R> Quotes<R> {
             self.separators = 0;
             self.rows.push_back(self.line);
         }
+        if self.position == Position::Quoted && self.previous == b'\\' && b"\\\"".contains(&byte) {
+            self.first_escape.get_or_insert(self.start);
+            self.has_escaped_quote |= byte == b'"';
+        }
         self.position = match (self.position, byte) {
             (Position::Start, b'"') if self.dialect.has_quotes => {
                 self.start = self.line;
+                self.first_quoted.get_or_insert(self.line);
+                self.has_escaped_quote = false;
                 Position::Quoted
             }
             (Position::Quoted, b'"') => Position::Closed,
@@ -125,18 +139,21 @@ impl<R> Quotes<R> {
         self.is_after_separator =
             byte == self.dialect.separator && self.position == Position::Start;
         self.separators += usize::from(self.is_after_separator);
-        self.recent = [self.recent[1], byte];
+        self.previous = byte;
         true
     }
 
     /// The error for a quoted cell that does not end, or goes on after its closing quote.
     fn invalid_quote(&self) -> String {
+        if self.has_escaped_quote {
+            return format!(
+                "line {}: a quote is not closed, or has a backslash before it, as in CSV from Spark. Write quotes within a text twice: in Spark, set the option escape to \"",
+                self.start
+            );
+        }
         let advice = match self.position {
-            Position::Closed if self.recent == *b"\\\"" => {
-                ", or has a backslash before it, as in CSV from Spark. Write quotes within a text twice: in Spark, set the option escape to \""
-            }
             Position::Closed => {
-                ", or a text has a single quote in it. Write quotes within a text twice, as in \"a 15\"\" screen\""
+                ", or a text has a quote that is not doubled. Write quotes within a text twice, as in \"a 15\"\" screen\""
             }
             _ => "",
         };
