@@ -87,7 +87,7 @@ fn primary_key(text: &str) -> Result<KeySchema, String> {
     Ok(KeySchema::new(attribute(partition)?, sort))
 }
 
-/// Parses names with their types. A comma that does not follow a type is part of a name.
+/// Parses names with their types. A comma before the first colon of a name is part of that name.
 fn types(text: &str) -> Result<BTreeMap<String, AttributeType>, String> {
     let (mut types, mut start, mut end) = (BTreeMap::new(), 0, 0);
     for part in text.split(',') {
@@ -101,6 +101,8 @@ fn types(text: &str) -> Result<BTreeMap<String, AttributeType>, String> {
         if let Some((name, kind)) = column {
             types.insert(name, kind);
             start = end;
+        } else if part.contains(':') {
+            break;
         }
     }
     (start == end).then_some(types).ok_or_else(|| "expected a name and a type, as in price:N. Types are S, N, B, BOOL, L, M, SS, NS and BS".to_owned())
@@ -274,10 +276,16 @@ async fn write_all(
         let path = rounds.skipped().map(|file| format!(": see {}", file.path.display()));
         let text = format!("{skipped} invalid items skipped{}", path.unwrap_or_default());
         if *skipped == progress.items {
+            let mut failure = Failure::refused(format!("no item is valid. {text}"));
+            if *is_new {
+                failure = failure.and(&format!(
+                    "The load created the table {table}. If its key is wrong, run `stator table delete {table}`, and load again with another --key and a new file for --skip-invalid."
+                ));
+            }
             // A resumed load must read the corrected items from the start.
             let current = CurrentFile::default();
             tracker.advance(LoadProgress { items: 0, skipped: 0, current, ..progress }, false)?;
-            return Err(Failure::refused(format!("no item is valid. {text}")));
+            return Err(failure);
         }
         note(text);
     }

@@ -1,6 +1,6 @@
 //! The files of a load: finds, opens and reads them, one after the other.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -67,6 +67,7 @@ impl Files {
                 let name = name_of(path);
                 let folder =
                     Folder::find(path, &options.table).map_err(|why| refused(&name, why))?;
+                folder.notes.iter().for_each(|text| note(format_args!("{name}: {text}")));
                 let files = folder.files.into_iter();
                 waiting.extend(files.map(|(path, items)| Waiting { path, items, is_part: true }));
                 definition = definition.or(folder.definition.map(|found| (name, found)));
@@ -100,12 +101,11 @@ impl Files {
                 Box::new(file.map_err(|why| Failure::usage(format!("cannot read {name}: {why}")))?)
             };
             let from = CountingReader { from, bytes: Arc::clone(&self.bytes) };
-            let source = Source::open(from, self.code_page).map_err(|why| refused(&name, why))?;
-            match source {
-                Some(source) => {
-                    let source = source.with_options(self.options.clone());
-                    return Ok(Some(Opened { source, name, items }));
-                }
+            let mut options = self.options.clone();
+            options.file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let source = Source::open_with(from, self.code_page, options);
+            match source.map_err(|why| refused(&name, why))? {
+                Some(source) => return Ok(Some(Opened { source, name, items })),
                 // Skip an empty file unless a manifest expects items: exports have a file even for an empty partition.
                 None if is_part && items.is_none_or(|items| items == 0) => {}
                 None if items.is_some() || self.count == 1 => {
@@ -195,11 +195,13 @@ impl Notes {
     fn finish(mut self) -> Vec<String> {
         // A shell sorts `10.json` before `9.json`, so the last page need not be the last file.
         let stem = |file: &str| file.replace(|it: char| it.is_ascii_digit(), "");
-        let last = self.pages.last().filter(|(_, is_end)| !is_end).map(|(file, _)| stem(file));
-        let series = self.pages.iter().filter(|(file, _)| Some(stem(file)) == last);
-        if let Some((file, false)) = series.max_by_key(|(file, _)| natural_order(file)) {
-            self.texts.push(format!("{file}: {INCOMPLETE_SCAN}"));
+        self.pages.sort_by_cached_key(|(file, _)| natural_order(file));
+        let mut last_pages = BTreeMap::new();
+        for (file, is_end) in &self.pages {
+            last_pages.insert(stem(file), (file, *is_end));
         }
+        let cut = last_pages.into_values().filter(|(_, is_end)| !is_end);
+        self.texts.extend(cut.map(|(file, _)| format!("{file}: {INCOMPLETE_SCAN}")));
         let absent = self.absent_names.into_iter().flatten();
         let absent =
             absent.map(|name| format!("no item has the attribute {name:?}, which --types names"));

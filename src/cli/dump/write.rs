@@ -138,7 +138,7 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     notes.iter().for_each(note);
     if format == DumpFormat::Json && lines.has_more_than_json {
         note(
-            "The items have sets or binaries, which plain JSON shows as lists and text. --format dynamodb-json keeps their types, and `stator load --types` restores them.",
+            "The items have sets or binaries, which plain JSON shows as lists and text. --format dynamodb-json keeps their types. `stator load --types` restores only those that are not within a map or a list.",
         );
     }
     note(format_args!("{} items dumped", lines.items));

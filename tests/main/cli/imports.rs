@@ -85,9 +85,15 @@ fn invalid_items_are_named_or_skipped() {
     );
     write(database, "in.jsonl", &lines);
     let found = run(database, "load rows in.jsonl --skip-invalid all").refused(1);
-    assert!(found.contains("no item is valid"), "{found}");
+    assert!(found.contains("no item is valid") && !found.contains("table delete"), "{found}");
     write(database, "in.jsonl", &valid.to_string());
     assert_eq!(notes(database, "load rows in.jsonl --resume"), "1 items loaded into rows\n");
+    let found = run(database, "load wrong in.jsonl --key ID:S --skip-invalid wrong").refused(1);
+    assert!(found.contains("`stator table delete wrong`"), "{found}");
+    for types in ["price:NUMBER,qty:N", "n:n,x:N"] {
+        let found = run(database, &format!("load rows in.jsonl --types {types}")).refused(2);
+        assert!(found.contains("Types are S, N"), "{found}");
+    }
 
     let long = format!(r#"{{"id":"a","v":"{}"}}"#, "x".repeat(21 << 20));
     for text in [long, format!(r#"{{"id":"a","v":[{}0]}}"#, "0,".repeat(500_000))] {
@@ -121,6 +127,12 @@ fn folders_and_pages_are_loaded_as_a_whole() {
     // A complete scan does not complete another one.
     write(database, "whole.json", &json!({ "Items": [item("b")] }).to_string());
     assert!(notes(database, "load notes whole.json notes/data/9.json").contains("is incomplete"));
+    write(database, "sa1.json", &page.to_string());
+    let found = notes(database, "load notes sa1.json notes/data/9.json notes/data/10.json");
+    assert!(
+        found.contains("sa1.json: the file is incomplete") && !found.contains("9.json: the file"),
+        "{found}"
+    );
 
     export(&database.dir().join("no-files"), &[]);
     export(&database.dir().join("no-items"), &[("1", "")]);
