@@ -63,12 +63,32 @@ pub(super) fn refuse_variable(variable: &str, name: &str, text: &str) -> Option<
     if is_encryption(name) {
         return Some(encryption(variable));
     }
-    // Ignoring these would leave a node open, or send a command to another database.
-    let critical =
-        [("ACCESS_KEY", "ACCESS_KEYS"), ("SECRET", "SECRET_ACCESS_KEY"), ("ENDPOINT", "ENDPOINTS")];
-    let critical = critical.iter().find(|(part, _)| name.to_uppercase().contains(part));
-    let known = closest_name(name, OTHER_VARIABLES).or(critical.map(|(_, known)| *known))?;
+    let known = closest_name(name, OTHER_VARIABLES).or_else(|| critical_name(name))?;
     Some(unknown(variable, "", Some(&format!("{VARIABLE}{}", known.to_uppercase()))))
+}
+
+/// Finds the setting for another usual name of the access keys or the endpoints, such as `AWS_ACCESS_KEY_ID`. Ignoring
+/// it would leave a node open, or send a command to another database.
+fn critical_name(name: &str) -> Option<&'static str> {
+    const FILLERS: [&str; 6] = ["aws", "dynamodb", "http", "api", "file", "path"];
+    const ALIASES: [(&str, &str); 8] = [
+        ("access_keys", "access_keys"),
+        ("access_key_id", "access_key_id"),
+        ("key_id", "access_key_id"),
+        ("secret_access_key", "secret_access_key"),
+        ("access_key_secret", "secret_access_key"),
+        ("secret_key", "secret_access_key"),
+        ("secret", "secret_access_key"),
+        ("endpoint_url", "endpoints"),
+    ];
+    let plain = name.to_ascii_lowercase();
+    let words: Vec<_> = plain.split(['_', '-']).filter(|word| !FILLERS.contains(word)).collect();
+    let core = words.join("_");
+    let is_near = |alias: &str| {
+        let edits_max = if alias.len() > 8 { 2 } else { 0 };
+        core.len() <= 64 && distance(&core, alias) <= edits_max
+    };
+    ALIASES.into_iter().find(|(alias, _)| is_near(alias)).map(|(_, known)| known)
 }
 
 /// Refuses an unknown key of a file.

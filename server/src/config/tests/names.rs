@@ -29,7 +29,8 @@ fn unrelated_variables_are_ignored_and_invalid_values_reported() {
 #[test]
 fn variables_of_images_and_jobs_only_get_a_warning() {
     let names = "VERSION IMAGE HOST PORT TAG URL HOME NODE USER BIN PATH LOGIN SECURE REVISION \
-                 LOG_FILE LOG_LEVEL DATA";
+                 LOG_FILE LOG_LEVEL DATA TEST_ENDPOINT ADMIN_ENDPOINT SECRET_NAME SECRETS_DIR \
+                 SECRETS_PATH S3_ACCESS_KEY_ID";
     for name in names.split(' ').map(|name| format!("STATOR_{name}")) {
         let given = variables(&[(&name, "7400")]);
         assert_eq!(check_variables(given.clone()), Ok(()));
@@ -56,6 +57,11 @@ fn a_misspelt_variable_is_refused_with_a_suggestion() {
         ("JION", "JOIN"),
         ("ACCESS_KEY", "ACCESS_KEYS"),
         ("ACCESS_KEYS_FILE", "ACCESS_KEYS"),
+        ("ACESS_KEY_FILE", "ACCESS_KEYS"),
+        ("HTTP_ACCESS_KEYS", "ACCESS_KEYS"),
+        ("AWS_ACCESS_KEY_ID", "ACCESS_KEY_ID"),
+        ("SECRET_KEY", "SECRET_ACCESS_KEY"),
+        ("ACCESS_KEY_SECRET", "SECRET_ACCESS_KEY"),
         ("ENDPOINT_URL", "ENDPOINTS"),
         ("MAX_CONECTION", "MAX_CONNECTIONS"),
     ] {
