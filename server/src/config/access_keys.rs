@@ -9,8 +9,8 @@
 //! ```
 //! `name: value` works, too. Other settings in it are ignored. No error text contains a secret.
 //!
-//! The AWS tools disagree on whether quotes and trailing comments are part of a value. So a key
-//! with them is refused: the node would start, and then reject the requests of some tools.
+//! The AWS tools disagree on whether quotes and trailing comments are part of a value. Here they are,
+//! and the node warns of them at its start.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -65,19 +65,38 @@ impl AccessKeys {
         self.0.get(id)
     }
 
-    /// Warns of secrets that contain white space. A passphrase may, but a generated secret does not.
+    /// Warns of values with quotes or white space. A passphrase may have them, but a generated key does not.
     #[cfg(feature = "server")]
-    pub(crate) fn warn_of_spaces(&self) {
-        for id in self.ids_with_spaces() {
-            tracing::warn!(
-                "the secret of the access key {id} contains white space, which clients must use, too"
-            );
+    pub(crate) fn warn_of_unusual_values(&self) {
+        for warning in self.warnings() {
+            tracing::warn!("{warning}");
         }
     }
 
     #[cfg(any(test, feature = "server"))]
-    fn ids_with_spaces(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().filter(|(_, key)| key.secret.contains(char::is_whitespace)).map(|(id, _)| id)
+    fn warnings(&self) -> Vec<String> {
+        const QUOTES: [char; 8] = ['"', '\'', '`', '“', '”', '„', '‘', '’'];
+        let mut warnings = Vec::new();
+        for (id, key) in &self.0 {
+            let token = key.session_token.as_deref().unwrap_or_default();
+            for (what, value) in
+                [("id", id.as_str()), ("secret", key.secret.as_str()), ("session token", token)]
+            {
+                let is_quoted = value.starts_with(QUOTES)
+                    && value.trim_end_matches([',', ';']).ends_with(QUOTES);
+                let problem = if is_quoted {
+                    "is in quotes"
+                } else if value.contains(char::is_whitespace) {
+                    "contains white space or a comment"
+                } else {
+                    continue;
+                };
+                warnings.push(format!(
+                    "the {what} of the access key {id} {problem}; clients must use the whole value as it is written"
+                ));
+            }
+        }
+        warnings
     }
 
     /// Reads the keys in a file's text.
@@ -142,18 +161,10 @@ impl AccessKeys {
                 Err("a profile has a secret and no aws_access_key_id".to_owned())
             };
         };
-        let is_comment = |word: &str| word.starts_with(['#', ';']) || word.starts_with("//");
-        let values = [&id, &key.secret].into_iter().chain(&key.session_token);
-        if values.flat_map(|value| value.split_whitespace().skip(1)).any(is_comment) {
-            return Err(format!(
-                "line {line}: a value of this profile is followed by a comment; move it to a line of its own"
-            ));
-        }
         self.insert(id, key).map_err(|why| format!("line {line}: {why}"))
     }
 
     fn insert(&mut self, id: String, key: AccessKey) -> Result<(), String> {
-        check_bare("the access key id", &id)?;
         // Refuse `/`, `,` and `=` in an id, because they are separators in the `Authorization` header.
         let fits = |byte: u8| byte.is_ascii_graphic() && !b"/,=".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(fits) {
@@ -164,9 +175,6 @@ impl AccessKeys {
         if key.secret.is_empty() {
             return Err(format!("the access key {id} has no secret"));
         }
-        check_bare(&format!("the secret of the access key {id}"), &key.secret)?;
-        let token = key.session_token.as_deref().unwrap_or_default();
-        check_bare(&format!("the session token of the access key {id}"), token)?;
         // Several profiles may have the same key.
         if self.0.get(&id).is_some_and(|known| *known != key) {
             return Err(format!("the access key {id} is given twice, with different secrets"));
@@ -199,15 +207,6 @@ impl AccessKeys {
     }
 }
 
-/// Refuses a value in quotes. `what` names it in the error.
-fn check_bare(what: &str, value: &str) -> Result<(), String> {
-    const QUOTES: [char; 8] = ['"', '\'', '`', '“', '”', '„', '‘', '’'];
-    if value.starts_with(QUOTES) && value.trim_end_matches([',', ';']).ends_with(QUOTES) {
-        return Err(format!("{what} is in quotes; remove them"));
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -232,39 +231,34 @@ mod tests {
         let keys = AccessKeys::parse(text).expect("valid");
         let key = |id| keys.get(id).map(|key| (key.secret.as_str(), key.session_token.as_deref()));
         assert_eq!([key("A"), key("B")], [Some(("s=#;'", None)), Some(("s:t u", Some("t")))]);
-        assert_eq!(keys.ids_with_spaces().collect::<Vec<_>>(), ["B"]);
+        assert_eq!(keys.warnings().len(), 1);
     }
 
     #[test]
-    fn quotes_and_trailing_comments_are_refused() {
-        let plain =
-            "aws_access_key_id = A\naws_secret_access_key = hidden\naws_session_token = T\n";
-        for (before, after, why) in [
-            ("", " # production", "is followed by a comment"),
-            ("", "\t;old", "is followed by a comment"),
-            ("", " // new", "is followed by a comment"),
-            ("\"", "\"", "is in quotes"),
-            ("'", "',", "is in quotes"),
-            ("“", "”", "is in quotes"),
+    fn quotes_and_trailing_comments_are_kept_with_a_warning() {
+        for (value, why) in [
+            ("hidden horse #9", "white space or a comment"),
+            ("hidden\t;old", "white space or a comment"),
+            ("\"hidden\"", "is in quotes"),
+            ("'hidden',", "is in quotes"),
+            ("“hidden”", "is in quotes"),
         ] {
-            for value in ["A", "hidden", "T"] {
-                let text = plain.replace(value, &format!("{before}{value}{after}"));
-                let refusal = AccessKeys::parse(&text).expect_err(&text);
-                assert!(refusal.contains(why) && !refusal.contains("hidden"), "{text}: {refusal}");
-            }
+            let text = format!(
+                "aws_access_key_id = A\naws_secret_access_key = {value}\naws_session_token = {value}\n"
+            );
+            let keys = AccessKeys::parse(&text).expect(&text);
+            let key = keys.get("A").expect("a key");
+            assert_eq!((key.secret.as_str(), key.session_token.as_deref()), (value, Some(value)));
+            let warnings = keys.warnings();
+            assert_eq!(warnings.len(), 2, "{warnings:?}");
+            assert!(warnings.iter().all(|it| it.contains(why) && !it.contains("hidden")));
         }
-        let phrase = [(ID_VARIABLE, "A"), (SECRET_VARIABLE, "horse battery #1")];
-        let phrase = phrase.map(|(name, text)| (name.to_owned(), text.to_owned()));
-        assert_eq!(
-            AccessKeys::default().add_variables(&phrase),
-            Ok(()),
-            "variables have no comments"
-        );
         // Docker's `--env-file` keeps quotes.
-        let quoted = [(ID_VARIABLE, "A"), (SECRET_VARIABLE, "\"hidden\"")];
+        let quoted = [(ID_VARIABLE, "\"A\""), (SECRET_VARIABLE, "\"hidden\"")];
         let quoted = quoted.map(|(name, text)| (name.to_owned(), text.to_owned()));
-        let refusal = AccessKeys::default().add_variables(&quoted).expect_err("quotes");
-        assert!(refusal.to_string().contains("is in quotes"), "{refusal}");
+        let mut keys = AccessKeys::default();
+        keys.add_variables(&quoted).expect("valid");
+        assert!(keys.get("\"A\"").is_some() && keys.warnings().len() == 2);
     }
 
     #[test]

@@ -167,7 +167,7 @@ impl Node {
 /// Logs who can use the API of DynamoDB, and what access keys do not protect.
 #[cfg(feature = "server")]
 fn log_protection(config: &NodeConfig, listening: SocketAddr) {
-    config.access_keys.warn_of_spaces();
+    config.access_keys.warn_of_unusual_values();
     if config.access_keys.is_empty() {
         tracing::info!(
             "DynamoDB's API accepts all credentials, because no access keys are set (--access-keys)"
