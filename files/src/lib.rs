@@ -165,12 +165,6 @@ impl Source {
         Ok(Some(Self { kind, sample, text, options }))
     }
 
-    /// Sets how the file is read.
-    #[must_use]
-    pub fn with_options(self, options: Options) -> Self {
-        Self { options, ..self }
-    }
-
     /// The name of the file's kind.
     #[must_use]
     pub fn kind(&self) -> &'static str {

@@ -71,12 +71,22 @@ struct Splitter {
     line: u64,
     /// Whether a valid object has spanned lines.
     has_spanned: bool,
+    /// The number and the indentation of the previous piece, if it was a broken line.
+    broken: Option<(u64, usize)>,
 }
 
 impl Splitter {
     fn new(text: Text) -> Self {
         let (allowance, ahead) = (Allowance::of(&text), VecDeque::new());
-        Self { text, allowance, ahead, piece: Vec::new(), line: 1, has_spanned: false }
+        Self {
+            text,
+            allowance,
+            ahead,
+            piece: Vec::new(),
+            line: 1,
+            has_spanned: false,
+            broken: None,
+        }
     }
 
     /// Returns the next piece with the number of its first line.
@@ -91,13 +101,17 @@ impl Splitter {
             }
         }
         let Some(first) = self.peek()? else { return Ok(None) };
-        let number = self.line;
+        let (number, indentation) = (self.line, self.piece.len());
+        if let Some((line, _)) = self.broken.take().filter(|(_, outer)| indentation > *outer) {
+            return Err(spans_lines(line));
+        }
         if first == b'{' && self.take_value()? {
             let breaks = self.piece.iter().filter(|byte| **byte == b'\n').count();
             self.line += breaks as u64;
             self.has_spanned |= breaks > 0;
         } else {
             self.take_broken_line()?;
+            self.broken = Some((number, indentation));
         }
         Ok(Some((number, String::from_utf8_lossy(&self.piece).trim_end_matches('\r').to_owned())))
     }
@@ -116,10 +130,7 @@ impl Splitter {
         let later: Vec<_> = lines.skip(1).filter(|line| !line.trim_ascii().is_empty()).collect();
         let is_indented = later.iter().any(|line| line[0].is_ascii_whitespace());
         if self.has_spanned || is_indented || later.len() >= BROKEN_LINES_MAX {
-            return Err(io::Error::other(format!(
-                "line {}: the JSON that starts here is invalid, and cannot be skipped because objects span several lines. Correct the file",
-                self.line
-            )));
+            return Err(spans_lines(self.line));
         }
         if let Some(end) = self.piece.iter().position(|byte| *byte == b'\n') {
             self.piece.drain(end..).rev().for_each(|byte| self.ahead.push_front(byte));
@@ -136,6 +147,12 @@ impl Splitter {
             None => Ok(self.text.fill_buf()?.first().copied()),
         }
     }
+}
+
+fn spans_lines(line: u64) -> io::Error {
+    io::Error::other(format!(
+        "line {line}: the JSON that starts here is invalid, and cannot be skipped because objects span several lines. Correct the file"
+    ))
 }
 
 impl Read for Splitter {

@@ -45,7 +45,7 @@ const TEXT: [(&str, &str); 6] = [
 /// Returns the error for a file that starts with these bytes, if it has a binary format.
 pub(crate) fn binary(start: &[u8], options: &Options) -> Option<&'static str> {
     // A CSV dump starts with the name of its key, which may be `PAR1`.
-    if options.from_dump {
+    if options.from_dump && !start.contains(&0) {
         return None;
     }
     // Hadoop's Snappy has no mark. It starts with the length of a block, which is below 16 MiB.

@@ -35,6 +35,7 @@ fn only_json_lines_continue_after_a_syntax_error() {
     assert!(found.invalid.iter().map(|it| it.line).eq([1, 4, 5].map(Some)));
     for (text, start) in [
         ("{\"a\":1,\"l\":[\n  {\"b\":2}\n", "line 1: "),
+        ("{\"a\":x,\"l\":[\n  {\"b\":2}\n]}", "line 1: "),
         ("{\"a\":1}\n{\n\"a\":2\n}\n{\"a\":x,\"l\":[\n{\"b\":2}\n]}", "line 5: "),
     ] {
         let why = load(text, "", skip()).unwrap_err();

@@ -89,8 +89,8 @@ fn a_number_that_becomes_a_string_keeps_its_digits() {
 fn a_model_of_workbench_has_tables_with_keys() {
     let text = model(&[table("first", &songs()[..1]), table("music", &songs())]);
     let options = |table: &str| Options { table: table.to_owned(), ..Options::default() };
-    let source = Source::open(Cursor::new(text.clone()), None).unwrap().unwrap();
-    assert_is_music(&source.with_options(options("music")).definition().unwrap().unwrap());
+    let source = Source::open_with(Cursor::new(text.clone()), None, options("music"));
+    assert_is_music(&source.unwrap().unwrap().definition().unwrap().unwrap());
     assert_eq!(load(&text, "", options("music")).unwrap().changes, items());
     assert!(refusal(text).contains("NoSQL Workbench with the tables first, music"));
 }

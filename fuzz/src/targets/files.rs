@@ -42,11 +42,12 @@ pub fn files(data: &[u8]) {
 
 /// Reads a file with types, and past its invalid items. The length of the file selects the options.
 fn with_options(data: &[u8]) {
-    let Ok(Some(source)) = Source::open(Cursor::new(data.to_vec()), None) else { return };
     let mut options = Options::default();
     options.skip_invalid = true;
     (options.no_quotes, options.from_dump) = (data.len() % 3 == 1, data.len() % 3 == 2);
-    let source = source.with_options(options);
+    let Ok(Some(source)) = Source::open_with(Cursor::new(data.to_vec()), None, options) else {
+        return;
+    };
     let _ = source.definition();
     let types = [("m".to_owned(), AttributeType::M), ("s".to_owned(), AttributeType::Ns)].into();
     let mut count = 0;
