@@ -1,7 +1,7 @@
 //! Bugs that tests can plant, one at a time, to check that the simulator finds them.
 //!
 //! Each bug breaks a rule of the design, see `docs/rules.md`. [`planted`] always returns false, and the compiler removes the bugs,
-//! unless a build has both the feature `mutations` and debug assertions. Only tests enable that feature.
+//! unless a build has both the feature `mutations` and debug assertions. Only development dependencies enable that feature.
 //!
 //! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to one. Instead, there are bugs
 //! that queue too many entries for a stalled engine, and that do not restore a failed one.

@@ -71,7 +71,7 @@ pub(super) fn refuse_variable(variable: &str, name: &str, text: &str) -> Option<
 /// it would leave a node open, or send a command to another database.
 fn critical_name(name: &str) -> Option<&'static str> {
     const FILLERS: [&str; 6] = ["aws", "dynamodb", "http", "api", "file", "path"];
-    const ALIASES: [(&str, &str); 8] = [
+    const ALIASES: [(&str, &str); 9] = [
         ("access_keys", "access_keys"),
         ("access_key_id", "access_key_id"),
         ("key_id", "access_key_id"),
@@ -79,6 +79,7 @@ fn critical_name(name: &str) -> Option<&'static str> {
         ("access_key_secret", "secret_access_key"),
         ("secret_key", "secret_access_key"),
         ("secret", "secret_access_key"),
+        ("endpoints", "endpoints"),
         ("endpoint_url", "endpoints"),
     ];
     let plain = name.to_ascii_lowercase();

@@ -63,6 +63,7 @@ fn a_misspelt_variable_is_refused_with_a_suggestion() {
         ("SECRET_KEY", "SECRET_ACCESS_KEY"),
         ("ACCESS_KEY_SECRET", "SECRET_ACCESS_KEY"),
         ("ENDPOINT_URL", "ENDPOINTS"),
+        ("DYNAMODB_ENDPOINT", "ENDPOINTS"),
         ("MAX_CONECTION", "MAX_CONNECTIONS"),
     ] {
         let line = refusal(&format!("STATOR_{wrong}"));
