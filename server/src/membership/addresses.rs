@@ -57,8 +57,7 @@ impl Membership {
 
     /// Answers a node that asks for the roster, and advertises `address`.
     pub(crate) fn describe_members(&self, caller: NodeId, address: &str) -> wire::ClusterMembers {
-        let mut members = to_wire(self.roster());
-        let Some(peers) = &self.peers else { return members };
+        let Some(peers) = &self.peers else { return to_wire(self.roster()) };
         if is_address(address) {
             self.update_address(peers, caller, address);
             if self.roster.misses.is_overdue(Connection::To(caller), peers.is_connected(caller)) {
@@ -69,6 +68,7 @@ impl Membership {
                 );
             }
         }
+        let mut members = to_wire(self.roster());
         for own in members.nodes.iter_mut().filter(|node| node.node_id == self.record.id.0) {
             own.address.clone_from(&self.record.address);
         }

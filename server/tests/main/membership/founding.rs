@@ -47,7 +47,7 @@ async fn a_majority_that_lost_its_data_makes_no_second_cluster() {
         cluster.crash(number).await;
     }
     for number in [1, 2] {
-        std::fs::remove_dir_all(&cluster.config(number).data_dir).expect("removed");
+        cluster.wipe(number).await;
         cluster.restart(number).await;
     }
     // The two empty nodes reach each other, but creating a cluster needs all founders.
@@ -85,7 +85,7 @@ async fn a_founder_that_lost_its_data_is_detected_without_the_catalog() {
         cluster.crash(number).await;
     }
     damage_catalog(&cluster, 0);
-    std::fs::remove_dir_all(&cluster.config(1).data_dir).expect("removed");
+    cluster.wipe(1).await;
     cluster.restart(0).await;
     wait_for_reason(&cluster, 0, |why| why.contains("the replica of group 0 has stopped")).await;
     cluster.restart(1).await;

@@ -119,6 +119,18 @@ impl Cluster {
         tokio::task::spawn_blocking(move || drop(node)).await.expect("dropped");
     }
 
+    /// Deletes the directory of a node that has crashed. Its last task may still write a file, so this waits for the directory's lock.
+    pub(crate) async fn wipe(&self, number: usize) {
+        let directory = &self.configs[number].data_dir;
+        let lock = std::fs::File::open(directory.join("lock")).expect("a lock file");
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while let Err(error) = lock.try_lock() {
+            assert!(Instant::now() < deadline, "the directory is still in use: {error}");
+            sleep(Duration::from_millis(5)).await;
+        }
+        std::fs::remove_dir_all(directory).expect("removed");
+    }
+
     /// Shuts a node down gracefully. The test must hold no other `Arc` of it.
     pub(crate) async fn stop(&mut self, number: usize) {
         self.begin_shutdown(number).await.expect("without a panic");
