@@ -66,8 +66,10 @@ impl<T> State<T> {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
+        // A consumer that is driven step by step sleeps without a thread.
+        let is_waiting = std::mem::take(&mut self.asleep) && self.is_parked;
         let is_crowded = self.waiting.len() >= HELD_MAX && std::mem::take(&mut self.is_parked);
-        std::mem::take(&mut self.asleep) || is_crowded
+        is_waiting || is_crowded
     }
 }
 
