@@ -8,7 +8,6 @@ use stator_model::api::{
 };
 use stator_model::schema::{GlobalIndex, KeyType, StreamView, TableDescription, TableStatus};
 use stator_server::Node;
-use stator_server::config::ByteSize;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +24,7 @@ const LOST_WRITES: usize = 40;
 
 /// Starts three nodes with a table that has a stream.
 async fn start() -> Cluster {
-    let cluster = Cluster::start(3, |config| config.log_segment = ByteSize::mib(8)).await;
+    let cluster = Cluster::start(3, |_| {}).await;
     cluster.create_table(TABLE).await;
     let stream = Some(StreamSwitch::On(StreamView::NewImage));
     update(&cluster.any(), UpdateTable { stream, ..UpdateTable::default() }).await;

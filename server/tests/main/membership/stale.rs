@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use stator_proto::peer::v1::ReplicaStatusRequest;
 use stator_proto::v1::{NodeState, SetTableCopiesRequest};
-use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
+use stator_server::config::{NodeConfig, PeerAddress};
 use stator_server::{Node, Sockets};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,7 +19,7 @@ use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item `song`.
 async fn start() -> Cluster {
-    let cluster = Cluster::start(3, |config| config.log_segment = ByteSize::mib(8)).await;
+    let cluster = Cluster::start(3, |_| {}).await;
     cluster.create_table("music").await;
     write(&cluster, "old").await;
     cluster

@@ -44,6 +44,7 @@ impl Cluster {
                 initial_nodes: addresses.iter().map(ToString::to_string).collect(),
                 min_free: ByteSize::mib(1),
                 memory: ByteSize::mib(128),
+                log_segment: ByteSize::mib(8),
                 table_partitions: 1,
                 ..any.clone()
             };

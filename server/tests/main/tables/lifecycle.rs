@@ -56,9 +56,8 @@ async fn a_node_that_lost_its_data_does_not_come_back_under_its_id() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     cluster.create_table("music").await;
     put(&cluster.node(0), "music", "song", "kept").await;
-    let lost = cluster.config(2).data_dir.clone();
     cluster.crash(2).await;
-    std::fs::remove_dir_all(lost).expect("removed");
+    cluster.wipe(2).await;
     cluster.restart(2).await;
     let why = timeout(TEST_TIMEOUT, cluster.node(2).failed()).await.expect("the node fails");
     assert!(why.contains("data directory"), "{why}");
