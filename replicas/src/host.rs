@@ -27,7 +27,7 @@ use stator_consensus::{
 use stator_storage::Error;
 use stator_storage::log::{Log, LogEntry, LogQueue, Record};
 use stator_storage::machine::GroupId;
-use stator_storage::partition::{PartitionEvaluator, PartitionOutcome};
+use stator_storage::partition::{PartitionEvaluator, PartitionOutcome, PartitionRequest};
 use tokio::sync::oneshot;
 
 use crate::applier::ApplyMailbox;
@@ -185,6 +185,7 @@ impl Component for HostLoop {
     fn is_quick(&self, events: &[HostEvent]) -> bool {
         let bytes = |event: &HostEvent| match event {
             Event::Message(message) => Some(message.payload.len()),
+            Event::Submit { request: PartitionRequest::Configure(_), .. } => Some(0),
             Event::Submit { request, .. } => request.single_write_bytes(),
             Event::Read { .. }
             | Event::Persisted { .. }

@@ -3,7 +3,7 @@
 //! All blocking work of a node starts here, because a simulation has only one thread.
 
 use std::cell::Cell;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +41,8 @@ pub(crate) struct TokioExecutor {
     pub(crate) state: Arc<NodeState>,
     /// Keeps the data directory locked during blocking work, which can outlive its task.
     pub(crate) dir_guard: Arc<dyn Send + Sync>,
+    /// Whether the node has no files. Its work on the storage then never waits, and needs no thread.
+    pub(crate) is_in_memory: bool,
 }
 
 impl Executor for TokioExecutor {
@@ -57,6 +59,11 @@ impl Executor for TokioExecutor {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        if self.is_in_memory {
+            // As on a thread, the caller notices a panic by the missing result.
+            drop(catch_unwind(AssertUnwindSafe(work)));
+            return tokio::task::yield_now().boxed();
+        }
         let guards = (self.dir_guard.clone(), self.state.track_task());
         let work = move || {
             work();

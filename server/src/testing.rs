@@ -11,6 +11,7 @@ use stator_replicas::comparison::Compared;
 use stator_replicas::{HostEvent, Replica};
 use stator_storage::item::Region;
 use stator_storage::partition::{Member, PartitionSpec};
+use tokio::time::Instant;
 
 use crate::config::NodeConfig;
 use crate::mailbox::{Inbox, mailbox};
@@ -90,5 +91,14 @@ pub(crate) fn new_table(name: &str) -> CreateTable {
         deletion_protection: false,
         stream: None,
         global_indexes: Vec::new(),
+    }
+}
+
+/// Polls a condition, and fails the test after a minute.
+pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

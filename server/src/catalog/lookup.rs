@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::{Configuration, NodeId};
 use stator_model::error::ErrorCode;
 use stator_model::key::Key;
@@ -125,7 +126,7 @@ impl Service {
             return Ok(known);
         }
         let timeout = CONFIRM_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 4);
-        Box::pin(self.fetch_table(&known.record.name, Some(&known), timeout, cx)).await
+        self.fetch_table(&known.record.name, Some(&known), timeout, cx).await
     }
 
     /// Returns a table that accepts requests.
@@ -143,36 +144,40 @@ impl Service {
             CachedTable::Stale(table) => (REFRESH_TIMEOUT.min(left / 4), Some(table)),
             CachedTable::Missing => (left / 2, None),
         };
-        Box::pin(self.fetch_table(name, cached.as_ref(), timeout, cx)).await
+        self.fetch_table(name, cached.as_ref(), timeout, cx).await
     }
 
     /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than `timeout`.
-    async fn fetch_table(
-        &self,
-        name: &str,
-        cached: Option<&Arc<Table>>,
+    /// The future is boxed here, so that requests which find their table cached do not pay for it.
+    #[inline(never)]
+    fn fetch_table<'a>(
+        &'a self,
+        name: &'a str,
+        cached: Option<&'a Arc<Table>>,
         timeout: Duration,
-        cx: &CallContext,
-    ) -> Result<Arc<Table>> {
-        let ticket = self.catalog.tables.begin_fetch();
-        let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
-        let record = match self.table_record(name, &lookup).await {
-            Ok(record) => record,
-            Err(error) => match cached {
-                Some(table) => return Ok(table.clone()),
-                None => Some(self.table_record_here(name).ok_or(error)?),
-            },
-        };
-        let is_usable = |record: &TableRecord| {
-            matches!(record.status, TableStatus::Active | TableStatus::Updating)
-        };
-        let Some(record) = record.filter(is_usable) else {
-            self.catalog.tables.remove(name);
-            return Err(no_table());
-        };
-        let table = Arc::new(Table { record });
-        self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
-        Ok(table)
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Result<Arc<Table>>> {
+        Box::pin(async move {
+            let ticket = self.catalog.tables.begin_fetch();
+            let lookup = cx.for_at_most(timeout, self.clock.monotonic_ns());
+            let record = match self.table_record(name, &lookup).await {
+                Ok(record) => record,
+                Err(error) => match cached {
+                    Some(table) => return Ok(table.clone()),
+                    None => Some(self.table_record_here(name).ok_or(error)?),
+                },
+            };
+            let is_usable = |record: &TableRecord| {
+                matches!(record.status, TableStatus::Active | TableStatus::Updating)
+            };
+            let Some(record) = record.filter(is_usable) else {
+                self.catalog.tables.remove(name);
+                return Err(no_table());
+            };
+            let table = Arc::new(Table { record });
+            self.catalog.tables.insert(table.clone(), ticket, self.clock.monotonic_ns());
+            Ok(table)
+        })
     }
 
     /// Reads a table's record from the catalog's leader.

@@ -7,7 +7,7 @@ mod encryption;
 mod items;
 mod legacy;
 mod order;
-mod reads;
+pub(super) mod reads;
 mod regions;
 mod streams;
 pub(super) mod tables;

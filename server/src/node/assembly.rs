@@ -195,7 +195,11 @@ pub(super) fn start_replication(
     });
     let own = identity.own;
     let dir_guard = Arc::new(dir.clone());
-    let executor = Arc::new(TokioExecutor { state: state.clone(), dir_guard: dir_guard.clone() });
+    let executor = Arc::new(TokioExecutor {
+        state: state.clone(),
+        dir_guard: dir_guard.clone(),
+        is_in_memory: dir.is_none(),
+    });
     let resources = Arc::new(Resources {
         own,
         runtime: Runtime { executor, clock },
@@ -363,6 +367,7 @@ fn create_service(
         time: time.clone(),
         engine: stores.engine.clone(),
         log: stores.log.clone(),
+        is_in_memory: storage.dir.is_none(),
         replicas: replicas.clone(),
         lifecycle,
         disk_space: disk_space.clone(),

@@ -8,6 +8,7 @@ use tonic::codegen::http::{HeaderValue, Response};
 
 use super::introduction::{CallerIdentity, OTHER_DIRECTORY, OTHER_NODE, Rejection};
 use super::*;
+use crate::testing::wait_until;
 
 const FOUNDERS: [&str; 3] = ["a:1", "b:1", "c:1"];
 
@@ -149,7 +150,7 @@ async fn a_connection_attempt_continues_without_callers() {
     let peers = peers();
     peers.set_address(NodeId(2), &unused_address().await);
     let first = peers.channel_to(NodeId(2)).expect("known");
-    wait_until(|| matches!(first.peek(), Some(Err(_)))).await;
+    wait_until("the refusal", || matches!(first.peek(), Some(Err(_)))).await;
     assert!(
         !peers.channel_to(NodeId(2)).expect("known").ptr_eq(&first),
         "an earlier failure does not count"
@@ -237,15 +238,6 @@ async fn unused_address() -> String {
     listener.local_addr().expect("an address").to_string()
 }
 
-async fn wait_until(condition: impl Fn() -> bool) {
-    let polling = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(TEST_TIMEOUT, polling).await.expect("in time");
-}
-
 #[tokio::test]
 async fn only_the_node_itself_counts_as_connected() {
     let peers = peers();
@@ -310,7 +302,7 @@ async fn an_identity_error_ends_when_nobody_answers() {
 
     assert!(!reach_wrong_node());
     peers.set_address(node, &unused_address().await);
-    wait_until(|| peers.identity_errors().is_empty()).await;
+    wait_until("no errors", || peers.identity_errors().is_empty()).await;
 }
 
 #[tokio::test]
@@ -334,7 +326,7 @@ async fn a_stream_that_breaks_is_reported() {
     peers.set_address(NodeId(2), &listener.local_addr().expect("an address").to_string());
     let (end, ended) = oneshot::channel();
     let other = tokio::spawn(one_stream(2, listener, ended));
-    wait_until(|| peers.is_connected(NodeId(2))).await;
+    wait_until("the connection", || peers.is_connected(NodeId(2))).await;
     assert_eq!(peers.incarnation(NodeId(2)), Some(0x15), "the incarnation is known");
     assert!(peers.send(NodeId(2), message(2)), "it can be sent");
     assert_eq!(*reported.lock().expect("no panic"), []);
@@ -342,7 +334,7 @@ async fn a_stream_that_breaks_is_reported() {
     let meant = other.await.expect("no panic");
     assert_eq!(meant, [Some("2".to_owned()), None], "its incarnation is unknown");
     // The broken stream must be reported, because messages in flight may be lost (R9).
-    wait_until(|| reported.lock().expect("no panic").contains(&NodeId(2))).await;
+    wait_until("the report", || reported.lock().expect("no panic").contains(&NodeId(2))).await;
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use stator_consensus::{GroupId, Member, NodeId};
 use stator_model::error::Applied;
@@ -57,8 +58,28 @@ fn has_ignored(response: &wire::ForwardResponse, leader: NodeId) -> bool {
 }
 
 impl Router {
-    /// Sends a request to another node that may lead its partition.
-    pub(super) async fn forward(
+    /// Sends a request to another node that may lead its partition. With `is_brief`, that node gets
+    /// one short attempt, because another replica can serve the read, too.
+    ///
+    /// The future is large. It is boxed here, so that requests served on this node do not pay for it.
+    #[inline(never)]
+    pub(super) fn forward<'a>(
+        &'a self,
+        to: Candidate,
+        partition: &'a PartitionRecord,
+        request: Request,
+        is_brief: bool,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, Attempt<Answer>> {
+        let forwarded = Box::pin(self.forward_once(to, partition, request, cx));
+        if !is_brief {
+            return forwarded;
+        }
+        let answer = tokio::time::timeout(PREFERRED_TIMEOUT, forwarded);
+        Box::pin(async move { answer.await.unwrap_or(Attempt::NoAnswer(to.node)) })
+    }
+
+    async fn forward_once(
         &self,
         to: Candidate,
         partition: &PartitionRecord,
@@ -148,19 +169,6 @@ impl Router {
                 self.read_response(to, partition, operation, response, cx)
             }
         }
-    }
-
-    /// Forwards a read that another replica can serve, too. The leader gets one short attempt.
-    pub(super) async fn forward_briefly(
-        &self,
-        to: Candidate,
-        partition: &PartitionRecord,
-        request: Request,
-        cx: &CallContext,
-    ) -> Attempt<Answer> {
-        let forwarded = self.forward(to, partition, request, cx);
-        let answer = tokio::time::timeout(PREFERRED_TIMEOUT, forwarded).await;
-        answer.unwrap_or(Attempt::NoAnswer(to.node))
     }
 
     /// Sends a request to a partition's leader, or through another node if this one cannot reach the leader.

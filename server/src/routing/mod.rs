@@ -249,14 +249,8 @@ impl Router {
                 let attempt = match destination {
                     Destination::Here(replica) => (call.serve)(replica, prepared).await,
                     Destination::Other(node) => {
-                        // Boxed, so that requests that are served here take less memory.
-                        let request = (call.request)();
-                        let answer = match preferred {
-                            None => Box::pin(self.forward(node, partition, request, cx)).await,
-                            Some(_) => {
-                                Box::pin(self.forward_briefly(node, partition, request, cx)).await
-                            }
-                        };
+                        let (request, is_brief) = ((call.request)(), preferred.is_some());
+                        let answer = self.forward(node, partition, request, is_brief, cx).await;
                         answer.then(&call.answer)
                     }
                     Destination::Unknown => Attempt::StaleRoute,

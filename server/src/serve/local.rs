@@ -147,13 +147,14 @@ impl Service {
         }
     }
 
-    /// Runs a sleeping host on this thread. A thread that may block also writes the log.
+    /// Runs a sleeping host on this thread. The thread also writes the log, if it may block or the log
+    /// is in memory.
     async fn run_host(&self, replica: &Replica) {
         // Requests that have arrived together share a turn.
         let if_cancelled = RingOnDrop(&replica.host);
         tokio::task::yield_now().await;
         std::mem::forget(if_cancelled);
-        if may_block() {
+        if self.is_in_memory || may_block() {
             self.log.write_on_this_thread(|| replica.host.run());
         } else {
             replica.host.run();

@@ -50,6 +50,8 @@ pub(crate) struct Service {
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<stator_storage::log::Log>,
+    /// Whether the engine and the log are in memory, so that any thread may use them.
+    pub(crate) is_in_memory: bool,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,
     pub(crate) catalog: Arc<Catalog>,
@@ -174,7 +176,9 @@ impl Inner {
         })
     }
 
-    /// Hides the future's type, so that crates which embed a node do not compile it again.
+    /// Hides the future's type, so that crates which embed a node do not compile it again, and keeps
+    /// the large future off the caller's stack.
+    #[inline(never)]
     fn call_other_boxed<'a>(
         &'a self,
         request: &'a Request,

@@ -259,7 +259,8 @@ impl Service {
         move || clock.monotonic_ns() >= until_ns
     }
 
-    /// Runs a long read on a blocking thread. At most `query_threads` such reads run at once, and the others wait.
+    /// Runs a long read on a blocking thread, unless the data is in memory. At most `query_threads`
+    /// such reads run at once, and the others wait.
     pub(crate) async fn pooled<T: Send + 'static>(
         &self,
         cx: &CallContext,
@@ -269,9 +270,12 @@ impl Service {
         let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
         // The permit belongs to a task of its own. An embedding program may stop polling this future, as a paused stream does, and must
         // not block other reads by that.
-        let mut task = JoinSet::new();
+        let (mut task, is_in_memory) = (JoinSet::new(), self.is_in_memory);
         task.spawn(async move {
             let permit = admission.long_read(left).await.map_err(ReadError::Refused)?;
+            if is_in_memory {
+                return read();
+            }
             // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.
             let (result, _permit) =
                 run_blocking(move || (read(), permit)).await.map_err(|_| failed())?;

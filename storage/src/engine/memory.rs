@@ -200,6 +200,10 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    fn has_room(&self) -> bool {
+        true
+    }
+
     fn flush(&self) -> Result<()> {
         let mut state = self.write_state();
         state.check()?;

@@ -1,15 +1,13 @@
 //! Requests that are refused before a table is needed, the tokens of pages, and the size of answers.
 
-use std::time::Duration;
-
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use stator_model::partiql::ReadOptions;
 use stator_model::{AttributeValue, Item};
 
 use super::token;
-use crate::config::NodeConfig;
 use crate::context::CallContext;
+use crate::dynamodb::tests::reads::{LONG, empty_node, wait_active};
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
 use crate::node::Node;
 
@@ -97,9 +95,7 @@ async fn call(node: &Node, operation: &str, body: &Value, cx: &CallContext) -> V
 
 #[tokio::test]
 async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
-    const LONG: Duration = Duration::from_secs(60);
-    let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
-    node.wait_ready(LONG).await.expect("ready");
+    let node = empty_node().await;
     let cx = || node.inner.service.background_context(LONG);
     let table = json!({
         "TableName": "music",
@@ -108,10 +104,7 @@ async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
         "BillingMode": "PAY_PER_REQUEST",
     });
     call(&node, "CreateTable", &table, &cx()).await;
-    let name = json!({"TableName": "music"});
-    while call(&node, "DescribeTable", &name, &cx()).await["Table"]["TableStatus"] != "ACTIVE" {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_active(&node, "music").await;
     for id in 0..5 {
         let item = json!({"id": {"S": id.to_string()}, "text": {"S": "x".repeat(5000)}});
         call(&node, "PutItem", &json!({"TableName": "music", "Item": item}), &cx()).await;
@@ -134,9 +127,7 @@ async fn a_batch_of_reads_respects_the_limit_of_an_answer() {
 
 #[tokio::test]
 async fn the_sort_keys_of_one_partition_key_are_on_one_page() {
-    const LONG: Duration = Duration::from_secs(60);
-    let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
-    node.wait_ready(LONG).await.expect("ready");
+    let node = empty_node().await;
     let cx = || node.inner.service.background_context(LONG);
     let attribute = |name: &str| json!({"AttributeName": name, "AttributeType": "N"});
     let key = |name: &str, kind: &str| json!({"AttributeName": name, "KeyType": kind});
@@ -147,10 +138,7 @@ async fn the_sort_keys_of_one_partition_key_are_on_one_page() {
         "BillingMode": "PAY_PER_REQUEST",
     });
     call(&node, "CreateTable", &table, &cx()).await;
-    let name = json!({"TableName": "music"});
-    while call(&node, "DescribeTable", &name, &cx()).await["Table"]["TableStatus"] != "ACTIVE" {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_active(&node, "music").await;
     let numbers: Vec<_> = (0..50).map(|number| number.to_string()).collect();
     for number in &numbers {
         for (album, track) in [("0", number.as_str()), (number.as_str(), "0")] {

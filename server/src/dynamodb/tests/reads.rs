@@ -9,7 +9,7 @@ use super::super::{Call, ClientInfo, Region};
 use crate::config::NodeConfig;
 use crate::node::Node;
 
-const LONG: Duration = Duration::from_secs(60);
+pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 /// Sends a request to the node, and returns its JSON answer or its error message.
 pub(super) async fn send(node: &Node, operation: &str, body: &Value) -> Result<Value, String> {
@@ -41,7 +41,7 @@ pub(super) async fn send_from(
     })
 }
 
-pub(super) async fn empty_node() -> Node {
+pub(crate) async fn empty_node() -> Node {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     node.wait_ready(LONG).await.expect("ready");
     node
@@ -70,7 +70,7 @@ async fn node() -> Node {
     node
 }
 
-pub(super) async fn wait_active(node: &Node, table: &str) {
+pub(crate) async fn wait_active(node: &Node, table: &str) {
     let name = json!({"TableName": table});
     while send(node, "DescribeTable", &name).await.expect("it")["Table"]["TableStatus"] != "ACTIVE"
     {

@@ -1,15 +1,11 @@
 //! Which addresses replace a known one, and the warnings about missing connections.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
-
 use super::*;
 use crate::catalog::format;
 use crate::config::NodeConfig;
 use crate::node::Node;
 use crate::runtime::run_blocking;
-use crate::testing::{start_cluster, start_cluster_with};
+use crate::testing::{start_cluster, start_cluster_with, wait_until};
 
 #[test]
 fn a_missing_connection_is_reported_once_in_each_long_absence() {
@@ -19,14 +15,6 @@ fn a_missing_connection_is_reported_once_in_each_long_absence() {
     assert_eq!(reports(MISSES_BEFORE_WARNING - 1), 0);
     assert!(!misses.is_overdue(Connection::Catalog, true));
     assert_eq!([MISSES_BEFORE_WARNING - 1, 1, 100].map(reports), [0, 1, 0]);
-}
-
-async fn wait_until(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 fn peers(node: &Node) -> &Peers {

@@ -16,7 +16,6 @@ const VALUE_BYTES: usize = 60_000;
 
 /// Configures a small log, which is truncated even if a follower lags.
 fn small_log(config: &mut NodeConfig) {
-    config.log_segment = ByteSize::mib(8);
     config.log_budget = ByteSize::mib(32);
     config.timing.entry_bytes_max = 64 << 10;
     config.timing.message_bytes_max = 64 << 10;

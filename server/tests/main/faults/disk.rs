@@ -104,7 +104,6 @@ async fn a_corrupt_item_stops_only_its_replica() {
 async fn a_follower_whose_disk_is_full_is_caught_up_later() {
     let Some(disk) = SmallDisk::mount(128) else { return };
     let cluster = Cluster::start(3, |config| {
-        config.log_segment = ByteSize::mib(8);
         config.log_budget = ByteSize::mib(32);
         config.min_free = ByteSize::mib(8);
         if config.data_dir.ends_with("2") {
@@ -175,7 +174,6 @@ async fn a_leader_whose_followers_are_full_refuses_before_anything_is_proposed()
     let [Some(first), Some(second), Some(third)] = disks else { return };
     let disks = [first, second, third];
     let cluster = Cluster::start(3, |config| {
-        config.log_segment = ByteSize::mib(8);
         config.log_budget = ByteSize::mib(32);
         config.min_free = ByteSize::mib(8);
         let number = (0..3).find(|number| config.data_dir.ends_with(number.to_string()));

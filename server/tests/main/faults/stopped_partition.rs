@@ -23,7 +23,6 @@ fn log_bytes(cluster: &Cluster) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partition_that_has_stopped_does_not_fill_the_log() {
     let mut cluster = Cluster::start(1, |config| {
-        config.log_segment = ByteSize::mib(8);
         config.log_budget = ByteSize::new(BUDGET);
     })
     .await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::NodeState;
 use stator_server::Node;
-use stator_server::config::{ByteSize, NodeConfig, PeerAddress};
+use stator_server::config::{NodeConfig, PeerAddress};
 use stator_storage::engine::{self, Batch, EngineOptions};
 use stator_storage::key::EngineKey;
 use stator_storage::machine::GroupId;
@@ -28,11 +28,7 @@ const FIRST_FORMAT: u32 = 4;
 
 /// Starts three nodes with a table.
 async fn start(set_up: impl Fn(&mut NodeConfig)) -> Cluster {
-    let small_logs = |config: &mut NodeConfig| {
-        config.log_segment = ByteSize::mib(8);
-        set_up(config);
-    };
-    let cluster = Cluster::start(3, small_logs).await;
+    let cluster = Cluster::start(3, set_up).await;
     cluster.create_table(TABLE).await;
     cluster
 }
@@ -100,10 +96,7 @@ async fn the_loss_is_not_accepted_until_the_other_nodes_have_committed_an_acknow
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_catalog_does_not_assign_the_id_of_a_forgotten_node() {
     // The first node keeps the only copy of the catalog.
-    let mut cluster = Cluster::start(1, |config| {
-        (config.log_segment, config.newest_format) = (ByteSize::mib(8), FIRST_FORMAT);
-    })
-    .await;
+    let mut cluster = Cluster::start(1, |config| config.newest_format = FIRST_FORMAT).await;
     let directory = tempfile::tempdir().expect("a directory");
     let join = async |cluster: &Cluster, name| {
         let config = joiner(cluster, &directory.path().join(name));
