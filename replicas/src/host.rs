@@ -46,6 +46,8 @@ const STATES_EVERY_NS: u64 = 500_000_000;
 
 /// Maximum bytes of messages and items in a turn that another thread runs.
 const QUICK_BYTES_MAX: usize = 256 << 10;
+/// A merge counts as this many bytes besides its item, because it copies the positions of all feeds.
+const MERGE_BYTES: usize = 32 << 10;
 
 /// The caller that waits for an answer.
 pub struct Token {
@@ -181,11 +183,17 @@ impl Component for HostLoop {
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
     }
 
-    /// Only the events of ordinary writes and reads are quick, and only a few small ones. Turns that serve a lagging follower from the disk are not.
+    /// Only a few small events are quick: reads, settings, and writes of single items. Turns that
+    /// serve a lagging follower from the disk are not.
     fn is_quick(&self, events: &[HostEvent]) -> bool {
         let bytes = |event: &HostEvent| match event {
             Event::Message(message) => Some(message.payload.len()),
             Event::Submit { request: PartitionRequest::Configure(_), .. } => Some(0),
+            Event::Submit { request: PartitionRequest::Merge(merge), .. } => {
+                let item = merge.versions.first().and_then(|version| version.item.as_ref());
+                let bytes = MERGE_BYTES + item.map_or(0, |item| item.as_bytes().len());
+                (merge.versions.len() <= 1).then_some(bytes)
+            }
             Event::Submit { request, .. } => request.single_write_bytes(),
             Event::Read { .. }
             | Event::Persisted { .. }

@@ -17,6 +17,7 @@ pub trait Executor: Send + Sync + 'static {
     /// Starts a task. It is cancelled when the node stops.
     fn spawn(&self, task: BoxFuture<'static, ()>);
     /// Runs work that may block, and resolves when it has ended. Dropping the future does not cancel work that has started.
+    /// The work must not wait for a task, because it may run on the calling thread.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
 }
 

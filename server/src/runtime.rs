@@ -11,8 +11,12 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use stator_replicas::runtime::{Executor, WorkFailed, until};
 use stator_replicas::{Fatal, Resources};
+use stator_storage::engine::Engine;
 
 use crate::node::state::NodeState;
+
+/// The most data in memory that a thread of the runtime reads in one step.
+const SMALL_BYTES_MAX: u64 = 64 << 10;
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
@@ -36,13 +40,18 @@ pub(crate) fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
+/// Whether an engine in memory has so little data that any work on it is quicker than waking a thread.
+pub(crate) fn is_small(memory: &dyn Engine) -> bool {
+    memory.size().buffer_bytes <= SMALL_BYTES_MAX
+}
+
 /// Runs the tasks of `stator-replicas` until the node stops.
 pub(crate) struct TokioExecutor {
     pub(crate) state: Arc<NodeState>,
     /// Keeps the data directory locked during blocking work, which can outlive its task.
     pub(crate) dir_guard: Arc<dyn Send + Sync>,
-    /// Whether the node has no files. Its work on the storage then never waits, and needs no thread.
-    pub(crate) is_in_memory: bool,
+    /// The engine, if the node has no files.
+    pub(crate) memory: Option<Arc<dyn Engine>>,
 }
 
 impl Executor for TokioExecutor {
@@ -59,7 +68,7 @@ impl Executor for TokioExecutor {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
-        if self.is_in_memory {
+        if self.memory.as_deref().is_some_and(is_small) {
             // As on a thread, the caller notices a panic by the missing result.
             drop(catch_unwind(AssertUnwindSafe(work)));
             return tokio::task::yield_now().boxed();

@@ -198,7 +198,7 @@ pub(super) fn start_replication(
     let executor = Arc::new(TokioExecutor {
         state: state.clone(),
         dir_guard: dir_guard.clone(),
-        is_in_memory: dir.is_none(),
+        memory: dir.is_none().then(|| stores.engine.clone()),
     });
     let resources = Arc::new(Resources {
         own,

@@ -150,10 +150,13 @@ impl Service {
     /// Runs a sleeping host on this thread. The thread also writes the log, if it may block or the log
     /// is in memory.
     async fn run_host(&self, replica: &Replica) {
-        // Requests that have arrived together share a turn.
-        let if_cancelled = RingOnDrop(&replica.host);
-        tokio::task::yield_now().await;
-        std::mem::forget(if_cancelled);
+        // Requests that have arrived together share a turn. The writes of the catalog follow each
+        // other, and in memory they have no sync to share.
+        if !(self.is_in_memory && replica.spec.group == CATALOG_GROUP) {
+            let if_cancelled = RingOnDrop(&replica.host);
+            tokio::task::yield_now().await;
+            std::mem::forget(if_cancelled);
+        }
         if self.is_in_memory || may_block() {
             self.log.write_on_this_thread(|| replica.host.run());
         } else {

@@ -50,7 +50,7 @@ pub(crate) struct Service {
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) log: Arc<stator_storage::log::Log>,
-    /// Whether the engine and the log are in memory, so that any thread may use them.
+    /// Whether the engine and the log are in memory, so that no thread waits for a disk.
     pub(crate) is_in_memory: bool,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) disk_space: Arc<DiskSpace>,

@@ -30,7 +30,7 @@ use tokio::task::JoinSet;
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Located, PartitionCall, not_here};
-use crate::runtime::run_blocking;
+use crate::runtime::{is_small, run_blocking};
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
 
@@ -259,8 +259,8 @@ impl Service {
         move || clock.monotonic_ns() >= until_ns
     }
 
-    /// Runs a long read on a blocking thread, unless the data is in memory. At most `query_threads`
-    /// such reads run at once, and the others wait.
+    /// Runs a long read on a blocking thread, unless the node has only a little data in memory. At
+    /// most `query_threads` such reads run at once, and the others wait.
     pub(crate) async fn pooled<T: Send + 'static>(
         &self,
         cx: &CallContext,
@@ -270,10 +270,11 @@ impl Service {
         let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
         // The permit belongs to a task of its own. An embedding program may stop polling this future, as a paused stream does, and must
         // not block other reads by that.
-        let (mut task, is_in_memory) = (JoinSet::new(), self.is_in_memory);
+        let mut task = JoinSet::new();
+        let is_quick = self.is_in_memory && is_small(self.engine.as_ref());
         task.spawn(async move {
             let permit = admission.long_read(left).await.map_err(ReadError::Refused)?;
-            if is_in_memory {
+            if is_quick {
                 return read();
             }
             // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.

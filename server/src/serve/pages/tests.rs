@@ -218,3 +218,26 @@ async fn a_page_that_is_read_again_is_as_large_as_it_was() {
     assert_eq!(ids_of(&page).collect::<BTreeSet<_>>(), ids, "900 KB are less than 1 MB");
     drop(no_room);
 }
+
+#[tokio::test]
+async fn a_node_in_memory_reads_on_another_thread_once_it_has_much_data() {
+    let long = Duration::from_secs(60);
+    let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
+    node.wait_ready(long).await.expect("ready");
+    let (service, own) = (&node.inner.service, std::thread::current().id());
+    let cx = service.background_context(long);
+    let reader = || service.pooled(&cx, || Ok(std::thread::current().id()));
+    assert_eq!(reader().await.expect("read"), own);
+
+    let create = crate::testing::new_table("songs").into();
+    node.call(&create, "create".into(), Some(long)).await.expect("created");
+    let values = [("id", "a".to_owned()), ("text", "x".repeat(100_000))];
+    let item = Item::from(values.map(|(name, text)| (name.to_owned(), AttributeValue::S(text))));
+    let put = PutItem {
+        table_name: "songs".into(),
+        item: EncodedItem::encode(&item),
+        ..Default::default()
+    };
+    service.write(&put, &cx).await.expect("written");
+    assert_ne!(reader().await.expect("read"), own);
+}

@@ -67,7 +67,7 @@ impl PartitionRequest {
         }
     }
 
-    /// If the request writes at most one item: the size of the item that it puts, or else zero.
+    /// If the request writes a single item: the size of the item that it puts, or else zero.
     #[must_use]
     pub fn single_write_bytes(&self) -> Option<usize> {
         match self {
@@ -75,9 +75,6 @@ impl PartitionRequest {
                 Some(item.as_bytes().len())
             }
             Self::Write(_) => Some(0),
-            Self::Merge(Merge { versions, .. }) if versions.len() <= 1 => {
-                Some(versions.iter().flat_map(|it| &it.item).map(|it| it.as_bytes().len()).sum())
-            }
             Self::Metered(request) => request.single_write_bytes(),
             _ => None,
         }
