@@ -1,27 +1,28 @@
 //! A Stator node: it opens what is on disk, drives the replicas of its partitions, and answers requests, its own or those that
 //! arrive at its listeners.
 //!
-//! # Map
-//! | question | module |
+//! # Layers
+//! A module uses only those in the rows below it, and those to its right in its own row.
+//! `tests/main/layers.rs` checks this table.
+//!
+//! | layer | modules |
 //! |---|---|
-//! | How does a node start and stop? | [`node`]; its settings: [`config`]; its data directory: [`dir`] |
-//! | How does a request arrive? | `listener` (gRPC and lanes), `dynamodb` and `signature` (HTTP), [`admin`] (operators) |
-//! | Why was it throttled? | `admission` |
-//! | How is it answered? | `serve`; its deadline and consumed capacity: `context` |
-//! | Which node serves it? | `routing` |
-//! | Where are tables and nodes recorded? | `catalog` |
-//! | Who creates, starts and removes replicas? | `catalog::replicas` decides, [`stator_replicas::lifecycle`] does it |
-//! | How are global indexes and other regions filled? | [`stator_replicas::feeds`]; their tables and connections: `feeds` |
-//! | Which nodes belong to the cluster? | `membership`; connections to them: `peers` |
-//! | What happens in the background? | `upkeep`; comparing replicas: `verify`; sending partitions: `snapshots` |
-//! | What can be observed? | `status`, [`metrics`], [`telemetry`] |
+//! | start and stop | [`node`] |
+//! | protocols | `listener`, `dynamodb`, `signature`, [`admin`] |
+//! | the entry of requests | `entry`, `parts` |
+//! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | tables and the cluster | `tables`, `regions`, `membership`, `verify`, `status` |
+//! | items | `serve`, `routing`, `admission` |
+//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `disk_pace`, `context`, `wire` |
+//! | the process | `runtime`, `state`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
+//! | definitions | `errors`, `formats`, `planted`, [`text`] |
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
 //! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `runtime` and
 //!   `node::loops`, and each `select!` polls its branches in order.
-//! - Only `listener`, `peers::grpc`, `feeds::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
-//! - Only `node`, `listener`, `dynamodb` and the dispatch in `serve` know the whole node. Other modules get the parts that they need.
+//! - Only `listener`, `peers::grpc`, `regions::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
+//! - Only the three top layers know the whole node (`parts`). Other modules get the parts that they need.
 #![cfg_attr(
     not(feature = "grpc"),
     allow(dead_code, reason = "only listeners and other nodes use it")
@@ -34,30 +35,45 @@ mod catalog;
 pub mod clock;
 pub mod config;
 mod context;
+mod controller;
 pub mod dir;
+mod disk_pace;
 #[cfg(feature = "server")]
 mod dynamodb;
+mod entry;
+mod errors;
 #[cfg(feature = "faults")]
 mod faults;
 #[cfg(not(feature = "faults"))]
 #[path = "faults/no_faults.rs"]
 mod faults;
 mod feeds;
+mod formats;
 #[cfg(feature = "grpc")]
 mod listener;
+mod liveness;
 mod membership;
 pub mod metrics;
 pub mod node;
+mod parts;
 mod peers;
 #[cfg_attr(not(feature = "faults"), allow(unreachable_pub, reason = "only test builds export it"))]
 mod planted;
+mod recovery;
+#[cfg(feature = "grpc")]
+mod regions;
+#[cfg(not(feature = "grpc"))]
+#[path = "regions/no_grpc.rs"]
+mod regions;
 mod routing;
 mod runtime;
 mod serve;
 #[cfg(feature = "server")]
 mod signature;
 mod snapshots;
+mod state;
 mod status;
+mod tables;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;

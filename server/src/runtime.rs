@@ -13,7 +13,7 @@ use stator_replicas::runtime::{Executor, WorkFailed, until};
 use stator_replicas::{Fatal, Resources};
 use stator_storage::engine::Engine;
 
-use crate::node::state::NodeState;
+use crate::state::NodeState;
 
 /// The most data in memory that a thread of the runtime reads in one step.
 const SMALL_BYTES_MAX: u64 = 64 << 10;

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_catalog::regions::ReplicaRecord;
+use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{Change, Configuration, GroupId, Member, NodeId, ReplicaId};
 use stator_model::limits::KEY_ATTRIBUTE_NAME_BYTES_MAX;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
@@ -16,10 +19,6 @@ use stator_storage::item::Region;
 use stator_storage::partition::regions::OTHERS_MAX;
 use stator_storage::partition::spec::MEMBERS_MAX;
 use stator_storage::partition::{OtherRegion, Regions, TableIndex, TableSettings, TableStream};
-
-use crate::catalog::records::{PartitionRecord, TableRecord};
-use crate::catalog::regions::ReplicaRecord;
-use crate::catalog::settings::SettingsRecord;
 
 /// Describes a replica for the node that must create it.
 pub(crate) fn to_replica_spec(
@@ -260,8 +259,9 @@ const REPLICAS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
+    use stator_catalog::regions::RegionsRecord;
+
     use super::*;
-    use crate::catalog::regions::RegionsRecord;
 
     #[test]
     fn the_regions_of_a_table_round_trip() {

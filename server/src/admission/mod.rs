@@ -28,10 +28,10 @@ pub(crate) use self::capacity::{AnswerSpace, Capacity, Permit, request_bytes};
 pub(crate) use self::writes::LOGS_FULL;
 pub(crate) use self::writes::RETRY_AFTER;
 use crate::config::NodeConfig;
+use crate::errors::unavailable;
 use crate::metrics::Metrics;
-use crate::node::state::NodeState;
 use crate::peers::Peers;
-use crate::routing::unavailable;
+use crate::state::NodeState;
 
 /// Maximum concurrent status requests that cover many replicas. They are costly, because they read the engine for each
 /// replica. Further requests wait.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_model::error::{ErrorCode, Retry};
 use stator_model::{Error, ErrorKind, Result};
@@ -10,7 +11,6 @@ use stator_replicas::disk_space::Full;
 use stator_storage::partition::PartitionRequest;
 
 use crate::admission::{Admission, Limit};
-use crate::catalog::records::CATALOG_GROUP;
 use crate::peers::BlockedQuorum;
 
 /// How long a client should wait before it retries a request that was refused because of a full disk.

@@ -7,10 +7,9 @@ use stator_consensus::{Configuration, NodeId};
 use stator_model::Result;
 use tokio::sync::Notify;
 
-use super::mirror::Mirror;
 use super::table::Table;
 use super::table_cache::TableCache;
-use crate::routing::unavailable;
+use crate::errors::unavailable;
 
 /// The catalog, as this node knows it.
 pub(crate) struct Catalog {
@@ -20,8 +19,6 @@ pub(crate) struct Catalog {
     own: RwLock<(Arc<Configuration>, Arc<Table>)>,
     /// The cached records of all tables except the catalog's own.
     pub(crate) tables: Arc<TableCache>,
-    /// The records of all tables, for the tasks that need an overview.
-    pub(super) mirror: Mirror,
     /// Notified after a write to the catalog on this node, and when a new index may be complete.
     pub(crate) changed: Notify,
     written_format: AtomicU32,
@@ -37,7 +34,6 @@ impl Catalog {
             founders: founders.to_vec(),
             own: RwLock::new((Arc::new(configuration), Arc::new(table))),
             tables: Arc::default(),
-            mirror: Mirror::default(),
             changed: Notify::new(),
             written_format: AtomicU32::new(0),
             required_format: AtomicU32::new(0),
@@ -45,7 +41,7 @@ impl Catalog {
     }
 
     /// The newest known members of the catalog's group, and the catalog's own table.
-    pub(super) fn own(&self) -> (Arc<Configuration>, Arc<Table>) {
+    pub(crate) fn own(&self) -> (Arc<Configuration>, Arc<Table>) {
         self.own.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -71,7 +67,7 @@ impl Catalog {
         self.required_format.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_formats(&self, written: u32, required: u32) {
+    pub(crate) fn set_formats(&self, written: u32, required: u32) {
         self.written_format.store(written, Ordering::Relaxed);
         self.required_format.store(required, Ordering::Relaxed);
     }

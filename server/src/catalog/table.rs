@@ -1,13 +1,12 @@
 //! A table as this node knows it from the catalog.
 
+use stator_catalog::records::{
+    CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
+};
+use stator_catalog::settings::SettingsRecord;
 use stator_consensus::{Member, NodeId, ReplicaId};
 use stator_model::expiry::Hidden;
 use stator_model::schema::{GlobalIndex, KeySchema, TableStatus};
-
-use super::records::{
-    CATALOG_GROUP, CATALOG_NAME, CATALOG_TABLE, PartitionRecord, TableRecord, catalog_schema,
-};
-use super::settings::SettingsRecord;
 
 /// A table's catalog record, with helpers to find its partitions, key schema and indexes.
 #[derive(Debug)]

@@ -16,6 +16,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use stator_storage::engine::EngineKind;
+
 pub use self::access_keys::AccessKeys;
 pub use self::error::ConfigError;
 pub use self::layers::{PartialConfig, load};
@@ -25,7 +27,6 @@ pub(crate) use self::validate::{is_address, is_name};
 pub use self::value::{
     AdminListen, ByteSize, LogFormat, PeerAddress, ReadMode, ReplaceAfter, engine_name,
 };
-pub use stator_storage::engine::EngineKind;
 
 mod access_keys;
 #[cfg(feature = "cli")]
@@ -172,7 +173,7 @@ impl Default for NodeConfig {
             table_partitions: 4,
             query_threads: 4,
             timing: stator_consensus::Config::default(),
-            newest_format: crate::catalog::format::NEWEST,
+            newest_format: crate::formats::NEWEST,
             #[cfg(feature = "faults")]
             faults: None,
         }

@@ -112,7 +112,7 @@ fn a_file_sets_everything() {
         table_partitions: 8,
         query_threads: 2,
         timing: stator_consensus::Config::default(),
-        newest_format: crate::catalog::format::NEWEST,
+        newest_format: crate::formats::NEWEST,
         #[cfg(feature = "faults")]
         faults: None,
     };

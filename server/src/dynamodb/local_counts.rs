@@ -11,7 +11,7 @@ use stator_model::api::Scan;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::schema::TableDescription;
 
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// The maximum number of items in the table. Those of an index may have `PAGE_BYTES_MAX` together.
 const ITEMS_MAX: u32 = 10_000;
@@ -19,7 +19,7 @@ const ITEMS_MAX: u32 = 10_000;
 const TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Corrects `ItemCount` and `IndexSizeBytes` of the local indexes in the description of `table`.
-pub(super) async fn fill(node: &Inner, table: &TableDescription, description: &mut Value) {
+pub(super) async fn fill(node: &NodeParts, table: &TableDescription, description: &mut Value) {
     let indexes = description.get_mut("LocalSecondaryIndexes").and_then(Value::as_array_mut);
     let is_small = (1..=ITEMS_MAX.into()).contains(&table.item_count);
     let Some(indexes) = indexes.filter(|_| is_small) else { return };
@@ -34,7 +34,7 @@ pub(super) async fn fill(node: &Inner, table: &TableDescription, description: &m
 }
 
 /// Counts the items and bytes of an index. `None` if it is too large, or cannot be read in time.
-async fn count(node: &Inner, table_name: &str, index_name: String) -> Option<(u32, usize)> {
+async fn count(node: &NodeParts, table_name: &str, index_name: String) -> Option<(u32, usize)> {
     let cx = node.service.background_context(TIME_MAX);
     let mut scan = Scan {
         table_name: table_name.to_owned(),

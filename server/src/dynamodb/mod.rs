@@ -7,7 +7,7 @@
 //!    wrong JSON type ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
 //! 3. `items`, `legacy` and `streams` convert it to a request of [`stator_model::api`]. `partiql` does so with statements, once it has their table.
-//!    The node answers that request as it answers gRPC: `Inner::answer`.
+//!    The node answers that request as it answers gRPC: `NodeParts::answer`.
 //! 4. `table_call` does the operations on a table, which has settings and tags that the typed API does not have. `tables` and `schema` read
 //!    their parameters, and `changing` adjusts the table description in the answer to a change.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
@@ -61,9 +61,8 @@ use self::policies::PolicyCall;
 use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
-
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// A parsed DynamoDB request.
 #[derive(Debug)]
@@ -149,7 +148,7 @@ impl<'a> Call<'a> {
     /// The operation fails. The error has DynamoDB's wording.
     pub(crate) async fn answer(
         &self,
-        node: &Inner,
+        node: &NodeParts,
         client: ClientInfo<'_>,
         body_bytes: usize,
         cx: &CallContext,
@@ -186,7 +185,7 @@ impl<'a> Call<'a> {
         &self,
         request: &Request,
         mut answer: Answer,
-        node: &Inner,
+        node: &NodeParts,
         client: ClientInfo<'_>,
         cx: &CallContext,
     ) -> serde_json::Result<Vec<u8>> {
@@ -206,7 +205,12 @@ impl<'a> Call<'a> {
 }
 
 /// Runs a request. A filter on a secondary index follows DynamoDB's rules here, which differ from the typed API's.
-async fn run(request: &Request, node: &Inner, bytes: usize, cx: &CallContext) -> Result<Answer> {
+async fn run(
+    request: &Request,
+    node: &NodeParts,
+    bytes: usize,
+    cx: &CallContext,
+) -> Result<Answer> {
     if let Request::Scan(scan) = request
         && scan.index_name.is_some()
         && scan.filter_expression.is_some()

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use stator_catalog::records::TableRecord;
 use stator_model::{Error, ErrorKind, Result};
 
 pub(super) use self::change::OptionsChange;
@@ -17,7 +18,6 @@ use super::capacity::{Capacity, CapacityChange, CapacityOwner, seconds};
 use super::encryption;
 use super::schema;
 use super::tags::Tags;
-use crate::catalog::records::TableRecord;
 
 /// The stored options of a table. The default is on-demand billing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -23,7 +23,7 @@ use super::items::returns_old;
 use super::unwritable;
 use crate::catalog::table::Table;
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// The maximum number of keys or ranges that a page reads, as in DynamoDB.
 const PARTS_PER_PAGE: usize = 10;
@@ -72,7 +72,7 @@ impl Execution {
     async fn plan(
         &self,
         options: &ReadOptions,
-        node: &Inner,
+        node: &NodeParts,
         cx: &CallContext,
     ) -> Result<(Arc<Table>, Plan)> {
         let plan = |table: &Table| {
@@ -98,7 +98,7 @@ impl Execution {
     /// Runs the statement and writes the answer. `bytes` is the size of the request's body.
     pub(super) async fn answer(
         &self,
-        node: &Inner,
+        node: &NodeParts,
         bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
@@ -118,7 +118,7 @@ impl Execution {
     /// start of the next page if there is one, with [`Plan::splits_partition_key`].
     async fn run(
         &self,
-        node: &Inner,
+        node: &NodeParts,
         bytes: usize,
         cx: &CallContext,
     ) -> Result<(Vec<EncodedItem>, Option<(ReadOptions, bool)>)> {

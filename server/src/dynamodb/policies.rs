@@ -1,15 +1,15 @@
 //! Resource policies. Tables have none, but a missing table is reported first, as in DynamoDB.
 
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::label;
 use stator_model::Result;
 use stator_model::api::{DescribeTable, Request};
 
 use super::error::Refusal;
 use super::fields::Fields;
 use super::{operations, tags};
-use crate::catalog::records::TableRecord;
-use crate::catalog::settings::label;
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 pub(super) const GET: &str = "GetResourcePolicy";
 /// The operations that are refused once their table is found.
@@ -36,7 +36,7 @@ impl PolicyCall {
     pub(super) async fn refusal(
         &self,
         operation: &str,
-        node: &Inner,
+        node: &NodeParts,
         body_bytes: usize,
         cx: &CallContext,
     ) -> Refusal {

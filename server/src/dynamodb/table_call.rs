@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use stator_catalog::indexes::IndexRecord;
+use stator_catalog::records::TableRecord;
 use stator_model::api::{CreateTable, DeleteTable, DescribeTable, Request, UpdateTable};
 use stator_model::schema::{IndexStatus, TableDescription, TableStatus};
 use stator_model::{Error, ErrorKind, Result};
@@ -12,11 +14,9 @@ use super::fields::Fields;
 use super::options::{Options, OptionsChange};
 use super::tags::{self, Tags};
 use super::{Region, changing, description, local_counts, operations, tables};
-use crate::catalog::indexes::IndexRecord;
-use crate::catalog::operations::busy;
-use crate::catalog::records::TableRecord;
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::parts::NodeParts;
+use crate::tables::busy;
 
 /// A request about a table.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ impl TableCall {
     pub(super) async fn answer(
         &self,
         operation: &str,
-        node: &Inner,
+        node: &NodeParts,
         region: Region<'_>,
         body_bytes: usize,
         cx: &CallContext,
@@ -119,7 +119,7 @@ impl TableCall {
             }
             (_, Some(disabled)) => disabled,
             (_, None) => {
-                let now_ms = node.service.clock.wall_ms();
+                let now_ms = node.clock.wall_ms();
                 let name = if operation == "DescribeTable" { "Table" } else { "TableDescription" };
                 let mut written = self.describe(&table, &options, before.as_ref(), now_ms);
                 region.set_in_description(&mut written);
@@ -165,7 +165,7 @@ impl TableCall {
     /// Returns the table, its options, and the options before an update.
     async fn run(
         &self,
-        node: &Inner,
+        node: &NodeParts,
         cx: &CallContext,
     ) -> Result<(TableDescription, Options, Option<Options>)> {
         let mut before = None;
@@ -179,7 +179,7 @@ impl TableCall {
                 node.tables.await_rival_creation(&create.table_name, created, cx).await?
             }
             Request::UpdateTable(update) => {
-                let now_ms = node.service.clock.wall_ms();
+                let now_ms = node.clock.wall_ms();
                 let options = |record: &TableRecord| {
                     before = Some(Options::of(record)?);
                     self.change.apply(record, now_ms)
@@ -219,7 +219,7 @@ impl TableCall {
 
 /// Stores the record of a new table.
 async fn create_table(
-    node: &Inner,
+    node: &NodeParts,
     create: &CreateTable,
     options: &Options,
     cx: &CallContext,

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
+use super::gauges::gather;
 use crate::admin::{AdminSource, run};
-use crate::node::Inner;
-use crate::node::gauges::gather;
-use crate::status::cluster::describe_cluster;
+use crate::membership::description::describe_cluster;
+use crate::parts::NodeParts;
 
 /// The timeout for asking the other nodes about their replicas, for the metrics.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,7 +19,7 @@ const COUNT_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 10;
 
 struct Source {
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     scraped: Notify,
 }
 
@@ -27,13 +27,13 @@ impl Source {
     /// Counts the cluster's replicas after each metrics scrape; the next scrape reports the result. So a scrape never
     /// waits for other nodes, and a node that is not scraped never asks them.
     async fn count_copies_after_scrapes(&self) {
-        let Inner { service, membership, metrics, .. } = &*self.node;
+        let NodeParts { clock, service, membership, metrics, .. } = &*self.node;
         loop {
             self.scraped.notified().await;
             let begun = tokio::time::Instant::now();
             let cx = service.background_context(COUNT_TIMEOUT);
             if let Some(copies) = describe_cluster(membership, &cx).await.copies {
-                metrics.copies(copies, service.clock.wall_ms());
+                metrics.copies(copies, clock.wall_ms());
             }
             // Every node reports all its replicas for a count, so large clusters count less often.
             tokio::time::sleep(COUNT_PAUSE.max(PAUSE_FACTOR * begun.elapsed())).await;
@@ -54,7 +54,7 @@ impl AdminSource for Source {
 }
 
 /// Serves the admin port until the node stops.
-pub(crate) async fn serve_admin(node: Arc<Inner>, listener: TcpListener) {
+pub(crate) async fn serve_admin(node: Arc<NodeParts>, listener: TcpListener) {
     let (stopping, metrics) = (node.clone(), node.metrics.clone());
     let shutdown = async move { stopping.state.stopping().await };
     let source = Arc::new(Source { node, scraped: Notify::new() });

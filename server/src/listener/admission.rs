@@ -23,7 +23,7 @@ use super::budget::{ConnectionBudget, RequestBudget, counted, refusal};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::admission::Limit;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 use crate::peers::grpc::known_run;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 use crate::peers::runs::{Phase, Refusal};
@@ -109,7 +109,7 @@ impl<F: Future<Output = Answered> + Unpin> Future for AdmittedCall<F> {
 /// Admits clients, up to the limits for connections and for bytes that are being received.
 #[derive(Clone)]
 pub(super) struct ClientAdmission {
-    pub(super) node: Arc<Inner>,
+    pub(super) node: Arc<NodeParts>,
 }
 
 impl Admission for ClientAdmission {
@@ -188,7 +188,7 @@ impl Admission for StreamAdmission {
 /// Admits nodes of this cluster, and nodes that want to join it.
 #[derive(Clone)]
 pub(super) struct PeerAdmission {
-    pub(super) node: Arc<Inner>,
+    pub(super) node: Arc<NodeParts>,
     /// Limits the bytes that are received from all nodes. Clients have a limit of their own, so they cannot block the
     /// nodes.
     pub(super) global: Arc<RequestBudget>,
@@ -244,7 +244,11 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
 ///
 /// # Errors
 /// This node's data directory is an old copy.
-fn check_own_directory(node: &Inner, call: &Request<Body>, from: NodeId) -> Result<(), Rejection> {
+fn check_own_directory(
+    node: &NodeParts,
+    call: &Request<Body>,
+    from: NodeId,
+) -> Result<(), Rejection> {
     let Some(peers) = &node.peers else { return Ok(()) };
     if !peers.runs.is_serving() {
         match peers.runs.phase() {
@@ -270,7 +274,7 @@ fn check_own_directory(node: &Inner, call: &Request<Body>, from: NodeId) -> Resu
 ///
 /// # Errors
 /// The caller is not a known member, its identity does not match, or the call is for another node.
-pub(super) fn admit(node: &Inner, caller: &CallerIdentity<'_>) -> Result<(), Rejection> {
+pub(super) fn admit(node: &NodeParts, caller: &CallerIdentity<'_>) -> Result<(), Rejection> {
     let Some(peers) = &node.peers else { return Err(Rejection::NotAMember(caller.node)) };
     let Err(rejection) = peers.admit(caller) else { return Ok(()) };
     if rejection != Rejection::NotAMember(caller.node) || caller.node == node.id() {

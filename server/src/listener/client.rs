@@ -20,7 +20,7 @@ use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::CallContext;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 mod methods;
 mod pages;
@@ -34,7 +34,7 @@ const PAGE_STREAMS_MAX: usize = 256;
 const DESCRIPTIONS_MAX: usize = 8;
 
 pub(crate) struct ClientService {
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     /// Permits for streams of pages on all connections.
     page_streams: Arc<Semaphore>,
     /// Permits to read a page, for all streams.
@@ -44,14 +44,14 @@ pub(crate) struct ClientService {
 }
 
 impl ClientService {
-    pub(crate) fn new(node: Arc<Inner>) -> Self {
+    pub(crate) fn new(node: Arc<NodeParts>) -> Self {
         let page_reads =
             Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * node.config.query_threads));
         let page_streams = Arc::new(Semaphore::new(PAGE_STREAMS_MAX));
         Self { node, page_streams, page_reads, descriptions: Semaphore::new(DESCRIPTIONS_MAX) }
     }
 
-    pub(super) fn node(&self) -> &Inner {
+    pub(super) fn node(&self) -> &NodeParts {
         &self.node
     }
 
@@ -166,7 +166,7 @@ fn add_request_id(metadata: &mut MetadataMap, cx: &CallContext) {
 
 /// Executes a request on the node. `bytes` is its encoded size, for admission control.
 async fn call<O: Operation>(
-    node: &Inner,
+    node: &NodeParts,
     request: O,
     bytes: usize,
     cx: &CallContext,
@@ -180,7 +180,7 @@ async fn call<O: Operation>(
 /// # Errors
 /// There is no space for the answer of a request that only reads.
 pub(super) fn reserve_answer(
-    node: &Inner,
+    node: &NodeParts,
     conn: Option<&Arc<ConnectionState>>,
     effect: Effect,
     bytes: usize,

@@ -14,7 +14,7 @@ use tonic::service::Routes;
 use super::budget::ConnectionBudget;
 use super::connections::ConnectionState;
 use super::{incoming, routes, shared};
-use crate::Node;
+use crate::parts::NodeParts;
 
 /// A connection to a node, for the calls of clients and of other nodes.
 #[derive(Clone)]
@@ -25,12 +25,7 @@ pub struct FuzzService {
 }
 
 impl FuzzService {
-    /// Opens a connection that shares its limits with no other one.
-    ///
-    /// # Errors
-    /// The node cannot create its services.
-    pub async fn open(node: &Node) -> Result<Self, String> {
-        let node = &node.inner;
+    pub(crate) async fn connect(node: &Arc<NodeParts>) -> Result<Self, String> {
         let options = super::HttpOptions::default();
         let (routes, _) = routes(node, options).await?;
         let shared = shared(node);

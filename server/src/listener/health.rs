@@ -10,14 +10,14 @@ use stator_proto::v1::stator_server::SERVICE_NAME;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The names that clients can ask for: the whole server, and the API.
 const SERVICES: [&str; 2] = ["", SERVICE_NAME];
 
 /// Keeps the gRPC health status up to date, and sets it to `NotServing` when the node stops.
-pub(super) async fn report(node: Arc<Inner>, health: HealthReporter) {
+pub(super) async fn report(node: Arc<NodeParts>, health: HealthReporter) {
     let mut reported = false;
     while !node.state.is_stopping() {
         let serves = node.unready().is_empty();

@@ -41,7 +41,7 @@ use super::answers::{self, Outgoing, Reservation};
 use super::client::reserve_answer;
 use super::connections::ConnectionState;
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
-use crate::node::Inner;
+use crate::parts::NodeParts;
 use crate::runtime::run_blocking;
 use crate::signature;
 
@@ -195,11 +195,11 @@ fn json_type(headers: &HeaderMap) -> Option<&'static str> {
 }
 
 /// Verifies a request's signature if the node has access keys. Returns the request with any `aws-chunked` framing removed from its body.
-async fn open(node: &Arc<Inner>, parts: Parts, body: Bytes) -> Result<(Parts, Bytes), Refusal> {
+async fn open(node: &Arc<NodeParts>, parts: Parts, body: Bytes) -> Result<(Parts, Bytes), Refusal> {
     let is_quick = body.len() <= QUICK_MAX || node.config.access_keys.is_empty();
     let node = node.clone();
     let open = move || {
-        let now_ms = node.service.clock.wall_ms();
+        let now_ms = node.clock.wall_ms();
         let body = signature::open(&node.config.access_keys, &parts, body, now_ms)?;
         Ok((parts, body))
     };

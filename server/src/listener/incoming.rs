@@ -22,7 +22,7 @@ use tonic::transport::server::Connected;
 use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
 use super::{HttpOptions, lane, messages};
-use crate::node::Inner;
+use crate::parts::NodeParts;
 use crate::runtime::fatal_on_panic;
 
 /// The pause after the operating system could not accept a connection, for example because too many files are open.
@@ -53,7 +53,7 @@ pub(super) struct Shared {
 /// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic, and a receiver that
 /// is notified once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
@@ -66,7 +66,7 @@ pub(super) fn connections(
 /// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all connections have ended.
 #[cfg(feature = "server")]
 pub(super) fn serve_http(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
@@ -79,10 +79,10 @@ pub(super) fn serve_http(
 /// Accepts connections until the node stops, and serves each in its own task. The returned receiver gets a message once
 /// all of them have ended.
 fn accept<F: Future<Output = ()> + Send + 'static>(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     listener: TcpListener,
     shared: Shared,
-    serve: impl Fn(Arc<Inner>, TcpStream, Arc<ConnectionState>) -> F + Send + 'static,
+    serve: impl Fn(Arc<NodeParts>, TcpStream, Arc<ConnectionState>) -> F + Send + 'static,
 ) -> oneshot::Receiver<()> {
     let (ended, all_ended) = oneshot::channel();
     let fatal = node.state.fatal();
@@ -157,7 +157,7 @@ async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
 
 /// Serves lanes and HTTP/1.1 here, and passes HTTP/2 connections on.
 async fn receive(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     mut stream: TcpStream,
     conn: Arc<ConnectionState>,
     taken: mpsc::Sender<io::Result<Connection>>,

@@ -32,7 +32,7 @@ use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
 use crate::admission::{Limit, overloaded};
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// No more calls are read while this many bytes of answers wait.
 const UNSENT_MAX: usize = lane::FRAME_BYTES_MAX;
@@ -48,7 +48,7 @@ const STOPPING_MAX: Duration = Duration::from_secs(1);
 const HANG_UP_TIME: Duration = Duration::from_millis(500);
 
 /// Serves a client's connection until the client closes it or the node stops.
-pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<ConnectionState>) {
+pub(super) async fn serve(node: Arc<NodeParts>, stream: TcpStream, conn: Arc<ConnectionState>) {
     // A client over the limit gets no greeting, and uses gRPC instead.
     if !conn.admit_as_client() {
         return Limit::Connection.count(&node.metrics);
@@ -73,7 +73,7 @@ pub(super) async fn serve(node: Arc<Inner>, stream: TcpStream, conn: Arc<Connect
     }
 }
 
-async fn answer_all(node: &Arc<Inner>, lane_conn: &mut LaneConnection) -> io::Result<()> {
+async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io::Result<()> {
     let mut calls = FuturesUnordered::new();
     let mut stopping = pin!(node.state.stopping().fuse());
     let mut is_stopping = false;
@@ -143,7 +143,7 @@ struct Answered {
     answer: Result<Answer>,
 }
 
-async fn answer(node: &Inner, call: Call) -> Answered {
+async fn answer(node: &NodeParts, call: Call) -> Answered {
     let Call { number, operation, left_ms, name, request } = call;
     let effect = Effect::of_operation(operation.unwrap_or_default());
     let name = node.request_ids.given_or_made(std::str::from_utf8(&name).ok());
@@ -261,7 +261,7 @@ impl LaneConnection {
         Poll::Ready(read)
     }
 
-    fn put(&mut self, node: &Inner, answered: Answered) {
+    fn put(&mut self, node: &NodeParts, answered: Answered) {
         let Answered { number, effect, forwarded, answer } = answered;
         let start = self.unsent.bytes.len();
         let bytes = lane::put_reply(&mut self.unsent.bytes, number, forwarded, answer);

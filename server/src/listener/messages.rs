@@ -10,15 +10,15 @@ use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
 use stator_machine::net::TcpStream;
 use stator_proto::lane::{Next, PEER_HELLO, make_room, next_within};
 use stator_proto::peer::v1 as wire;
+use stator_replicas::disk_space::Full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::connections::ConnectionState;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 use crate::peers::Peers;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::peers::runs::Phase;
-use stator_replicas::disk_space::Full;
 
 /// The pause before checking again whether the hosts can accept more messages.
 const FLOODED_PAUSE: Duration = Duration::from_millis(1);
@@ -31,7 +31,7 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Receives the messages of one node.
 pub(super) struct MessageReceiver {
-    pub(super) node: Arc<Inner>,
+    pub(super) node: Arc<NodeParts>,
     pub(super) peers: Arc<Peers>,
     pub(super) from: NodeId,
     pub(super) incarnation: u64,
@@ -56,13 +56,13 @@ impl MessageReceiver {
         if let Some(run) = batch.run {
             peers.runs.record(*from, self.incarnation, run.into());
         }
-        let now_ns = node.service.clock.monotonic_ns();
+        let now_ns = node.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();
         if is_due {
             // Record the sender's clock before delivering its messages: they can make a replica the leader, which needs the cluster's time.
-            node.service.time.hear(*from, batch.wall_ms);
+            node.time.hear(*from, batch.wall_ms);
         }
-        node.service.router.liveness.record_contact(*from, now_ns);
+        node.router.liveness.record_contact(*from, now_ns);
         peers.full.update(*from, full(&batch));
         for message in batch.messages {
             take(node, *from, message);
@@ -83,7 +83,7 @@ impl MessageReceiver {
 }
 
 /// Waits until the other nodes have accepted this node's data directory. Returns false if the node is refused or stops.
-async fn wait_until_serving(node: &Inner, peers: &Peers) -> bool {
+async fn wait_until_serving(node: &NodeParts, peers: &Peers) -> bool {
     let decided = peers.runs.wait_for(|phase| match phase {
         Phase::Asking(_) => None,
         _ => Some(*phase == Phase::Serving),
@@ -96,7 +96,7 @@ async fn wait_until_serving(node: &Inner, peers: &Peers) -> bool {
 }
 
 /// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream that this node has accepted.
-pub(super) async fn serve(node: Arc<Inner>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
+pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
     let ticket = tokio::select! {
         biased;
@@ -157,7 +157,7 @@ fn join(mut earlier: wire::MessageBatch, later: wire::MessageBatch) -> wire::Mes
 }
 
 /// Passes a message to the host of its Raft group. Drops it if the sending replica does not belong to the node `from`.
-fn take(node: &Inner, from: NodeId, message: wire::GroupMessage) {
+fn take(node: &NodeParts, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
     let Some(replica) = node.resources.replicas.get(message.group) else { return };
     if replica.is_on(message.from, from) {

@@ -10,6 +10,8 @@ mod client;
 mod connections;
 mod date;
 mod fuzz;
+#[cfg(feature = "server")]
+mod gauges;
 mod health;
 #[cfg(feature = "server")]
 mod http;
@@ -39,9 +41,9 @@ use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmis
 use self::budget::RequestBudget;
 use self::connections::ConnectionLimits;
 pub use self::fuzz::FuzzService;
-use crate::feeds::links::REGION_MESSAGE_BYTES_MAX;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
+use crate::regions::links::REGION_MESSAGE_BYTES_MAX;
 
 /// The maximum number of concurrent requests on a connection.
 const STREAMS_PER_CONNECTION: u32 = 512;
@@ -67,7 +69,7 @@ pub(crate) struct HttpOptions {
 /// Serves clients and other nodes until the node stops. The listener `http`, if there is one, only serves DynamoDB's
 /// API.
 pub(crate) async fn serve(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     listener: TcpListener,
     http: Option<TcpListener>,
     options: HttpOptions,
@@ -119,7 +121,7 @@ pub(crate) async fn serve(
 }
 
 /// The limits that all connections share.
-fn shared(node: &Inner) -> incoming::Shared {
+fn shared(node: &NodeParts) -> incoming::Shared {
     let being_read = node.config.memory_plan().in_flight_requests / 2;
     let global_max = usize::try_from(being_read).unwrap_or(usize::MAX);
     let waiting = answers::AnswerBudget::new(global_max, node.metrics.clone());
@@ -129,7 +131,7 @@ fn shared(node: &Inner) -> incoming::Shared {
 
 /// Creates the services with their admission control, and the reporter of the node's health.
 async fn routes(
-    node: &Arc<Inner>,
+    node: &Arc<NodeParts>,
     #[cfg_attr(
         not(feature = "server"),
         expect(unused_variables, reason = "this build has no HTTP")

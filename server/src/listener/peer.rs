@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_catalog::reconcile::REPLICAS_AT_ONCE;
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, ReplicaId};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_proto::error::to_detail;
@@ -19,14 +21,12 @@ use tonic::{Response, Status, Streaming};
 
 use super::client::{reserve_answer, response};
 use super::messages::MessageReceiver;
-use crate::catalog::reconcile::REPLICAS_AT_ONCE;
-use crate::catalog::records::CATALOG_GROUP;
-use crate::catalog::replicas::apply_settings;
 use crate::dir::runs::RUNS_MAX;
-use crate::node::{Inner, data_loss};
+use crate::parts::NodeParts;
 use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;
 use crate::peers::introduction::{CallerIdentity, Rejection};
+use crate::recovery::data_loss;
 use crate::verify::{Comparison, VERIFY_TIME_MAX, sum_to_wire};
 use crate::wire::{
     from_member_change, from_replica_spec, from_suspects, from_table_settings, to_configurations,
@@ -40,11 +40,11 @@ const PARTITION_TIMEOUT: Duration = Duration::from_secs(2);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct PeerService {
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
 }
 
 impl PeerService {
-    pub(crate) const fn new(node: Arc<Inner>) -> Self {
+    pub(crate) const fn new(node: Arc<NodeParts>) -> Self {
         Self { node }
     }
 }
@@ -149,7 +149,7 @@ impl Peer for PeerService {
         request: tonic::Request<wire::EnsureReplicasRequest>,
     ) -> Result<Response<wire::EnsureReplicasResponse>, Status> {
         let specs = self.new_replicas(request.into_inner().specs)?;
-        let made = self.node.service.lifecycle.create_replicas(specs, true);
+        let made = self.node.lifecycle.create_replicas(specs, true);
         let made = tokio::time::timeout(REPLICA_TIMEOUT, made).await;
         made.map_err(|_| Status::deadline_exceeded("the replicas were not created in time"))?
             .map_err(Status::failed_precondition)?;
@@ -168,7 +168,7 @@ impl Peer for PeerService {
             return Err(Status::invalid_argument("the catalog has no settings"));
         }
         let groups =
-            apply_settings(&self.node.service, &request.groups, &settings, PARTITION_TIMEOUT).await;
+            self.node.service.apply_settings(&request.groups, &settings, PARTITION_TIMEOUT).await;
         Ok(Response::new(wire::ConfigureResponse { groups }))
     }
 
@@ -186,7 +186,7 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::InvalidateTableRequest>,
     ) -> Result<Response<wire::InvalidateTableResponse>, Status> {
-        self.node.service.catalog.tables.invalidate(&request.get_ref().table_name);
+        self.node.catalog.tables.invalidate(&request.get_ref().table_name);
         Ok(Response::new(wire::InvalidateTableResponse {}))
     }
 
@@ -238,7 +238,7 @@ impl Peer for PeerService {
                 "this node has another replica of the partition",
             ));
         }
-        let removed = self.node.service.lifecycle.remove_replicas(names);
+        let removed = self.node.lifecycle.remove_replicas(names);
         let removed = tokio::time::timeout(REPLICA_TIMEOUT, removed).await;
         removed
             .map_err(|_| Status::deadline_exceeded("the replicas were not removed in time"))?
@@ -255,7 +255,7 @@ impl Peer for PeerService {
         let changes = changes.iter().map(from_member_change).collect::<Option<_>>();
         let changes =
             changes.ok_or_else(|| Status::invalid_argument("a change names too many nodes"))?;
-        let configurations = self.node.service.lifecycle.change_members(changes).await;
+        let configurations = self.node.lifecycle.change_members(changes).await;
         Ok(Response::new(to_configurations(&configurations)))
     }
 
@@ -266,7 +266,7 @@ impl Peer for PeerService {
         let wire::RestoreQuorumRequest { specs, settings } = request.into_inner();
         let settings = settings.as_ref().and_then(from_table_settings);
         let settings = settings.ok_or_else(|| Status::invalid_argument("no settings"))?;
-        let restored = self.node.membership.restore_here(self.new_replicas(specs)?, settings).await;
+        let restored = self.node.recovery.restore_here(self.new_replicas(specs)?, settings).await;
         Ok(Response::new(to_configurations(&restored.map_err(Status::failed_precondition)?)))
     }
 
@@ -284,9 +284,9 @@ impl Peer for PeerService {
     ) -> Result<Response<wire::DescribeLogsResponse>, Status> {
         let caller = CallerIdentity::of_call(request.metadata().as_ref())?.node;
         if let Some(catalog) = Configuration::decode(&request.get_ref().catalog) {
-            self.node.service.catalog.update(&Arc::new(catalog));
+            self.node.catalog.update(&Arc::new(catalog));
         }
-        let logs = data_loss::logs::describe(&self.node, caller).await;
+        let logs = data_loss::logs::describe(&self.node.recovery, caller).await;
         logs.map(Response::new).map_err(Status::unavailable)
     }
 
@@ -295,10 +295,10 @@ impl Peer for PeerService {
         request: tonic::Request<wire::SkipLostWritesRequest>,
     ) -> Result<Response<wire::SkipLostWritesResponse>, Status> {
         let wire::SkipLostWritesRequest { group, index } = request.into_inner();
-        self.node.membership.raise_format().map_err(Status::failed_precondition)?;
+        self.node.recovery.raise_format().map_err(Status::failed_precondition)?;
         // With the index 0, the caller only prepares this node for the skips of other nodes.
         if index > 0 {
-            let skipped = self.node.service.lifecycle.skip_lost_writes(GroupId(group), index).await;
+            let skipped = self.node.lifecycle.skip_lost_writes(GroupId(group), index).await;
             skipped.map_err(Status::failed_precondition)?;
         }
         Ok(Response::new(wire::SkipLostWritesResponse {}))
@@ -389,11 +389,7 @@ impl PeerService {
             if founds_catalog || partition.group.0 >> 32 != u64::from(table.id) {
                 return Err(Status::invalid_argument("the partition does not belong to the table"));
             }
-            self.node
-                .service
-                .lifecycle
-                .new_replica(&table, &partition)
-                .map_err(Status::failed_precondition)
+            self.node.lifecycle.new_replica(&table, &partition).map_err(Status::failed_precondition)
         });
         replicas.collect()
     }

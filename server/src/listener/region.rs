@@ -1,15 +1,13 @@
 //! The gRPC service for other clusters, with the same limits as for clients.
 
+use stator_catalog::indexes::kind_of;
 use stator_model::api;
 use stator_proto::v1;
 use stator_proto::v1::region_server::Region;
 use tonic::{Response, Status};
 
 use super::client::ClientService;
-use crate::catalog::indexes::kind_of;
 use crate::context::CallContext;
-use crate::feeds::region_tables::share_table;
-use crate::feeds::regions::accept_region;
 
 #[tonic::async_trait]
 impl Region for ClientService {
@@ -17,9 +15,8 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::MeetRequest>,
     ) -> Result<Response<v1::MeetResponse>, Status> {
-        let meet = async |message, cx: &CallContext| {
-            accept_region(&self.node().service, message, cx).await
-        };
+        let meet =
+            async |message, cx: &CallContext| self.node().regions.accept_region(message, cx).await;
         self.answer_other(request, meet).await
     }
 
@@ -27,9 +24,8 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::ShareTableRequest>,
     ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        let share = async |message, cx: &CallContext| {
-            share_table(&self.node().service, &self.node().tables, message, cx).await
-        };
+        let share =
+            async |message, cx: &CallContext| self.node().tables.share_table(message, cx).await;
         self.answer_other(request, share).await
     }
 

@@ -114,7 +114,7 @@ impl Membership {
         if has_quorum {
             return;
         }
-        let others = self.service.config.join.iter().filter(|it| **it != self.record.address);
+        let others = self.config.join.iter().filter(|it| **it != self.record.address);
         let calls = others.map(|address| {
             let call =
                 describe_members_at(address, peers.identity(), &cluster_id, self.roster_request());

@@ -12,7 +12,7 @@ use crate::clock::cluster::ClockReport;
 use crate::clock::cluster::ClusterClock;
 use crate::clock::steady::Steady;
 use crate::dir::DataDir;
-use crate::membership::liveness::NodeLiveness;
+use crate::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::runtime::run_blocking;

@@ -9,16 +9,16 @@
 
 use std::time::Duration;
 
+use stator_catalog::records::{CATALOG_GROUP, record_key};
 use stator_consensus::NodeId;
 use stator_machine::random;
 use stator_model::{AttributeValue, Error, Item, Number, Result};
 use tokio::time::Instant;
 
 use super::Membership;
-use crate::catalog::format;
-use crate::catalog::records::{CATALOG_GROUP, record_key};
 use crate::context::CallContext;
 use crate::dir::{DirError, FORMAT, Lengths};
+use crate::formats;
 use crate::peers::Peers;
 
 /// How often to check whether all founders are connected.
@@ -33,8 +33,8 @@ impl Membership {
     /// Whether this node is a founder that must connect to the others before it creates its replica of the catalog.
     pub(crate) fn must_meet(&self) -> bool {
         let is_member = self.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
-        let is_here = self.service.replicas.get(CATALOG_GROUP).is_some()
-            || self.service.replicas.has_failed(CATALOG_GROUP);
+        let is_here = self.resources.replicas.get(CATALOG_GROUP).is_some()
+            || self.resources.replicas.has_failed(CATALOG_GROUP);
         self.catalog.founders.contains(&self.record.id)
             && self.peers.is_some()
             && !is_member
@@ -49,7 +49,7 @@ impl Membership {
         if let Some(peers) = &self.peers {
             peers.fix_founders();
         }
-        if !self.holds_catalog() || self.service.replicas.has_failed(CATALOG_GROUP) {
+        if !self.holds_catalog() || self.resources.replicas.has_failed(CATALOG_GROUP) {
             return Ok(());
         }
         // Store this node's election and lease durations only for a new replica. For an existing one, they must come
@@ -62,7 +62,7 @@ impl Membership {
         if partition.on(self.record.id).is_some_and(|own| own.replica.added_at() > 0) {
             return Ok(());
         }
-        self.service.lifecycle.create_replica(&catalog.record, partition, true).await
+        self.lifecycle.create_replica(&catalog.record, partition, true).await
     }
 
     /// Stores in `node.toml` the incarnations (data directory ids) of the catalog's founders, the directory's format, and the election and lease
@@ -74,7 +74,7 @@ impl Membership {
         let (Some(dir), Some(peers)) = (&self.dir, &self.peers) else { return Ok(()) };
         dir.remember(|identity| {
             identity.lengths = lengths.or(identity.lengths);
-            if self.catalog.required_format() >= format::WITH_MEMBER_CHANGES {
+            if self.catalog.required_format() >= formats::WITH_MEMBER_CHANGES {
                 identity.format = FORMAT;
             }
             for member in &mut identity.catalog {
@@ -170,23 +170,22 @@ impl Membership {
                 "cluster_id".into(),
                 format!("{:016x}", random() ^ self.record.incarnation).into(),
             );
-            new.insert("format_version".into(), AttributeValue::N(Number::from(format::FIRST)));
-            new.extend(as_attributes(Lengths::of(&self.service.config.consensus()).named()));
+            new.insert("format_version".into(), AttributeValue::N(Number::from(formats::FIRST)));
+            new.extend(as_attributes(Lengths::of(&self.config.consensus()).named()));
             // Store the number of founders, so that a joining node never gets the id of a founder that has not started
             // yet.
-            let founders = self.service.config.initial_nodes.len().max(self.catalog.founders.len());
+            let founders = self.config.initial_nodes.len().max(self.catalog.founders.len());
             new.insert("founders".into(), AttributeValue::N(Number::from(founders as u64)));
-            if !self.service.config.initial_nodes.is_empty() {
-                let list =
-                    self.service.config.initial_nodes.iter().map(|node| node.as_str().into());
+            if !self.config.initial_nodes.is_empty() {
+                let list = self.config.initial_nodes.iter().map(|node| node.as_str().into());
                 new.insert("initial_nodes".into(), AttributeValue::L(list.collect()));
             }
             self.service.records(cx).create(&new).await?;
             record = self.service.records(cx).get(key).await?;
         }
         let record = record.unwrap_or_default();
-        format::check(&self.service, &self.state, &record)?;
-        let why = other_founders(&record, &self.service.config.initial_nodes);
+        self.check_format(&record)?;
+        let why = other_founders(&record, &self.config.initial_nodes);
         let why = why.or_else(|| self.other_length(&record));
         if let Some(why) = why {
             self.state.fail(&why);
@@ -209,7 +208,7 @@ impl Membership {
     /// The election timeout and lease duration of this node. `None` if it is alone, because its leases then depend on no other node.
     pub(super) fn lengths(&self) -> Option<Lengths> {
         let has_others = self.peers.as_ref().is_some_and(|peers| !peers.nodes().is_empty());
-        has_others.then(|| Lengths::of(&self.service.config.consensus()))
+        has_others.then(|| Lengths::of(&self.config.consensus()))
     }
 
     /// Compares this node's election and lease durations to the cluster's. Returns how they differ.

@@ -10,7 +10,7 @@ use super::roster;
 use crate::config::NodeConfig;
 use crate::dir::members::StoredMembers;
 use crate::dir::{CatalogMember, DataDir, Lengths};
-use crate::node::start::{StartError, refused};
+use crate::errors::{StartError, refused};
 
 /// How long a node tries to join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);

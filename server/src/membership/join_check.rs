@@ -12,7 +12,7 @@ use stator_consensus::NodeId;
 use super::Membership;
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
-use crate::node::start::{StartError, refused};
+use crate::errors::{StartError, refused};
 use crate::peers::introduction::OwnIdentity;
 use crate::peers::probe::is_same_cluster;
 

@@ -6,19 +6,19 @@
 use std::time::Duration;
 
 use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{NodeRecord, record_key};
 use stator_consensus::NodeId;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
 
 use super::roster::{self, KNOWN_NODES_MAX};
 use super::{JOIN_AGAIN, Membership};
-use crate::catalog::records::{NodeRecord, record_key};
 use crate::config::{is_address, is_name};
 use crate::context::CallContext;
 use crate::dir::Lengths;
 use crate::dir::members::KnownNode;
+use crate::errors::unavailable;
 use crate::peers::grpc;
-use crate::status::state::ClusterState;
 
 /// The timeout of a join request to one member. Retrying is safe, because the joining node gets the same id again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -96,17 +96,15 @@ impl Membership {
         if self.peers.is_none() {
             return Err(Error::validation("it is a server for tests, which cannot form a cluster"));
         }
-        if self.service.config.lacks_address() {
+        if self.config.lacks_address() {
             let why = "it has no address for other nodes: restart it with --advertise HOST:PORT";
             return Err(Error::validation(why));
         }
         let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
-        let cluster_id = cluster_id
-            .ok_or_else(|| crate::routing::unavailable("this node has not joined a cluster yet"))?;
+        let cluster_id =
+            cluster_id.ok_or_else(|| unavailable("this node has not joined a cluster yet"))?;
         // Validate the request before allocating a node id, because ids are never reused.
-        if let Some(why) =
-            check_request(&request, Some(Lengths::of(&self.service.config.consensus())))
-        {
+        if let Some(why) = check_request(&request, Some(Lengths::of(&self.config.consensus()))) {
             return Err(Error::new(ErrorKind::Validation, why));
         }
         let all = self.service.records(cx).all_nodes().await?;
@@ -164,7 +162,7 @@ impl Membership {
     /// That node still answers, or a partition cannot do without it. The empty directory may be a mistake, such as a disk that is not mounted.
     async fn remove_former_node(&self, former: &NodeRecord, cx: &CallContext) -> Result<()> {
         let NodeRecord { id, address, .. } = former;
-        let cluster = ClusterState::read(self, cx).await;
+        let cluster = self.cluster_state(cx).await;
         cluster.records.as_ref().map_err(Error::clone)?;
         if cluster.answers(*id) {
             let what = format!(

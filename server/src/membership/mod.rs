@@ -1,30 +1,41 @@
-//! Which nodes belong to the cluster, and which of them are alive.
+//! Which nodes belong to the cluster.
 //!
-//! [`founding`] creates a cluster, and [`joining`] adds nodes to it. [`rounds`] keeps a node a member. [`identity`] determines the id of a node at its start.
-//! [`roster`] keeps track of all nodes, and of the catalog's replicas. [`liveness`] records which nodes answer, and [`clocks`] warns about wrong clocks. [`join_check`] refuses `--join` for a directory of another cluster.
-//! [`lost_quorum`] removes nodes without which partitions have no quorum. [`addresses`] finds nodes that have moved.
+//! ```text
+//! founding     creates a cluster                    identity      determines a node's id at its start
+//! joining      adds nodes                           join_check    refuses `--join` for another cluster
+//! operations   drains and removes nodes             rounds        keeps a node a member
+//! roster       tracks all nodes and the catalog     addresses     finds nodes that have moved
+//! format       raises the cluster's format          clocks        warns about wrong clocks
+//! description  describes the cluster and its routes
+//! ```
 
 mod addresses;
 pub(crate) mod clocks;
+pub(crate) mod description;
+mod format;
 pub(crate) mod founding;
 pub(crate) mod identity;
 pub(crate) mod join_check;
 pub(crate) mod joining;
-pub(crate) mod liveness;
-pub(crate) mod lost_quorum;
+pub(crate) mod operations;
 pub(crate) mod roster;
 pub(crate) mod rounds;
 
 use std::sync::Arc;
 
+use stator_catalog::records::NodeRecord;
 use stator_consensus::NodeId;
+use stator_replicas::Resources;
+use stator_replicas::lifecycle::Lifecycle;
 
-use crate::catalog::records::NodeRecord;
 use crate::catalog::state::Catalog;
+use crate::clock::cluster::ClusterClock;
+use crate::config::NodeConfig;
 use crate::dir::DataDir;
-use crate::node::state::NodeState;
 use crate::peers::Peers;
+use crate::routing::Router;
 use crate::serve::Service;
+use crate::state::NodeState;
 use crate::status::StatusReader;
 
 /// The advice for a node that cannot continue with its data directory, and whose data other nodes have.
@@ -35,11 +46,16 @@ pub(crate) const JOIN_AGAIN: &str =
 pub(crate) struct Membership {
     /// This node's record for the catalog.
     pub(crate) record: NodeRecord,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) time: Arc<ClusterClock>,
     pub(crate) state: Arc<NodeState>,
     pub(crate) peers: Option<Arc<Peers>>,
     pub(crate) catalog: Arc<Catalog>,
+    pub(crate) router: Arc<Router>,
     pub(crate) status: Arc<StatusReader>,
     pub(crate) service: Arc<Service>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) resources: Arc<Resources>,
     pub(crate) dir: Option<Arc<DataDir>>,
     pub(crate) roster: roster::Roster,
 }

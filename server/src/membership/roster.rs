@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{CATALOG_GROUP, NodeRecord};
 use stator_consensus::{Configuration, NodeId};
 use stator_proto::peer::v1 as wire;
 
 use super::addresses::Misses;
 use super::joining::NODES_MAX;
 use super::{JOIN_AGAIN, Membership};
-use crate::catalog::records::{CATALOG_GROUP, NodeRecord};
 use crate::config::is_address;
 use crate::dir::members::{KnownNode, StoredMembers};
 use crate::runtime::run_on_storage;
@@ -71,7 +71,7 @@ impl Membership {
             let (answers, ()) = join(join_all(asked.map(ask)), self.find_moved_nodes(peers)).await;
             answers.into_iter().flatten().for_each(|answer| self.merge_answer(peers, answer));
             let catalog = self.service.catalog_configuration();
-            self.service.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
+            self.time.set_catalog(catalog.voters().map(|voter| voter.node).collect());
             self.store_roster().await;
         }
     }
@@ -90,7 +90,7 @@ impl Membership {
     }
 
     /// Records a node, and connects to it or disconnects from it. Stops this node if it has been removed itself.
-    pub(super) fn record_node(&self, node: KnownNode) {
+    pub(crate) fn record_node(&self, node: KnownNode) {
         let id = NodeId(node.node_id);
         let mut nodes = self.roster.nodes();
         let is_refused =
@@ -104,7 +104,7 @@ impl Membership {
             self.state.fail(&self.was_removed());
         } else {
             peers.revoke(id);
-            self.service.time.remove_node(id);
+            self.time.remove_node(id);
         }
         nodes.insert(id, node);
     }
@@ -127,7 +127,7 @@ impl Membership {
     }
 
     /// Writes `members.toml` if the roster has changed.
-    pub(super) async fn store_roster(&self) {
+    pub(crate) async fn store_roster(&self) {
         let Some(dir) = self.dir.clone().filter(|_| self.peers.is_some()) else { return };
         let mut stored = self.roster.stored.clone().lock_owned().await;
         let members = self.roster();
@@ -135,14 +135,14 @@ impl Membership {
             return;
         }
         let store = move |_: &_| members.write(dir.path()).map(|()| *stored = members);
-        if let Ok(Err(error)) = run_on_storage(&self.status.resources, store).await {
+        if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
             tracing::debug!(%error, "cannot store the members of the cluster: will retry");
         }
     }
 
     /// Whether the catalog's last known configuration gives this node a replica that it has not removed yet.
     pub(super) fn holds_catalog(&self) -> bool {
-        let replicas = &self.service.replicas;
+        let replicas = &self.resources.replicas;
         let first_usable =
             replicas.added_at(CATALOG_GROUP) + u64::from(replicas.was_removed(CATALOG_GROUP));
         let own = self.service.catalog_configuration().on(self.record.id);

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use stator_model::api::{Query, QueryAnswer};
 use stator_model::{Error, Result};
 use stator_storage::partition::{PartitionSpec, query};
 use tokio::time::Instant;
 
 use super::{JOIN_AGAIN, Membership};
-use crate::catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use crate::context::CallContext;
 use crate::runtime::run_on_storage;
 
@@ -87,7 +87,7 @@ impl Membership {
             return;
         }
         let store = move |_: &_| peers.runs.store_serving(dir.path());
-        if let Ok(Err(error)) = run_on_storage(&self.status.resources, store).await {
+        if let Ok(Err(error)) = run_on_storage(&self.resources, store).await {
             tracing::debug!(%error, "cannot record that this run serves: will retry");
         }
     }
@@ -101,7 +101,7 @@ impl Membership {
     }
 
     async fn round(&self, cx: &CallContext) -> Result<()> {
-        let lifecycle = &self.service.lifecycle;
+        let lifecycle = &self.lifecycle;
         // The catalog may need this node's replica for its quorum.
         if self.holds_catalog() {
             lifecycle
@@ -123,7 +123,7 @@ impl Membership {
 
     /// Removes and creates the replicas whose orders this node has missed.
     async fn follow_tables(&self, cx: &CallContext) -> Result<()> {
-        let (service, lifecycle) = (&self.service, &self.service.lifecycle);
+        let (service, lifecycle) = (&self.service, &self.lifecycle);
         let records = service.records(cx);
         let mut stored = lifecycle.stored_replicas();
         let tables: Vec<_> = service.read_tables(cx, |all| all.all().cloned().collect()).await?;
@@ -137,7 +137,7 @@ impl Membership {
         let catalog = service.catalog_table();
         let partitions = tables.iter().flat_map(|it| &it.partitions).chain(catalog.partitions());
         let mut outdated = lifecycle.outdated_replicas(stored, partitions, last_table_id);
-        outdated.retain(|name| !service.replicas.is_gone(name.group));
+        outdated.retain(|name| !self.resources.replicas.is_gone(name.group));
         if !outdated.is_empty() {
             // Data is deleted only on the catalog's own word, never on that of this node's copy.
             let tables = records.tables().await?;
@@ -200,7 +200,7 @@ impl Membership {
     /// Loads the other nodes from the local replica of the catalog. A node that has lost its data directory must not be accepted with its old id,
     /// even before the catalog has a leader (R8). Directories of older versions have no `members.toml`.
     pub(crate) fn load_nodes(&self) -> Result<()> {
-        let replica = self.service.replicas.get(CATALOG_GROUP);
+        let replica = self.resources.replicas.get(CATALOG_GROUP);
         let replica = replica.filter(|it| self.peers.is_some() && it.data.note().is_some());
         replica.map_or(Ok(()), |replica| self.load_nodes_from(&replica.spec))
     }
@@ -213,7 +213,7 @@ impl Membership {
             ..Query::default()
         };
         let prepared = request.prepare(&catalog_schema())?;
-        let page = query(self.service.engine.as_ref(), catalog, &prepared, &mut || false);
+        let page = query(self.resources.engine.as_ref(), catalog, &prepared, &mut || false);
         let page = page.map_err(|error| Error::internal(format!("{error:?}")))?;
         for item in QueryAnswer::from(page).items {
             self.record_node((&NodeRecord::from_item(&item.decode()?)?).into());

@@ -2,9 +2,9 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use stator_catalog::records::NodeRecord;
 use stator_consensus::{Event, GroupId, NodeId};
 use stator_machine::random;
 use stator_replicas::between_writes::BetweenWrites;
@@ -21,19 +21,13 @@ use stator_replicas::{Replicas, Resources};
 use stator_storage::Error;
 use stator_storage::engine::{Engine, noted_damage};
 use stator_storage::partition::{KnownItems, PartitionSpec};
-use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::data_loss::logs::StoredLogs;
+use super::Node;
 use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
-use super::start::{StartError, refused};
-use super::state::NodeState;
 use super::storage::Storage;
-use super::{Inner, Node};
 use crate::admission::{Admission, AdmissionContext};
-use crate::catalog::operations::TableOperations;
-use crate::catalog::records::NodeRecord;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
@@ -41,23 +35,29 @@ use crate::clock::steady::Steady;
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
 use crate::dir::runs::{History, PeerRuns};
+use crate::disk_pace::DiskPace;
+use crate::errors::{StartError, refused};
 use crate::faults::Faults;
-use crate::feeds::OtherRegions;
+use crate::liveness::NodeLiveness;
 use crate::membership::Membership;
 use crate::membership::identity::NodeIdentity;
-use crate::membership::liveness::NodeLiveness;
 use crate::metrics::Metrics;
+use crate::parts::NodeParts;
 use crate::peers::introduction::OwnIdentity;
 use crate::peers::runs::Runs;
 use crate::peers::{PeerContext, Peers};
+use crate::recovery::NodeRecovery;
+use crate::recovery::data_loss::logs::StoredLogs;
+use crate::regions::Regions;
 use crate::routing::{Router, RoutingState};
 use crate::runtime::{TokioExecutor, run_blocking};
-use crate::serve::Service;
+use crate::serve::{Service, ServiceContext};
 use crate::snapshots::ReceivedSnapshots;
+use crate::state::NodeState;
 use crate::status::StatusReader;
+use crate::tables::TableOperations;
 use crate::telemetry::{RequestIds, SlowLog};
-use crate::upkeep::disk_pace::DiskPace;
-use crate::verify::Verify;
+use crate::verify::{Verify, VerifyContext};
 
 /// How often the engine is flushed.
 const FLUSH_EVERY: Duration = Duration::from_millis(500);
@@ -243,8 +243,11 @@ pub(super) fn assemble_node(
     let clock: Arc<dyn Clock> = storage.time.clone();
     let liveness = Arc::new(NodeLiveness::new(clock.monotonic_ns()));
     let feeds = Arc::<FeedProgress>::default();
-    let service = create_service(&storage, &replication, &catalog, &liveness, &feeds);
-    let OpenStorage { config, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
+    let context = service_context(&storage, &replication, &catalog, &liveness, &feeds);
+    let (router, admission) = (context.router.clone(), context.admission.clone());
+    let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
+    let service = Arc::new(Service::new(&replication.resources, context));
+    let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
     let own = identity.own;
     let record = NodeRecord {
@@ -259,10 +262,10 @@ pub(super) fn assemble_node(
     let status = Arc::new(StatusReader {
         peers: peers.clone(),
         liveness,
-        admission: service.admission.clone(),
+        admission: admission.clone(),
         feeds,
         disk_pace,
-        lifecycle: service.lifecycle.clone(),
+        lifecycle: lifecycle.clone(),
         resources: resources.clone(),
         newest_format: config.newest_format,
     });
@@ -274,26 +277,69 @@ pub(super) fn assemble_node(
         status: status.clone(),
         service: service.clone(),
         dir: dir.clone(),
+        config: config.clone(),
+        time: time.clone(),
+        router: router.clone(),
+        lifecycle: lifecycle.clone(),
+        resources: resources.clone(),
         roster: Default::default(),
     });
-    let tables =
-        Arc::new(TableOperations { catalog, status: status.clone(), service: service.clone() });
-    let verify = Arc::new(Verify::new(
-        &handles,
-        state.clone(),
-        peers.clone(),
-        status.clone(),
-        service.clone(),
-        resources.clone(),
-        dir.clone(),
-    ));
-    let inner = Arc::new(Inner {
+    #[cfg(feature = "grpc")]
+    let regions = Arc::new(Regions {
+        config: config.clone(),
+        clock: clock.clone(),
+        catalog: catalog.clone(),
+        peers: peers.clone(),
+        links: Default::default(),
+        service: service.clone(),
+    });
+    #[cfg(not(feature = "grpc"))]
+    let regions = Arc::new(Regions);
+    let tables = Arc::new(TableOperations {
+        config: config.clone(),
+        clock: clock.clone(),
+        metrics: metrics.clone(),
+        regions: regions.clone(),
+        catalog: catalog.clone(),
+        status: status.clone(),
+        service: service.clone(),
+    });
+    let context = VerifyContext {
+        catalog: catalog.clone(),
+        metrics: metrics.clone(),
+        state: state.clone(),
+        status: status.clone(),
+        service: service.clone(),
+        dir: dir.clone(),
+    };
+    let verify = Arc::new(Verify::new(&config, &handles, context));
+    let recovery = Arc::new(NodeRecovery {
+        config: config.clone(),
+        state: state.clone(),
+        peers: peers.clone(),
+        catalog: catalog.clone(),
+        stored_logs,
+        status: status.clone(),
+        membership: membership.clone(),
+        service: service.clone(),
+        lifecycle: lifecycle.clone(),
+        resources: resources.clone(),
+        dir: dir.clone(),
+    });
+    let inner = Arc::new(NodeParts {
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(own.0, config.slow_request),
-        admission: service.admission.clone(),
+        admission,
         snapshots: ReceivedSnapshots::new(resources.snapshots.clone(), resources.replicas.clone()),
         loops: handles,
-        stored_logs,
+        clock,
+        time,
+        catalog,
+        router,
+        damage_found,
+        recovery,
+        regions,
+        lifecycle,
         config,
         state,
         metrics,
@@ -318,19 +364,18 @@ pub(super) fn assemble_node(
     }
 }
 
-/// Creates the service for items and streams, with its replica lifecycle, router and admission control.
-fn create_service(
+/// Creates the parts below the service: the lifecycle of replicas, the router and admission control.
+fn service_context(
     storage: &OpenStorage,
     replication: &Replication,
     catalog: &Arc<Catalog>,
     liveness: &Arc<NodeLiveness>,
     feeds: &Arc<FeedProgress>,
-) -> Arc<Service> {
-    let OpenStorage { config, time, metrics, stores, .. } = storage;
+) -> ServiceContext {
+    let OpenStorage { config, time, metrics, dir, .. } = storage;
     let Replication { state, peers, resources, handles, .. } = replication;
     let Resources { replicas, disk_space, runtime: Runtime { clock, .. }, .. } = resources.as_ref();
     let own = resources.own;
-    let regions = Arc::<OtherRegions>::default();
     let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
     let known_items = KnownItems::new(known_bytes, [random(), random()]);
     let tables = catalog.tables.clone();
@@ -359,28 +404,18 @@ fn create_service(
             metrics: metrics.clone(),
         },
     ));
-    let damage_found = Arc::<Notify>::default();
-    Arc::new(Service {
-        own,
+    ServiceContext {
         config: config.clone(),
-        clock: clock.clone(),
         time: time.clone(),
-        engine: stores.engine.clone(),
-        log: stores.log.clone(),
-        is_in_memory: storage.dir.is_none(),
-        replicas: replicas.clone(),
-        lifecycle,
-        disk_space: disk_space.clone(),
+        is_in_memory: dir.is_none(),
         catalog: catalog.clone(),
-        regions,
         feeds: feeds.clone(),
-        recent_writes: Default::default(),
         router,
         admission,
         metrics: metrics.clone(),
-        damage_found,
-        background_requests: AtomicU64::new(0),
-    })
+        damage_found: Arc::default(),
+        lifecycle,
+    }
 }
 
 /// The nodes with the founding replicas of the catalog, in order of their rank.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use stator_storage::disk::{Disk, DiskFile};
 use tokio::time::Instant;
 
+use crate::disk_pace::Syncs;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
-use crate::upkeep::disk_pace::Syncs;
 
 /// Wraps the log's disk, and records the bytes and duration of each sync, including the writes since the previous sync.
 pub(super) struct MeteredDisk {

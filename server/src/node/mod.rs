@@ -1,35 +1,25 @@
 //! A node: creates its parts, connects them, and stops them.
 //!
-//! ```text
-//! listener ──▶ serve ──▶ routing ──▶ other nodes           membership: which nodes belong to the cluster
-//!                │  └──▶ replicas on this node             catalog:    tables, and the tasks of the catalog's leader
-//!                └ admission: refuses what is too much     feeds:      global indexes and other regions
-//!                                                          upkeep:     disks, balance of leaders
-//! ```
 //! A node starts in an order in which it checks everything before it changes anything: sockets, data directory, log and engine, replicas, threads,
 //! listeners. [`Node::shutdown`] stops it in the reverse order.
 //!
 //! The data directory must stay locked while the log or the engine is open. Fields are dropped in order, so a struct
-//! that holds either must end with a field that keeps the lock: the [`DataDir`], the [`Resources`] or the `Service`.
+//! that holds either must end with a field that keeps the lock: the `DataDir`, the `Resources` or the `Service`.
 //! Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
 //!
 //! A node has no global state, so that several can run in one process.
 
 mod assembly;
 mod checksums;
-pub(crate) mod data_loss;
-#[cfg(feature = "server")]
-pub(crate) mod gauges;
+#[cfg(feature = "grpc")]
+mod fuzz;
 mod loops;
 mod metered_disk;
 mod open;
-pub(crate) mod rebuild;
 mod shutdown;
 mod sockets;
-mod stale;
 mod standalone;
-pub(crate) mod start;
-pub(crate) mod state;
+mod start;
 mod storage;
 mod stored_replicas;
 mod tasks;
@@ -38,62 +28,24 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::NodeId;
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
-use stator_replicas::Resources;
 use stator_replicas::mailbox::Mailbox;
-use stator_replicas::wiring::LoopHandles;
-
-use crate::admission::{Admission, request_bytes};
-use crate::catalog::operations::TableOperations;
-use crate::config::NodeConfig;
-use crate::context::{CallContext, REQUEST_TIME_MAX};
-use crate::dir::DataDir;
-use crate::membership::Membership;
-use crate::metrics::Metrics;
-use crate::node::state::NodeState;
-use crate::peers::Peers;
-use crate::serve::Service;
-use crate::snapshots::ReceivedSnapshots;
-use crate::status::StatusReader;
-use crate::telemetry::{RequestIds, SlowLog};
-use crate::verify::Verify;
 
 pub use self::checksums::ReplicaChecksum;
 use self::loops::RunningLoop;
 pub use self::sockets::Sockets;
-pub use self::start::StartError;
 pub use self::storage::{FileStorage, Storage};
+use crate::admission::request_bytes;
+pub use crate::errors::StartError;
+use crate::parts::NodeParts;
 
 /// How often a starting node checks whether it is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the other parts that it needs.
-pub(crate) struct Inner {
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) state: Arc<NodeState>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) request_ids: RequestIds,
-    pub(crate) slow_log: SlowLog,
-    /// The other nodes. `None` for an embedded database.
-    pub(crate) peers: Option<Arc<Peers>>,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) service: Arc<Service>,
-    pub(crate) tables: Arc<TableOperations>,
-    pub(crate) status: Arc<StatusReader>,
-    pub(crate) membership: Arc<Membership>,
-    pub(crate) verify: Arc<Verify>,
-    pub(crate) snapshots: ReceivedSnapshots,
-    pub(crate) loops: LoopHandles,
-    stored_logs: data_loss::logs::StoredLogs,
-    pub(crate) resources: Arc<Resources>,
-    pub(crate) dir: Option<Arc<DataDir>>,
-}
-
 /// A running node.
 pub struct Node {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) inner: Arc<NodeParts>,
     threads: Vec<RunningLoop>,
     /// Carries no messages. Closing this mailbox stops the flusher loop.
     flusher: Mailbox<Infallible>,
@@ -105,20 +57,7 @@ pub struct Node {
     http: Option<std::net::SocketAddr>,
 }
 
-impl Inner {
-    /// This node's id.
-    pub(crate) fn id(&self) -> NodeId {
-        self.resources.own
-    }
-
-    /// Creates the context of a client's request. `timeout` defaults to `request_timeout`, and is capped at that
-    /// setting or `REQUEST_TIME_MAX`, whichever is longer.
-    pub(crate) fn context(&self, request_id: Arc<str>, timeout: Option<Duration>) -> CallContext {
-        let default = self.config.request_timeout;
-        let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
-        self.service.context(request_id, timeout)
-    }
-
+impl NodeParts {
     /// Resolves when a node without other nodes can serve every request. Its clients wait in the
     /// socket's queue meanwhile. Other nodes must listen at once, because they start together.
     async fn started_if_alone(self: Arc<Self>) {
@@ -130,35 +69,6 @@ impl Inner {
             }
         };
         let _ = tokio::time::timeout(self.config.request_timeout, started).await;
-    }
-
-    /// How many replicas on this node know no leader.
-    pub(crate) fn leaderless(&self) -> usize {
-        self.resources.replicas.matching(|it| it.view.leader().is_none() && it.is_voter()).len()
-    }
-
-    /// Why this node is not ready to serve; empty if it is.
-    pub(crate) fn unready(&self) -> Vec<String> {
-        let mut reasons = Vec::new();
-        if let Some(why) = self.state.failure() {
-            reasons.push(format!("the node has failed: {why}"));
-        }
-        if !self.state.has_joined() {
-            reasons.push("the node has not connected to the catalog yet".to_owned());
-            reasons.extend(self.membership.missing_founders());
-            reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
-        }
-        let leaderless = self.leaderless();
-        if leaderless > 0 {
-            reasons.push(format!("{leaderless} partitions here have no leader"));
-        }
-        if let Some(count) = self.service.lifecycle.replicas_without_data() {
-            reasons.push(format!("rebuilding the engine: {count} replicas are missing their data"));
-        }
-        for (group, why) in self.resources.replicas.failures() {
-            reasons.push(format!("the replica of group {} has stopped: {why}", group.0));
-        }
-        reasons
     }
 }
 

@@ -19,9 +19,9 @@ use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::dir::DataDir;
 use crate::dir::runs::History;
+use crate::disk_pace::Syncs;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
-use crate::upkeep::disk_pace::Syncs;
 
 /// The log and the engine of a node.
 pub(crate) struct Stores {

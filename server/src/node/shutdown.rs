@@ -41,7 +41,7 @@ impl Node {
                 task.abort();
             }
         }
-        super::stale::store_runs(&self.inner).await;
+        crate::recovery::stale::store_runs(&self.inner.recovery).await;
         let resources = self.inner.resources.clone();
         loops::join(self.close_mailboxes(), resources.clone()).await;
         if tokio::time::timeout(TASK_TIMEOUT, self.inner.state.tasks_ended()).await.is_err() {

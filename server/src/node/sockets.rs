@@ -4,9 +4,10 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::start::{StartError, refused};
-use crate::config::NodeConfig;
 use stator_machine::net::TcpListener;
+
+use crate::config::NodeConfig;
+use crate::errors::{StartError, refused};
 
 /// Maximum retries to bind an address that is in use.
 const BIND_ATTEMPTS: usize = 10;

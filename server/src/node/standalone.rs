@@ -8,12 +8,13 @@ use stator_consensus::NodeId;
 use stator_storage::disk::{Disk, RealDisk, SparseDisk};
 use stator_storage::engine::{EngineOptions, Opened};
 
-use super::start::{StartError, refused};
 use super::storage::{FileStorage, Storage};
-use super::{Node, Sockets, rebuild};
+use super::{Node, Sockets};
 use crate::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
 use crate::dir::{CatalogMember, DataDir, Mode};
+use crate::errors::{StartError, refused};
 use crate::membership::identity::NodeIdentity;
+use crate::recovery::rebuild;
 
 /// The limit for a log in memory. It is reached only while writes arrive faster than truncations.
 const MEMORY_LOG_BUDGET: ByteSize = ByteSize::mib(256);

@@ -1,7 +1,5 @@
 //! Starts a node. The settings and the data directory are checked before anything is changed.
 
-use std::fmt;
-#[cfg(feature = "server")]
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -11,43 +9,19 @@ use futures::future::BoxFuture;
 #[cfg(feature = "grpc")]
 use stator_machine::net::TcpListener;
 
+use super::Node;
 use super::assembly::{assemble_node, open_storage, start_replication};
 use super::sockets::Sockets;
 use super::storage::{FileStorage, Storage};
 use super::stored_replicas::{add_founders, load_stored_nodes, resume};
-use super::{Node, data_loss, rebuild, stale};
 use crate::config::NodeConfig;
 use crate::dir::runs::StaleMarker;
 use crate::dir::{DataDir, Mode};
+#[cfg(feature = "server")]
+use crate::errors::{StartError, refused};
 use crate::membership::identity::{self, NodeIdentity};
 use crate::membership::join_check;
-
-/// Why a node cannot start, in one line for an operator.
-#[derive(Debug)]
-pub struct StartError {
-    why: String,
-    was_removed: bool,
-}
-
-impl StartError {
-    /// Whether the node's cluster has removed it, so that no later start can succeed.
-    #[must_use]
-    pub const fn was_removed(&self) -> bool {
-        self.was_removed
-    }
-}
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl std::error::Error for StartError {}
-
-pub(crate) fn refused(why: impl fmt::Display) -> StartError {
-    StartError { why: why.to_string(), was_removed: false }
-}
+use crate::recovery::{data_loss, rebuild, stale};
 
 impl Node {
     /// Starts a node that serves clients and other nodes.
@@ -100,15 +74,15 @@ impl Node {
             let is_engine_damaged = replication.is_engine_damaged;
             let recovery = std::mem::take(&mut storage.stores.recovery);
             let mut node = assemble_node(storage, replication, &identity, address);
-            stale::begin_run(&node.inner, accepted_loss.is_some()).await;
+            stale::begin_run(&node.inner.recovery, accepted_loss.is_some()).await;
             add_founders(&node.inner, &identity);
             if let Some(marker) = &accepted_loss {
                 load_stored_nodes(&node.inner, &identity, &inventory).map_err(refused)?;
                 // Other nodes may accept their losses at the same time, and need this node's answers for that.
                 node.listen(sockets.take())?;
-                let repaired = data_loss::accept(&node.inner, marker, recovery, &inventory).await;
-                inventory =
-                    repaired.map_err(|why| StartError { why, was_removed: node.was_removed() })?;
+                let repaired =
+                    data_loss::accept(&node.inner.recovery, marker, recovery, &inventory).await;
+                inventory = repaired.map_err(|why| StartError::new(why, node.was_removed()))?;
             }
             resume(&node.inner, &identity, inventory, is_rebuilt).await.map_err(refused)?;
             if let Err(error) =
@@ -118,15 +92,15 @@ impl Node {
                 return Err(error);
             }
             node.listen(sockets)?;
-            if let Err(error) = stale::ask_peers(&node.inner).await {
+            if let Err(error) = stale::ask_peers(&node.inner.recovery).await {
                 node.shutdown_with_cluster().await;
                 return Err(error);
             }
-            node.until_stopped("the check of runs", stale::watch(node.inner.clone()));
+            node.until_stopped("the check of runs", stale::watch(node.inner.recovery.clone()));
             // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the task that keeps asking
             // them.
             if !is_rebuilt && is_engine_damaged {
-                node.inner.service.damage_found.notify_one();
+                node.inner.damage_found.notify_one();
             }
             node.begin_tasks(snapshot_orders);
             Ok(node)

@@ -1,20 +1,20 @@
 //! Resumes the work of the last run: the replicas in the data directory.
 
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_replicas::inventory::Inventory;
 
-use super::Inner;
-use crate::catalog::records::CATALOG_GROUP;
 use crate::membership::identity::NodeIdentity;
+use crate::parts::NodeParts;
 
 /// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the catalog if this node is a founder.
 pub(super) async fn resume(
-    node: &Inner,
+    node: &NodeParts,
     identity: &NodeIdentity,
     inventory: Inventory,
     is_rebuilt: bool,
 ) -> Result<(), String> {
-    node.service.lifecycle.resume(inventory, is_rebuilt);
+    node.lifecycle.resume(inventory, is_rebuilt);
     // Load the identities of the other nodes before they can connect, so that a node with a replaced data directory is
     // rejected.
     node.membership.load_nodes().map_err(|error| error.to_string())?;
@@ -27,7 +27,7 @@ pub(super) async fn resume(
 
 /// Loads the other nodes before the replicas start. `members.toml` may lack some, and directories of older versions do not have it.
 pub(super) fn load_stored_nodes(
-    node: &Inner,
+    node: &NodeParts,
     identity: &NodeIdentity,
     inventory: &Inventory,
 ) -> stator_model::Result<()> {
@@ -39,7 +39,7 @@ pub(super) fn load_stored_nodes(
 }
 
 /// Loads the addresses and identities of the founders.
-pub(super) fn add_founders(node: &Inner, identity: &NodeIdentity) {
+pub(super) fn add_founders(node: &NodeParts, identity: &NodeIdentity) {
     if let Some(peers) = &node.peers {
         for member in &identity.catalog {
             let id = NodeId(member.node_id);

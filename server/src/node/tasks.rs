@@ -10,24 +10,25 @@ use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::{Inner, Node};
-use crate::catalog::moves::MoveTask;
-use crate::catalog::replicas::ReplicaTask;
-use crate::catalog::{format, reconcile_loop};
-use crate::feeds::FeedRoutes;
-use crate::feeds::index_tables::IndexTask;
+use super::Node;
+use crate::controller;
+use crate::controller::indexes::IndexTask;
+use crate::controller::moves::MoveTask;
+use crate::controller::replicas::ReplicaTask;
 #[cfg(feature = "grpc")]
-use crate::feeds::{region_endpoints::EndpointTask, region_tables::RegionTask};
+use crate::controller::{region_endpoints::EndpointTask, regions::RegionTask};
+use crate::feeds::FeedRoutes;
 use crate::membership::clocks::ClockWatch;
-use crate::node::rebuild;
+use crate::parts::NodeParts;
+use crate::recovery::damage::DamageWatch;
+use crate::recovery::rebuild;
 use crate::runtime::fatal_on_panic;
 use crate::snapshots::send::SnapshotSender;
 use crate::upkeep::balance::Balancer;
-use crate::upkeep::damage::DamageWatch;
 use crate::upkeep::disk_pace::DiskWatch;
 use crate::upkeep::reclaim::Reclaimer;
 
-impl Inner {
+impl NodeParts {
     /// Creates the task that balances the leaders.
     pub(crate) fn balancer(&self) -> Balancer {
         Balancer {
@@ -42,7 +43,7 @@ impl Node {
     /// Starts the background tasks.
     pub(super) fn begin_tasks(&mut self, snapshot_orders: UnboundedReceiver<Order>) {
         let node = &*self.inner;
-        let Inner { config, state, peers, service, status, loops, resources, dir, .. } = node;
+        let NodeParts { config, state, peers, service, status, loops, resources, dir, .. } = node;
         let sender = SnapshotSender::new(peers.clone(), config.snapshot_rate.bytes());
         let applier = loops.applier.clone();
         let snapshots =
@@ -58,7 +59,7 @@ impl Node {
         };
         let clocks = ClockWatch {
             own: resources.own,
-            time: service.time.clone(),
+            time: node.time.clone(),
             peers: peers.clone(),
             liveness: status.liveness.clone(),
             metrics: node.metrics.clone(),
@@ -67,22 +68,25 @@ impl Node {
         let damage = DamageWatch {
             config: config.clone(),
             state: state.clone(),
-            damage_found: service.damage_found.clone(),
+            damage_found: node.damage_found.clone(),
             inspector: loops.damage.clone(),
             resources: resources.clone(),
             dir: dir.clone(),
         };
         let reclaim = Reclaimer {
             config: config.clone(),
-            damage_found: service.damage_found.clone(),
-            lifecycle: service.lifecycle.clone(),
+            damage_found: node.damage_found.clone(),
+            lifecycle: node.lifecycle.clone(),
             resources: resources.clone(),
         };
         let replicas = || ReplicaTask {
             skipped: Default::default(),
+            config: config.clone(),
+            catalog: node.catalog.clone(),
+            resources: resources.clone(),
             peers: peers.clone(),
             status: status.clone(),
-            lifecycle: service.lifecycle.clone(),
+            lifecycle: node.lifecycle.clone(),
             service: service.clone(),
         };
         let indexes = IndexTask {
@@ -90,46 +94,51 @@ impl Node {
             status: status.clone(),
             service: service.clone(),
         };
-        let rebuild = rebuild::run(service.lifecycle.clone(), dir.clone(), self.old_engine.clone());
+        let rebuild = rebuild::run(node.lifecycle.clone(), dir.clone(), self.old_engine.clone());
+        macro_rules! control {
+            ($task:expr) => {
+                controller::run(node.catalog.clone(), service.clone(), $task).boxed()
+            };
+        }
         let mut tasks: Vec<(&'static str, BoxFuture<'static, ()>)> = vec![
             ("the sending of snapshots", snapshots.boxed()),
             ("the membership", node.membership.clone().run().boxed()),
             ("the exchange of rosters", node.membership.clone().exchange_rosters().boxed()),
             ("the comparison of clocks", clocks.run().boxed()),
-            ("the format", format::run(service.clone(), state.clone()).boxed()),
+            ("the format", node.membership.clone().follow_format().boxed()),
             ("the rebuild", rebuild.boxed()),
             ("the search for damage", damage.run().boxed()),
             ("the freeing of disk space", reclaim.run().boxed()),
             ("the verification", node.verify.clone().run().boxed()),
             // These run on the node that leads the catalog.
-            ("the control of replicas", reconcile_loop::run(service.clone(), replicas()).boxed()),
-            ("the control of indexes", reconcile_loop::run(service.clone(), indexes).boxed()),
+            ("the control of replicas", control!(replicas())),
+            ("the control of indexes", control!(indexes)),
         ];
-        tasks.extend(upkeep.tasks(Arc::new(FeedRoutes { service: service.clone() })));
+        let routes = FeedRoutes {
+            clock: node.clock.clone(),
+            catalog: node.catalog.clone(),
+            regions: node.regions.clone(),
+            service: service.clone(),
+        };
+        tasks.extend(upkeep.tasks(Arc::new(routes)));
         if peers.is_some() {
             #[cfg(feature = "grpc")]
             tasks.push((
                 "the control of regions",
-                reconcile_loop::run(
-                    service.clone(),
-                    RegionTask {
-                        tables: Default::default(),
-                        status: status.clone(),
-                        service: service.clone(),
-                    },
-                )
-                .boxed(),
+                control!(RegionTask {
+                    tables: Default::default(),
+                    regions: node.regions.clone(),
+                    status: status.clone(),
+                    service: service.clone(),
+                }),
             ));
             #[cfg(feature = "grpc")]
             tasks.push((
                 "the endpoints of regions",
-                reconcile_loop::run(service.clone(), EndpointTask(service.clone())).boxed(),
+                control!(EndpointTask { regions: node.regions.clone(), service: service.clone() }),
             ));
             let moves = MoveTask::new(replicas(), node.verify.clone());
-            tasks.push((
-                "the moves of replicas",
-                reconcile_loop::run(service.clone(), moves).boxed(),
-            ));
+            tasks.push(("the moves of replicas", control!(moves)));
             tasks.push(("the balance of leaders", node.balancer().run().boxed()));
             let disk_pace = DiskWatch {
                 disk_pace: status.disk_pace.clone(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_model::Error;
 use stator_proto::peer::v1 as wire;
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 
 use super::grpc::{Channel, Client, connect};
 use super::{CONNECT_TIMEOUT, Peers};
-use crate::catalog::records::CATALOG_GROUP;
 
 /// Why a call to a node got no answer.
 #[derive(Clone, Debug)]

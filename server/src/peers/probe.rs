@@ -1,10 +1,10 @@
 //! Calls an address without knowing which node it belongs to.
 
+use stator_catalog::records::CATALOG_GROUP;
 use stator_proto::peer::v1 as wire;
 
 use super::grpc::{Client, Credentials, connect};
 use super::introduction::{OTHER_CLUSTER, OwnIdentity};
-use crate::catalog::records::CATALOG_GROUP;
 
 /// Whether the node at `address` belongs to this cluster. `None` if that is unknown.
 ///

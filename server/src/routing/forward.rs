@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use stator_catalog::records::PartitionRecord;
 use stator_consensus::{GroupId, Member, NodeId};
 use stator_model::error::Applied;
 use stator_model::{Answer, Error, ErrorKind, Request};
@@ -23,7 +24,6 @@ use stator_proto::peer::v1 as wire;
 use tokio::time::Instant;
 
 use super::attempts::Candidate;
-use crate::catalog::records::PartitionRecord;
 use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::peers::{CallFailure, Peers};
 use crate::planted::{PlantedBug, planted};

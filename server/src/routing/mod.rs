@@ -17,6 +17,7 @@ mod leaders;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+use stator_catalog::records::PartitionRecord;
 use stator_consensus::{GroupId, NodeId};
 use stator_model::api::Operation;
 use stator_model::error::Retry;
@@ -26,12 +27,11 @@ use stator_replicas::{Replica, Replicas};
 pub(crate) use self::attempts::Backoff;
 use self::attempts::{Attempts, Candidate};
 use self::leaders::KnownLeaders;
-use crate::catalog::records::PartitionRecord;
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::TableCache;
 use crate::clock::Clock;
 use crate::context::{CallContext, Freshness};
-use crate::membership::liveness::NodeLiveness;
+use crate::liveness::NodeLiveness;
 use crate::metrics::Metrics;
 use crate::peers::Peers;
 
@@ -159,11 +159,6 @@ pub(crate) fn answer_of<O: Operation>(answer: Answer) -> Result<O::Answer> {
 /// applied.
 pub(crate) fn other_answer() -> Error {
     Error::uncertain("the answer belongs to another operation")
-}
-
-/// The error for a request that no node can serve now.
-pub(crate) fn unavailable(why: &str) -> Error {
-    Error::new(ErrorKind::Unavailable, why)
 }
 
 /// The error of a node that does not serve the partition, for the node that has forwarded the request.

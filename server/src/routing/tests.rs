@@ -17,7 +17,7 @@ async fn node() -> Node {
 #[tokio::test]
 async fn a_node_that_did_not_answer_is_not_the_next() {
     let node = node().await;
-    let (router, table) = (&node.inner.service.router, node.inner.service.catalog_table());
+    let (router, table) = (&node.inner.router, node.inner.service.catalog_table());
     let cx = node.inner.service.background_context(Duration::from_secs(60));
     let mut attempts = Attempts::new(&cx);
     let partition = &table.partitions()[0];
@@ -32,7 +32,7 @@ async fn a_node_that_did_not_answer_is_not_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_retries_gets_an_error_before_the_deadline() {
     let node = node().await;
-    let (router, table) = (&node.inner.service.router, node.inner.service.catalog_table());
+    let (router, table) = (&node.inner.router, node.inner.service.catalog_table());
     let long = Duration::from_secs(1 << 30);
     let cx = node.inner.service.background_context(long).for_an_attempt(long, 0);
     let mut attempts = Attempts::new(&cx);
@@ -79,7 +79,7 @@ async fn reads_find_the_only_node_with_a_replica() {
         .iter()
         .filter(|node| [inner.resources.own, first.node].contains(&node.inner.resources.own))
     {
-        node.inner.service.lifecycle.stop_replica(*group, "the test stops it");
+        node.inner.lifecycle.stop_replica(*group, "the test stops it");
     }
     let key = Item::from([("id".to_owned(), "a".into())]);
     let keys = KeysAndAttributes { keys: vec![key], ..KeysAndAttributes::default() };

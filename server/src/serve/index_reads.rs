@@ -1,5 +1,6 @@
 //! Finds the table from which a Query or Scan reads: the table itself, or the entries of a global index.
 
+use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_model::api::{Names, Query, Scan, Select, Values};
 use stator_model::error::ErrorCode;
 use stator_model::expiry::Hidden;
@@ -7,7 +8,6 @@ use stator_model::expr::{Projection, Substitutions};
 use stator_model::schema::{IndexProjection, IndexStatus};
 use stator_model::{Error, Result};
 
-use crate::catalog::indexes::{IndexRecord, entries_of};
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::serve::Service;

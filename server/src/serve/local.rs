@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::mailbox::Refused;
 use stator_replicas::reads::{NotRead, ReadRequest};
 use stator_replicas::{Claim, HostEvent, HostMailbox, Replica, Token};
 use stator_storage::partition::read::ReadError;
@@ -15,9 +17,7 @@ use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, 
 use tokio::sync::oneshot;
 
 use crate::admission::{Limit, RETRY_AFTER, overloaded};
-use crate::catalog::records::CATALOG_GROUP;
 use crate::context::{CallContext, Freshness};
-use crate::mailbox::Refused;
 use crate::routing::{Attempt, not_here};
 use crate::runtime::may_block;
 use crate::serve::Service;

@@ -52,11 +52,7 @@ impl Service {
                     if merged.source.is_some() && !replica.spec.is_index() {
                         let (table, region) = (&request.table_name, &request.region_name);
                         self.metrics.conflicts(table, region, merged.conflicts);
-                        self.regions.check_remote_clock(
-                            self.clock.as_ref(),
-                            &self.metrics,
-                            request,
-                        );
+                        self.remote_clocks.check(self.clock.as_ref(), &self.metrics, request);
                     }
                     // The second delivery completes the backfill from an empty partition.
                     if replica.spec.is_index() && request.source.deliveries == 2 {

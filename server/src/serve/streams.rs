@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::{StreamRecord, begun_ms, label};
 use stator_model::api::{
     DescribeStream, DescribeStreamAnswer, EventName, GetRecords, GetRecordsAnswer,
     GetShardIterator, GetShardIteratorAnswer, ListStreams, ListStreamsAnswer, Operation, Record,
@@ -24,8 +26,6 @@ use stator_storage::key::primary_key;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{ChangePosition, ItemChange, PartitionSpec, StreamShard};
 
-use crate::catalog::records::TableRecord;
-use crate::catalog::settings::{StreamRecord, begun_ms, label};
 use crate::catalog::table::Table;
 use crate::clock::cluster::APART_MAX_MS;
 use crate::context::{CallContext, Freshness};

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use stator_catalog::records::TableRecord;
+use stator_catalog::settings::StreamRecord;
 use stator_model::api::{
     GetRecords, GetShardIterator, Scan, ShardIteratorType, Watch, WatchAnswer, WatchFrom,
 };
@@ -14,10 +16,8 @@ use stator_model::stream::{SequenceNumber, ShardId, ShardIterator, StreamArn, Wa
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 
 use super::streams::bytes_of;
-use crate::catalog::records::TableRecord;
-use crate::catalog::settings::StreamRecord;
 use crate::context::CallContext;
-use crate::routing::unavailable;
+use crate::errors::unavailable;
 use crate::serve::Service;
 
 /// How often to check whether all partitions have started the stream.

@@ -1,6 +1,8 @@
 //! Counts the healthy replicas ("copies") of each table, and finds out why copies are missing.
 
+use stator_catalog::indexes::{entries_of, kind_of};
 use stator_catalog::nodes::NodeState;
+use stator_catalog::records::TableRecord;
 use stator_consensus::Member;
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
@@ -9,8 +11,6 @@ use stator_storage::configuration::Role;
 
 use super::partitions::{PartitionState, differs_without_majority};
 use super::state::ClusterState;
-use crate::catalog::indexes::{entries_of, kind_of};
-use crate::catalog::records::TableRecord;
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ mod tests;
 const LAG_MAX: u64 = 1000;
 
 /// Counts the copies of the catalog and of all tables.
-pub(super) fn count_copies(cluster: &ClusterState) -> v1::ClusterCopies {
+pub(crate) fn count_copies(cluster: &ClusterState) -> v1::ClusterCopies {
     let catalog = Some(count_table(cluster, &cluster.catalog, std::iter::empty()));
     let Ok(records) = &cluster.records else {
         return v1::ClusterCopies { catalog, ..v1::ClusterCopies::default() };

@@ -1,12 +1,11 @@
 //! Reports the state of replicas, tables and the cluster.
 //!
 //! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes, and [`partitions`] combines their answers.
-//! [`copies`] counts the copies of each table, [`moves`] finds out why replicas cannot move, and [`cluster`] builds the description.
+//! [`copies`] counts the copies of each table, and [`moves`] finds out why replicas cannot move.
 
-pub(crate) mod cluster;
-mod copies;
-mod moves;
-mod partitions;
+pub(crate) mod copies;
+pub(crate) mod moves;
+pub(crate) mod partitions;
 pub(crate) mod state;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_catalog::records::{CATALOG_GROUP, TableRecord};
 use stator_consensus::{GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1::RegionLag;
@@ -26,12 +26,11 @@ use stator_storage::partition::{AppliedRecord, Counters, PartitionSpec};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::admission::Admission;
-use crate::catalog::records::{CATALOG_GROUP, TableRecord};
-use crate::membership::liveness::NodeLiveness;
+use crate::disk_pace::DiskPace;
+use crate::liveness::NodeLiveness;
 use crate::peers::CallFailure;
 use crate::peers::Peers;
 use crate::runtime::run_on_storage;
-use crate::upkeep::disk_pace::DiskPace;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -66,7 +66,7 @@ impl PartitionState<'_> {
 }
 
 /// Describes the replicas that are left on each draining or removed node. Nodes without replicas are omitted.
-pub(super) fn evacuations(cluster: &ClusterState) -> BTreeMap<NodeId, v1::Evacuation> {
+pub(crate) fn evacuations(cluster: &ClusterState) -> BTreeMap<NodeId, v1::Evacuation> {
     let mut evacuations: BTreeMap<NodeId, v1::Evacuation> = BTreeMap::new();
     for partition in cluster.partitions() {
         let nodes = partition.members.all().map(|member| member.node);

@@ -1,13 +1,13 @@
 //! Combines the reports of all nodes about a partition: its members, its leader, and how far each replica lags.
 
 use stator_catalog::nodes::copies_wanted;
+use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::{Configuration, Member, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use stator_storage::configuration::Role;
 
 use super::state::ClusterState;
-use crate::catalog::records::{PartitionRecord, TableRecord};
 
 #[cfg(test)]
 mod tests;
@@ -157,7 +157,7 @@ pub(super) fn differs_without_majority(partition: &v1::PartitionDescription) -> 
 }
 
 /// Describes up to `PARTITIONS_MAX` partitions, preferring unhealthy ones. Also returns the total number of partitions.
-pub(super) fn describe_partitions(
+pub(crate) fn describe_partitions(
     cluster: &ClusterState,
 ) -> (Vec<v1::PartitionDescription>, usize) {
     let is_healthy = |partition: &v1::PartitionDescription| {

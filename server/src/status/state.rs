@@ -1,19 +1,20 @@
 //! The state of the cluster at one moment: the catalog's records, and the reports of the nodes that answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::try_join4;
 use stator_catalog::nodes::{COPIES_DEFAULT, NodeState, catalog_copies};
+use stator_catalog::records::{CATALOG_TABLE, NodeRecord, TableRecord};
 use stator_consensus::NodeId;
 use stator_model::Result;
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
 
-use crate::catalog::records::{CATALOG_TABLE, NodeRecord, TableRecord};
+use super::StatusReader;
 use crate::context::CallContext;
-use crate::membership::Membership;
-use crate::routing::unavailable;
+use crate::errors::unavailable;
+use crate::serve::Service;
 
 /// How long to wait for a catalog whose quorum cannot be reached, before the cluster is described
 /// without it.
@@ -48,18 +49,23 @@ pub(crate) struct CatalogRecords {
 }
 
 impl ClusterState {
-    /// Reads the catalog, and asks all nodes. Without the catalog, the state has only the nodes that this node knows, and no tables.
-    pub(crate) async fn read(membership: &Membership, cx: &CallContext) -> Self {
-        let service = &membership.service;
-        let (nodes, records) = match read_catalog(membership, cx).await {
+    /// Reads the catalog, and asks all nodes. Without the catalog, the state has only the
+    /// `known_nodes`, and no tables.
+    pub(crate) async fn read(
+        service: &Service,
+        status: &StatusReader,
+        known_nodes: impl FnOnce() -> Vec<NodeRecord>,
+        cx: &CallContext,
+    ) -> Self {
+        let (nodes, records) = match read_catalog(service, status, cx).await {
             Ok((nodes, records)) => (nodes, Ok(records)),
-            Err(error) => (known_nodes(membership), Err(error)),
+            Err(error) => (known_nodes(), Err(error)),
         };
         // Read the clock before calling the nodes, so that waiting for a slow node does not make the others seem silent.
-        let asked_ns = service.clock.monotonic_ns();
+        let asked_ns = status.resources.runtime.clock.monotonic_ns();
         let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
         let members: Vec<NodeId> = members.map(|node| node.id).collect();
-        let mut reports = membership.status.reports_on(members.into_iter(), &[]).await;
+        let mut reports = status.reports_on(members.into_iter(), &[]).await;
         for report in reports.values_mut() {
             report.groups.sort_by_key(|status| status.group);
         }
@@ -90,7 +96,7 @@ impl ClusterState {
     }
 
     /// Whether a node refuses writes because of its disk.
-    pub(super) fn has_full_disk(&self, node: NodeId) -> bool {
+    pub(crate) fn has_full_disk(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|report| report.free_bytes == Some(0))
     }
 
@@ -107,10 +113,11 @@ impl ClusterState {
 
 /// Reads the records of the nodes and tables, and the settings.
 async fn read_catalog(
-    membership: &Membership,
+    service: &Service,
+    status: &StatusReader,
     cx: &CallContext,
 ) -> Result<(Vec<NodeRecord>, CatalogRecords)> {
-    let (service, now_ns) = (&membership.service, membership.service.clock.monotonic_ns());
+    let now_ns = status.resources.runtime.clock.monotonic_ns();
     let timeout = cx.left(now_ns).saturating_sub(REPORTS_TIME).max(CATALOG_TIMEOUT);
     let client = service.records(&cx.for_at_most(timeout, now_ns));
     let read =
@@ -118,7 +125,7 @@ async fn read_catalog(
     let (nodes, tables, copies, nodes_before_loss) = tokio::select! {
         biased;
         read = Box::pin(read) => read?,
-        () = catalog_unreachable(membership) => {
+        () = catalog_unreachable(service, status) => {
             return Err(unavailable("a majority of the catalog's nodes cannot be reached"));
         }
     };
@@ -131,29 +138,9 @@ async fn read_catalog(
 }
 
 /// Resolves when no quorum of the catalog's nodes is heard, but not before `CATALOG_TIMEOUT`.
-async fn catalog_unreachable(Membership { service, status, .. }: &Membership) {
-    let is_heard = |node| {
-        node == service.own || !status.liveness.is_unreachable(node, service.clock.monotonic_ns())
-    };
+async fn catalog_unreachable(service: &Service, status: &StatusReader) {
     tokio::time::sleep(CATALOG_TIMEOUT).await;
-    while service.catalog_configuration().has_quorum(|voter| is_heard(voter.node)) {
+    while service.catalog_configuration().has_quorum(|voter| !status.is_silent(voter.node)) {
         tokio::time::sleep(QUORUM_INTERVAL).await;
     }
-}
-
-/// The nodes that are known without the catalog.
-fn known_nodes(membership: &Membership) -> Vec<NodeRecord> {
-    let record = |id, address, state| {
-        let (zone, version) = (String::new(), String::new());
-        NodeRecord { id, address, zone, version, incarnation: 0, state }
-    };
-    let others = membership.peers.iter().flat_map(|peers| peers.nodes());
-    let ids: BTreeSet<NodeId> = others.chain([membership.record.id]).collect();
-    let members = ids
-        .into_iter()
-        .filter_map(|id| Some(record(id, membership.address_of(id)?, NodeState::Active)));
-    let removed = membership.roster().nodes.into_iter().filter(|node| node.removed);
-    let removed = removed.map(|it| record(NodeId(it.node_id), it.address, NodeState::Removed));
-    let nodes: BTreeMap<_, _> = members.chain(removed).map(|node| (node.id, node)).collect();
-    nodes.into_values().collect()
 }

@@ -1,12 +1,12 @@
 //! States of a cluster for tests.
 
 use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{NodeRecord, TableRecord};
 use stator_consensus::{Configuration, GroupId, NodeId};
 use stator_proto::peer::v1 as wire;
 use stator_storage::configuration::Change;
 
 use super::state::{CatalogRecords, ClusterState};
-use crate::catalog::records::{NodeRecord, TableRecord};
 use crate::catalog::table::Table;
 
 /// A table with one partition on the first `members` nodes.

@@ -21,8 +21,8 @@ use stator_consensus::{Event, NodeId, ReplicaId, Role};
 use stator_proto::peer::v1::{GroupStatus, ReplicaRole};
 use stator_replicas::{Replica, Resources};
 
+use crate::disk_pace::DiskPace;
 use crate::status::StatusReader;
-use crate::upkeep::disk_pace::DiskPace;
 
 /// How often to check whether leaderships should move.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);

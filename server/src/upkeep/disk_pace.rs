@@ -16,15 +16,13 @@
 //! Only a node that suspects its own disk asks the others.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use stator_replicas::Resources;
-use tokio::sync::Notify;
-use tokio::time::Instant;
 
+use crate::disk_pace::DiskPace;
 use crate::status::StatusReader;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,83 +44,6 @@ const RELAPSE: u32 = 240;
 const NODES_MAX: usize = 16;
 /// How long another node may take to report its sync time.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Measures how long the log's syncs take, including the writes that each one flushes.
-#[derive(Debug, Default)]
-pub(crate) struct Syncs(Mutex<SyncTimes>);
-
-#[derive(Debug, Default)]
-struct SyncTimes {
-    /// The total duration of the syncs since the last check.
-    took: Duration,
-    /// The number of syncs since the last check.
-    count: u32,
-    /// When the current sync began.
-    begun: Option<Instant>,
-}
-
-impl Syncs {
-    pub(crate) fn begin(&self) {
-        self.lock().begun = Some(Instant::now());
-    }
-
-    pub(crate) fn end(&self, took: Duration) {
-        let mut times = self.lock();
-        times.begun = None;
-        times.took += took;
-        times.count += 1;
-    }
-
-    /// Returns the mean sync time since the last call, or the age of the running sync if that is greater. `None` if
-    /// there was no sync.
-    fn take(&self) -> Option<Duration> {
-        let mut times = self.lock();
-        let mean = std::mem::take(&mut times.took).checked_div(std::mem::take(&mut times.count));
-        mean.max(times.begun.map(|begun| begun.elapsed()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SyncTimes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The speed of the log's disk.
-pub(crate) struct DiskPace {
-    syncs: Arc<Syncs>,
-    recent_us: AtomicU64,
-    is_slow: AtomicBool,
-    /// Notified when the disk becomes slow.
-    slowed: Notify,
-}
-
-impl DiskPace {
-    pub(crate) fn new(syncs: Arc<Syncs>) -> Self {
-        let (recent_us, is_slow) = (AtomicU64::new(0), AtomicBool::new(false));
-        Self { syncs, recent_us, is_slow, slowed: Notify::new() }
-    }
-
-    /// How long recent syncs took, in microseconds; 0 if there were none.
-    pub(crate) fn recent_us(&self) -> u64 {
-        self.recent_us.load(Ordering::Relaxed)
-    }
-
-    /// Whether the disk is slow, so that other nodes should lead.
-    pub(crate) fn is_slow(&self) -> bool {
-        self.is_slow.load(Ordering::Relaxed)
-    }
-
-    /// Resolves when the disk becomes slow.
-    pub(crate) async fn slowed(&self) {
-        self.slowed.notified().await;
-    }
-
-    pub(crate) fn note(&self, is_slow: bool) {
-        self.is_slow.store(is_slow, Ordering::Relaxed);
-        if is_slow {
-            self.slowed.notify_one();
-        }
-    }
-}
 
 /// Decides whether a disk is slow, from several checks.
 #[derive(Debug)]
@@ -215,10 +136,9 @@ impl DiskWatch {
         let mut judge = Judge::new();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let Some(took) = self.disk_pace.syncs.take() else { continue };
+            let Some(took) = self.disk_pace.take_sync_time() else { continue };
             let own = judge.note(took);
-            let own_us = u64::try_from(own.as_micros()).unwrap_or(u64::MAX);
-            self.disk_pace.recent_us.store(own_us, Ordering::Relaxed);
+            self.disk_pace.set_recent(own);
             let others =
                 if judge.is_relative(own) { self.times_on_others().await } else { Vec::new() };
             let Some(is_slow) = judge.judge(own, &others) else { continue };

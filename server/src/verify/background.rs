@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_consensus::Event;
+use stator_replicas::Replica;
 use stator_storage::log::Position;
 use stator_storage::partition::AppliedRecord;
 
@@ -17,7 +18,6 @@ use super::schedule::{LastComparison, Schedule};
 use crate::routing::Attempt;
 use crate::runtime::run_on_storage;
 use crate::snapshots::pace::Pace;
-use stator_replicas::Replica;
 
 /// How long a node runs before it starts comparing.
 const START_DELAY: Duration = Duration::from_secs(5);
@@ -191,7 +191,7 @@ impl Verify {
             at = reached;
             match read {
                 Ok(Some(bytes)) => {
-                    self.service.metrics.scrubbed_log(bytes);
+                    self.metrics.scrubbed_log(bytes);
                     pace.take(usize::try_from(bytes).unwrap_or(usize::MAX)).await;
                 }
                 Ok(None) => return Ok(()),

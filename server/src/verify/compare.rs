@@ -8,6 +8,8 @@ use stator_consensus::{GroupId, Member, NodeId, ReplicaId};
 use stator_model::{Error, ErrorKind, Result};
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
+use stator_replicas::Replica;
+use stator_replicas::comparison::masked;
 use stator_storage::partition::{PartitionApplier, PartitionOutcome, PartitionRequest};
 
 use super::sum::from_wire;
@@ -15,9 +17,8 @@ use super::verdict::{ChecksumResult, Verdict, judge};
 use super::{Comparison, Verify};
 use crate::admission::Limit;
 use crate::context::CallContext;
-use crate::routing::{Attempt, unavailable};
-use stator_replicas::Replica;
-use stator_replicas::comparison::masked;
+use crate::errors::unavailable;
+use crate::routing::Attempt;
 
 /// The cluster format from which all nodes support entries that request checksums.
 const FORMAT_WITH_SUMS: u32 = 2;
@@ -85,7 +86,7 @@ impl Verify {
 
     /// Writes an entry that requests checksums, and returns its index once it is applied here.
     async fn write_checksum_request(&self, replica: &Replica, cx: &CallContext) -> Attempt<u64> {
-        if self.service.catalog.written_format() < FORMAT_WITH_SUMS {
+        if self.catalog.written_format() < FORMAT_WITH_SUMS {
             let why = "the cluster is still starting: try again in a few seconds";
             return Attempt::Done(Err(unavailable(why)));
         }
@@ -206,7 +207,7 @@ impl Verify {
     ) -> Result<v1::VerifyPartitionResponse> {
         let now = || self.resources.runtime.clock.monotonic_ns();
         let Ok(_permit) = self.requests.try_acquire() else {
-            return Err(Limit::Comparisons.refuse(&self.service.metrics));
+            return Err(Limit::Comparisons.refuse(&self.metrics));
         };
         let leader_search = cx.for_at_most(LEADER_TIMEOUT, now());
         loop {
@@ -262,7 +263,7 @@ impl Verify {
         let suspects =
             masked(verdict.suspects_after(members.len(), before), members.iter().copied());
         let comparison = Comparison { index: *index, differs: verdict.differs, suspects };
-        self.service.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
+        self.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
         self.record_comparison(replica, &comparison);
         // Send the result even if all replicas are equal: another node may still record a difference that this node has
         // forgotten.

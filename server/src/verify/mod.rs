@@ -43,19 +43,22 @@ use std::time::Duration;
 
 use stator_replicas::Resources;
 use stator_replicas::applier::ApplyMailbox;
+pub(crate) use stator_replicas::comparison::Comparison;
 use stator_replicas::views::Views;
 use stator_replicas::wiring::LoopHandles;
 use tokio::sync::Semaphore;
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::sum::to_wire as sum_to_wire;
+use crate::catalog::state::Catalog;
+use crate::config::NodeConfig;
 use crate::dir::DataDir;
-use crate::node::state::NodeState;
+use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::serve::Service;
 use crate::snapshots::pace::Pace;
+use crate::state::NodeState;
 use crate::status::StatusReader;
-pub(crate) use stator_replicas::comparison::Comparison;
 
 /// Maximum concurrent checksum computations for comparisons that users request. Further ones wait.
 const SUMS_MAX: usize = 2;
@@ -73,6 +76,8 @@ pub(crate) struct Verify {
     sums: Semaphore,
     requests: Semaphore,
     applier: ApplyMailbox,
+    catalog: Arc<Catalog>,
+    metrics: Arc<Metrics>,
     state: Arc<NodeState>,
     peers: Option<Arc<Peers>>,
     status: Arc<StatusReader>,
@@ -81,28 +86,33 @@ pub(crate) struct Verify {
     dir: Option<Arc<DataDir>>,
 }
 
+/// The parts of the node that a [`Verify`] uses.
+pub(crate) struct VerifyContext {
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) dir: Option<Arc<DataDir>>,
+}
+
 impl Verify {
-    pub(crate) fn new(
-        loops: &LoopHandles,
-        state: Arc<NodeState>,
-        peers: Option<Arc<Peers>>,
-        status: Arc<StatusReader>,
-        service: Arc<Service>,
-        resources: Arc<Resources>,
-        dir: Option<Arc<DataDir>>,
-    ) -> Self {
-        let rate = service.config.scrub_rate.bytes();
+    pub(crate) fn new(config: &NodeConfig, loops: &LoopHandles, context: VerifyContext) -> Self {
+        let VerifyContext { catalog, metrics, state, status, service, dir } = context;
+        let rate = config.scrub_rate.bytes();
         Self {
             views: loops.views.clone(),
             pace: (rate > 0).then(|| Pace::new(rate)),
             sums: Semaphore::new(SUMS_MAX),
             requests: Semaphore::new(REQUESTS_MAX),
             applier: loops.applier.clone(),
+            peers: status.peers.clone(),
+            resources: status.resources.clone(),
+            catalog,
+            metrics,
             state,
-            peers,
             status,
             service,
-            resources,
             dir,
         }
     }

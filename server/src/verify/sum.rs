@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use stator_consensus::GroupId;
 use stator_proto::peer::v1 as wire;
+use stator_replicas::views::VIEW_LIFETIME;
+use stator_replicas::{Replica, Resources, bulk};
 use stator_storage::partition::{
     Counters, PartitionApplier, PartitionChecksum, PartitionView, Summing,
 };
+use tokio::time::Instant;
 
 use super::Verify;
 use super::verdict::ChecksumResult;
 use crate::runtime::run_on_storage;
-use stator_replicas::views::VIEW_LIFETIME;
-use stator_replicas::{Replica, Resources, bulk};
-use tokio::time::Instant;
 
 /// How many bytes a comparison in the background reads before it checks the rate limit again.
 const SLOW_STEP: usize = 64 << 10;
@@ -93,7 +93,7 @@ impl Verify {
             let (back, read) = blocking(&self.resources, summing, step).await?;
             match read {
                 Ok(Some(bytes)) => {
-                    self.service.metrics.scrubbed_items(bytes as u64);
+                    self.metrics.scrubbed_items(bytes as u64);
                     if let Some(pace) = pace {
                         pace.take(bytes).await;
                     }

@@ -5,6 +5,7 @@ mod api;
 mod dynamodb;
 mod faults;
 mod hostile;
+mod layers;
 mod membership;
 mod support;
 mod tables;

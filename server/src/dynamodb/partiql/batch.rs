@@ -17,7 +17,7 @@ use crate::context::CallContext;
 use crate::dynamodb::answer::{Consumed, Encoded};
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::unwritable;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// The statements of a batch. An invalid one does not keep the others from running.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Batch {
     /// Runs the statements concurrently and writes the answer. `bytes` is the size of the request's body.
     pub(in crate::dynamodb) async fn answer(
         &self,
-        node: &Inner,
+        node: &NodeParts,
         bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
@@ -72,7 +72,7 @@ impl Batch {
     }
 
     /// Plans the statements. Refuses the whole batch if two of them access the same item.
-    async fn plan(&self, node: &Inner, cx: &CallContext) -> Result<Vec<Result<Planned<'_>>>> {
+    async fn plan(&self, node: &NodeParts, cx: &CallContext) -> Result<Vec<Result<Planned<'_>>>> {
         let mut all = Vec::with_capacity(self.0.len());
         let mut items = BTreeSet::new();
         for execution in &self.0 {
@@ -126,7 +126,11 @@ struct Outcome<'a> {
     _space: AnswerSpace,
 }
 
-async fn run<'a>(planned: &'a Result<Planned<'a>>, node: &Inner, cx: &CallContext) -> Outcome<'a> {
+async fn run<'a>(
+    planned: &'a Result<Planned<'a>>,
+    node: &NodeParts,
+    cx: &CallContext,
+) -> Outcome<'a> {
     let mut space = node.admission.answer_space();
     let cx = cx.for_a_part();
     let (table_name, item) = match planned {

@@ -1,12 +1,12 @@
 //! The descriptions that CreateTable, UpdateTable and DeleteTable return. They differ from those of DescribeTable.
 
 use serde_json::{Value, json};
+use stator_catalog::records::TableRecord;
 use stator_model::schema::{IndexStatus, TableDescription, TableStatus};
 
 use super::super::options::Options;
 use super::super::table_call::{TableCall, check_settled};
 use super::tables::{created, described, parse, record, units, updated};
-use crate::catalog::records::TableRecord;
 
 const NOW_MS: u64 = 2_000_000;
 

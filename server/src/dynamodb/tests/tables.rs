@@ -1,6 +1,9 @@
 //! Table options and tags in requests and descriptions. The expected texts are DynamoDB's.
 
 use serde_json::{Value, json};
+use stator_catalog::indexes::IndexRecord;
+use stator_catalog::records::{PartitionRecord, TableRecord};
+use stator_catalog::settings::SettingsRecord;
 use stator_consensus::GroupId;
 use stator_model::schema::{
     GlobalIndex, IndexStatus, KeyAttribute, KeySchema, KeyType, TableDescription, TableStatus,
@@ -11,9 +14,6 @@ use super::super::fields::Fields;
 use super::super::options::{Options, OptionsChange};
 use super::super::{description, reader, tables, tags};
 use super::{read, refusal};
-use crate::catalog::indexes::IndexRecord;
-use crate::catalog::records::{PartitionRecord, TableRecord};
-use crate::catalog::settings::SettingsRecord;
 
 const CREATED_MS: u64 = 1_000_000;
 

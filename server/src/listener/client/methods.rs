@@ -8,10 +8,9 @@ use tonic::{Response, Status};
 
 use super::pages::{Next, Pages};
 use super::{ClientService, time};
-use crate::catalog::node_operations::{remove_lost_nodes, set_node_state};
 use crate::context::CallContext;
-use crate::feeds::regions::{add_region, list_regions, remove_region};
-use crate::status::cluster::{describe_cluster, describe_routes};
+use crate::membership::description::{describe_cluster, describe_routes};
+use crate::membership::operations::set_node_state;
 use crate::verify::VERIFY_TIME_MAX;
 
 macro_rules! unary {
@@ -76,7 +75,7 @@ macro_rules! unary {
                 request: tonic::Request<v1::DescribeRoutesRequest>,
             ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
                 let routes = async |message: v1::DescribeRoutesRequest, cx: &CallContext| {
-                    describe_routes(&self.node.service, &self.node.membership, &message.table_name, cx).await
+                    describe_routes(&self.node.membership, &message.table_name, cx).await
                 };
                 self.answer_other(request, routes).await
             }
@@ -85,7 +84,7 @@ macro_rules! unary {
                 &self,
                 request: tonic::Request<v1::AddRegionRequest>,
             ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                let add = async |message, cx: &CallContext| add_region(&self.node.service, message, cx).await;
+                let add = async |message, cx: &CallContext| self.node.regions.add_region(message, cx).await;
                 self.answer_other(request, add).await
             }
 
@@ -94,7 +93,7 @@ macro_rules! unary {
                 request: tonic::Request<v1::RemoveRegionRequest>,
             ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
                 let remove =
-                    async |message, cx: &CallContext| remove_region(&self.node.service, message, cx).await;
+                    async |message, cx: &CallContext| self.node.regions.remove_region(message, cx).await;
                 self.answer_other(request, remove).await
             }
 
@@ -102,7 +101,7 @@ macro_rules! unary {
                 &self,
                 request: tonic::Request<v1::ListRegionsRequest>,
             ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-                self.answer_other(request, async |_, cx: &CallContext| list_regions(&self.node.service, cx).await).await
+                self.answer_other(request, async |_, cx: &CallContext| self.node.regions.list_regions(cx).await).await
             }
 
             async fn describe_cluster(
@@ -133,7 +132,7 @@ macro_rules! unary {
             ) -> Result<Response<v1::RemoveLostNodesResponse>, Status> {
                 let remove = async |message, _: &CallContext| {
                     let _permit = self.description_permit()?;
-                    remove_lost_nodes(&self.node.membership, message).await
+                    self.node.recovery.remove_lost_nodes(message).await
                 };
                 self.answer_other(request, remove).await
             }

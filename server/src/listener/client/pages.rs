@@ -20,7 +20,7 @@ use crate::admission::{Limit, overloaded};
 use crate::context::CallContext;
 use crate::listener::answers::{Outgoing, Reservation};
 use crate::listener::connections::ConnectionState;
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// The space that is reserved before a page is read. Few pages are larger.
 pub(super) const PAGE_SPACE: usize = PAGE_BYTES_MAX + ITEM_BYTES_MAX;
@@ -143,7 +143,7 @@ impl ClientService {
 /// # Errors
 /// The read fails permanently, or retrying ends because the time is up, the node is stopping, or the client has stopped reading.
 async fn page<O: WireOperation + Clone>(
-    node: &Inner,
+    node: &NodeParts,
     page_reads: &Semaphore,
     conn: Option<&ConnectionState>,
     request: &mut O,
@@ -151,7 +151,7 @@ async fn page<O: WireOperation + Clone>(
     bytes: usize,
     cx: &CallContext,
 ) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
-    let now = || node.service.clock.monotonic_ns();
+    let now = || node.clock.monotonic_ns();
     let left = || cx.left(now());
     let (mut space, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
     loop {

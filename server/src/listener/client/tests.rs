@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
+use stator_catalog::records::CATALOG_GROUP;
 use stator_model::api::{self, CreateTable, PutItem, Query};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{AttributeValue, EncodedItem, ErrorKind, Item, Request};
@@ -10,7 +11,6 @@ use stator_proto::v1::stator_server::Stator as _;
 
 use super::pages::PAGE_SPACE;
 use super::*;
-use crate::catalog::records::CATALOG_GROUP;
 use crate::config::NodeConfig;
 use crate::listener::connections::ConnectionLimits;
 use crate::listener::{answers, budget};
@@ -51,10 +51,10 @@ async fn a_call_ends_shortly_before_its_timeout() {
         if let Some(text) = text {
             metadata.insert("grpc-timeout", text.parse().expect("text"));
         }
-        let now = node.inner.service.clock.monotonic_ns();
+        let now = node.inner.clock.monotonic_ns();
         let cx = service.context(&metadata);
         // Also return the elapsed time, as a tolerance.
-        (cx.deadline_ns - now, node.inner.service.clock.monotonic_ns() - now)
+        (cx.deadline_ns - now, node.inner.clock.monotonic_ns() - now)
     };
     let default = node.inner.config.request_timeout;
     let kept = ERROR_TIME;
@@ -78,7 +78,7 @@ async fn the_request_timeout_setting_can_exceed_a_minute() {
     let config = NodeConfig { request_timeout: LONG, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
     for timeout in [None, Some(LONG), Some(2 * LONG)] {
-        let now = node.inner.service.clock.monotonic_ns();
+        let now = node.inner.clock.monotonic_ns();
         let left = node.inner.context("mine".into(), timeout).left(now);
         assert!(left >= LONG && left < 2 * LONG, "{timeout:?}: {left:?}");
     }

@@ -25,7 +25,7 @@ use super::respond;
 use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::listener::{HEADERS_MAX, HttpOptions};
-use crate::node::Inner;
+use crate::parts::NodeParts;
 
 /// The interval between idle checks. A connection is idle if it had no request during a whole interval.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ const REST_TIME: Duration = Duration::from_secs(2);
 
 /// Serves a connection until the client or the node ends it.
 pub(in crate::listener) async fn serve(
-    node: Arc<Inner>,
+    node: Arc<NodeParts>,
     mut connection: Connection,
     options: HttpOptions,
 ) {
@@ -59,7 +59,7 @@ pub(in crate::listener) async fn serve(
 }
 
 /// Waits for the next request. Returns false if the connection has ended.
-async fn has_request(node: &Inner, connection: &mut Connection) -> bool {
+async fn has_request(node: &NodeParts, connection: &mut Connection) -> bool {
     tokio::select! {
         biased;
         has_bytes = connection.has_bytes() => has_bytes,
@@ -95,7 +95,11 @@ fn is_last<B>(request: &Request<B>) -> bool {
 }
 
 /// Serves requests until the connection is idle or ends.
-async fn serve_requests(node: &Arc<Inner>, connection: Connection, options: HttpOptions) -> Served {
+async fn serve_requests(
+    node: &Arc<NodeParts>,
+    connection: Connection,
+    options: HttpOptions,
+) -> Served {
     let requests = Arc::new(Requests::default());
     let (clients, conn) = (ClientAdmission { node: node.clone() }, connection.conn());
     let counted = requests.clone();

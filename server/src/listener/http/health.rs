@@ -7,7 +7,7 @@ use tonic::codegen::http::StatusCode;
 
 use super::{Answer, JSON, TEXT};
 use crate::listener::HttpOptions;
-use crate::node::state::NodeState;
+use crate::state::NodeState;
 
 /// DynamoDB Local's answer to a request without a signature.
 const UNSIGNED: &str = concat!(

@@ -21,7 +21,7 @@ impl PeerService {
         use wire::forward_response::Result as Answered;
         let relayed = async {
             let _permit = self.node.admission.admit_call(message.request.len())?;
-            self.node.service.router.relay(message).await
+            self.node.router.relay(message).await
         };
         let result = match relayed.await {
             Ok(Some(response)) => return wire::ForwardResponse { forwards: true, ..response },

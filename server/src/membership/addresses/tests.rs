@@ -1,8 +1,8 @@
 //! Which addresses replace a known one, and the warnings about missing connections.
 
 use super::*;
-use crate::catalog::format;
 use crate::config::NodeConfig;
+use crate::formats;
 use crate::node::Node;
 use crate::runtime::run_blocking;
 use crate::testing::{start_cluster, start_cluster_with, wait_until};
@@ -56,7 +56,7 @@ async fn only_a_connected_node_itself_replaces_its_address() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_of_the_catalog_repairs_its_address_in_the_first_format() {
     let directory = tempfile::tempdir().expect("a directory");
-    let config = NodeConfig { newest_format: format::FIRST, ..NodeConfig::default() };
+    let config = NodeConfig { newest_format: formats::FIRST, ..NodeConfig::default() };
     let nodes = start_cluster_with(directory.path(), config).await;
     let find_leader = || nodes.iter().position(|node| node.inner.service.leads_catalog());
     wait_until("a leader", || find_leader().is_some()).await;

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use stator_catalog::requests::raise_format;
+
 use super::*;
-use crate::catalog::requests::raise_format;
 use crate::config::{ByteSize, NodeConfig};
 use crate::dir::{DataDir, Mode};
+use crate::membership::description::describe_cluster;
 use crate::node::{Node, Sockets};
-use crate::status::cluster::describe_cluster;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -74,7 +75,7 @@ async fn restart(directory: &Path, addresses: &[String], place: usize, newest: u
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_format_rises_once_every_running_program_knows_the_next() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (old, new) = (format::NEWEST, format::NEWEST + 1);
+    let (old, new) = (formats::NEWEST, formats::NEWEST + 1);
     let (sockets, addresses) = bind_two().await;
     let mut nodes = Vec::new();
     for (place, (sockets, newest)) in sockets.into_iter().zip([new, old]).enumerate() {
@@ -89,16 +90,14 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
         }
         for node in nodes.iter().chain(nodes) {
             let step = async || {
-                format::step(
-                    &node.inner.service,
-                    &node.inner.state,
-                    &node.inner.service.background_context(PATIENCE),
-                )
-                .await
+                node.inner
+                    .membership
+                    .update_format(&node.inner.service.background_context(PATIENCE))
+                    .await
             };
             again(step).await;
         }
-        let formats = nodes.iter().map(|node| node.inner.service.catalog.written_format());
+        let formats = nodes.iter().map(|node| node.inner.catalog.written_format());
         formats.collect::<Vec<_>>()
     };
     let begun = Instant::now();
@@ -120,11 +119,10 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
     newer.service.write(&raise_format(old), &cx.to_catalog()).await.expect("raised");
     for _ in 0..3 {
         let step = async || {
-            format::step(&newer.service, &newer.state, &newer.service.background_context(PATIENCE))
-                .await
+            newer.membership.update_format(&newer.service.background_context(PATIENCE)).await
         };
         again(step).await;
-        assert_eq!(newer.service.catalog.written_format(), old);
+        assert_eq!(newer.catalog.written_format(), old);
     }
     nodes.remove(0).shutdown().await;
     nodes.insert(0, restart(directory.path(), &addresses, 0, new).await);
@@ -160,7 +158,7 @@ async fn a_clock_that_is_not_sent_is_read_again() {
     for node in &nodes {
         node.wait_ready(PATIENCE).await.expect("ready");
     }
-    let (time, other) = (&nodes[0].inner.service.time, nodes[1].inner.resources.own);
+    let (time, other) = (&nodes[0].inner.time, nodes[1].inner.resources.own);
     time.forget();
     let begun = Instant::now();
     while time.is_outdated(other) {
@@ -262,8 +260,8 @@ async fn a_node_refuses_a_catalog_of_a_newer_format() {
     let key = record_key("cluster", "cluster");
     let mut record = node.inner.service.records(&cx).get(key).await.expect("read").expect("there");
     let description = describe_cluster(&node.inner.membership, &cx).await;
-    assert_eq!(description.format_version, format::FIRST);
-    record.insert("format_version".into(), AttributeValue::from(format::NEWEST + 1));
+    assert_eq!(description.format_version, formats::FIRST);
+    record.insert("format_version".into(), AttributeValue::from(formats::NEWEST + 1));
     node.inner.service.records(&cx).put(&record).await.expect("written");
     node.shutdown().await;
 

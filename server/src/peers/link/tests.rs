@@ -6,8 +6,8 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::catalog::format::FIRST;
 use crate::config::{ByteSize, NodeConfig};
+use crate::formats::FIRST;
 use crate::node::{Node, Sockets};
 
 const PATIENCE: Duration = Duration::from_secs(30);

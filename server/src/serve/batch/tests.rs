@@ -162,7 +162,7 @@ async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
         match inner.service.table("music", &cx).await {
             Ok(table) => break table,
             Err(error) => {
-                assert!(!cx.left(inner.service.clock.monotonic_ns()).is_zero(), "{error}");
+                assert!(!cx.left(inner.clock.monotonic_ns()).is_zero(), "{error}");
             }
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -5,6 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use stator_catalog::indexes::IndexRecord;
 use stator_model::api::{
     BatchWriteItem, BatchWriteItemAnswer, GetItem, ItemCollectionMetrics, WriteRequest,
 };
@@ -13,16 +14,15 @@ use stator_model::limits::{PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX};
 use stator_model::schema::{IndexStatus, KeySchema};
 use stator_model::write::{Action, PreparedWrite, prepare_batch};
 use stator_model::{Error, ErrorKind, Result};
+use stator_replicas::Replica;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 
 use super::{Share, is_temporary};
-use crate::catalog::indexes::IndexRecord;
 use crate::catalog::table::Table;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Backoff, PartitionCall, answer_of, other_answer};
 use crate::serve::Service;
 use crate::serve::local::write_outcome;
-use stator_replicas::Replica;
 
 /// The result of writing one partition's part of a batch.
 #[derive(Default)]

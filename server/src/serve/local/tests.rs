@@ -11,7 +11,8 @@ use crate::admission::{LOGS_FULL, RETRY_AFTER};
 use crate::config::NodeConfig;
 use crate::context::Freshness;
 use crate::mailbox::{Inbox, mailbox};
-use crate::node::{Inner, Node};
+use crate::node::Node;
+use crate::parts::NodeParts;
 use crate::routing::Attempt;
 use crate::runtime::run_blocking;
 use crate::testing::{TERM, new_table, spec, start_cluster};
@@ -21,7 +22,7 @@ async fn node() -> Node {
 }
 
 /// A copy of the catalog's replica whose host never answers: it has no lease, and its reads are never confirmed.
-fn silenced(node: &Inner) -> (Replica, Inbox<HostEvent>) {
+fn silenced(node: &NodeParts) -> (Replica, Inbox<HostEvent>) {
     let real = node.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     let (host, inbox) = mailbox(16);
     let (spec, data) = (real.spec.clone(), real.data.clone());
@@ -29,7 +30,7 @@ fn silenced(node: &Inner) -> (Replica, Inbox<HostEvent>) {
     (Replica { spec, view, data, host, compared, feeds: Default::default() }, inbox)
 }
 
-async fn read(node: &Inner, replica: &Replica, time: Duration) -> Result<u32> {
+async fn read(node: &NodeParts, replica: &Replica, time: Duration) -> Result<u32> {
     let cx = node.service.background_context(time);
     let read = || async { Ok::<_, ReadError>(7) };
     match node.service.read_here(replica, Freshness::Strong, &cx, read).await {
@@ -131,7 +132,7 @@ async fn a_write_with_an_unknown_outcome_is_counted() {
 }
 
 /// A copy of the catalog's replica whose data is controlled by the test's own applier.
-fn applied_by(node: &Inner) -> (Replica, PartitionApplier) {
+fn applied_by(node: &NodeParts) -> (Replica, PartitionApplier) {
     let engine = Arc::new(MemoryEngine::new());
     let mark = AppliedMark::new(10, TERM, vec![1]);
     initialise(engine.as_ref(), &spec(1), Some(&mark)).expect("begun");
@@ -154,7 +155,7 @@ fn applied_by(node: &Inner) -> (Replica, PartitionApplier) {
 
 /// Reads, and runs a callback during each read of the engine. Returns the result and the number of engine reads.
 async fn read_while<F: Future<Output = ()> + Send>(
-    node: &Inner,
+    node: &NodeParts,
     replica: &Replica,
     freshness: Freshness,
     meanwhile: impl Fn(usize) -> F + Send + Sync,
@@ -229,7 +230,7 @@ async fn a_read_moves_to_another_node_if_the_data_keeps_being_replaced() {
 async fn a_strong_read_is_discarded_if_the_lease_ended_meanwhile() {
     let node = node().await;
     let replica = node.inner.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
-    let has_lease = || replica.view.begin(node.inner.service.clock.monotonic_ns()).is_some();
+    let has_lease = || replica.view.begin(node.inner.clock.monotonic_ns()).is_some();
     while !has_lease() {
         tokio::task::yield_now().await;
     }

@@ -1,9 +1,9 @@
+use stator_catalog::indexes::IndexRecord;
+use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::NodeId;
 use stator_model::schema::{GlobalIndex, KeyType};
 
 use super::*;
-use crate::catalog::indexes::IndexRecord;
-use crate::catalog::records::CATALOG_GROUP;
 use crate::clock::TestClock;
 
 fn indexed() -> Table {

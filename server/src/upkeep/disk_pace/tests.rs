@@ -54,20 +54,3 @@ fn recovery_takes_longer_after_each_relapse() {
         transitions(&long_healthy, &[1, 1]).iter().map(|turn| turn.0 % 310).collect();
     assert_eq!(checks, [6, 20, 8, 20, 8, 20], "a long healthy period resets the delay");
 }
-
-#[test]
-fn a_sync_that_does_not_end_counts_by_its_age() {
-    let syncs = Syncs::default();
-    assert_eq!(syncs.take(), None);
-    syncs.begin();
-    syncs.end(ms(10));
-    syncs.begin();
-    syncs.end(ms(20));
-    assert_eq!(syncs.take(), Some(ms(15)));
-    assert_eq!(syncs.take(), None, "since then");
-    syncs.begin();
-    std::thread::sleep(ms(20));
-    assert!(syncs.take() >= Some(ms(20)) && syncs.take() >= Some(ms(20)));
-    syncs.end(ms(30));
-    assert_eq!((syncs.take(), syncs.take()), (Some(ms(30)), None));
-}

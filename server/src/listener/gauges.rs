@@ -1,0 +1,34 @@
+//! Reads the gauges from the parts of a node.
+
+use crate::parts::NodeParts;
+
+/// Refreshes the gauges.
+pub(crate) fn gather(node: &NodeParts) {
+    let replicas = node.resources.replicas.all();
+    let leads = replicas.iter().filter(|replica| replica.is_led_by(node.resources.own)).count();
+    let states =
+        || replicas.iter().filter_map(|replica| node.resources.replicas.state(replica.spec.group));
+    node.metrics.groups(crate::metrics::GroupCounts {
+        replicas: replicas.len() as u64,
+        leading: leads as u64,
+        leaderless: node.leaderless() as u64,
+        asleep: states().filter(|state| state.asleep).count() as u64,
+        failed: node.resources.replicas.failures().len() as u64,
+        unapplied: states().filter(stator_consensus::GroupStatus::is_unapplied).count() as u64,
+        behind: states().map(|state| state.behind as u64).sum(),
+    });
+    node.metrics.ready(node.unready().is_empty());
+    node.metrics.lags(node.status.feeds.lags(&node.resources.replicas, node.clock.wall_ms()));
+    let differing = replicas.iter().filter(|replica| replica.compared.last().differs).count();
+    node.metrics.differing(differing as u64);
+    node.metrics.log(&node.resources.log.stats(), node.config.log_budget.bytes());
+    node.metrics.disk_slow(node.status.disk_pace.is_slow());
+    node.metrics.engine(node.resources.engine.size());
+    node.metrics.mailbox(0, node.loops.host.len());
+    node.metrics.apply_backlog(node.loops.applier.0.len() + node.resources.replicas.held_up());
+    if let Some(dir) = &node.dir
+        && let Ok(free) = crate::dir::free_bytes(dir.path())
+    {
+        node.metrics.disk_free(free);
+    }
+}

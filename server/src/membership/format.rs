@@ -1,0 +1,125 @@
+//! Which format the cluster writes: of logs, engines, records of the catalog, and messages between nodes.
+//!
+//! A node reads every format up to the newest that it knows, and writes the cluster's. The catalog's `cluster` record has two numbers:
+//! `format_version`, which a program has to know to start, and `written_format`, which the nodes write. The node that leads the catalog raises
+//! them one after the other, each when every node of the cluster answers that it knows the next format. Until the first is raised, each node can
+//! go back to the older program.
+//!
+//! Two steps are needed because an older program can start between the poll and the change of the record. It reads `format_version` only
+//! when it starts. After that number is raised no older program starts, so a second poll finds all that run.
+//!
+//! The leader polls the running programs, because the catalog's record of a node can describe a newer program that has been replaced by an
+//! older one (R37). A node that does not answer keeps the numbers as they are until it is removed: it may come back with the older program.
+//!
+//! A change of a format checks [`Catalog::written_format`](crate::catalog::state::Catalog::written_format) wherever it writes, and raises [`NEWEST`](crate::formats::NEWEST).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use stator_catalog::records::{CATALOG_GROUP, record_key};
+use stator_catalog::requests::{held, raise_format, write_format};
+use stator_consensus::NodeId;
+use stator_model::{Error, Item, Result};
+use stator_proto::peer::v1 as wire;
+
+use super::Membership;
+use crate::context::CallContext;
+use crate::formats::FIRST;
+
+/// How often a node reads the cluster's format.
+const READ_EVERY: Duration = Duration::from_secs(3);
+/// Replaces `READ_EVERY` while the cluster writes an older format than this program knows.
+const READ_EVERY_UNTIL_RAISED: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Membership {
+    /// Periodically reads the cluster's format version, and raises it when possible, until the node stops.
+    pub(crate) async fn follow_format(self: Arc<Self>) {
+        loop {
+            let is_raised =
+                self.peers.is_none() || self.catalog.written_format() >= self.config.newest_format;
+            tokio::time::sleep(if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED }).await;
+            if self.catalog.written_format() > 0
+                && let Err(error) =
+                    self.update_format(&self.service.background_context(STEP_TIMEOUT)).await
+            {
+                tracing::debug!(%error, "cannot read or raise the cluster's format version");
+            }
+        }
+    }
+
+    /// Reads the cluster's format, and takes the next step to raise it if this node leads the catalog and every node knows the next one.
+    pub(crate) async fn update_format(&self, cx: &CallContext) -> Result<()> {
+        let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
+        let cluster = cluster.unwrap_or_default();
+        let written = self.check_format(&cluster)?;
+        let next = written + 1;
+        // An embedded database has no use for the newer formats, so older programs can still open it.
+        if next > self.config.newest_format
+            || self.peers.is_none()
+            || !self.service.leads_catalog()
+            || !self.all_know(next, &cluster, cx).await?
+        {
+            return Ok(());
+        }
+        let is_required = number(&cluster, "format_version") == Some(next);
+        let change = if is_required { write_format(written) } else { raise_format(written) };
+        if held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)? && is_required {
+            tracing::info!(
+                format = next,
+                "all nodes support this format version: the cluster writes it"
+            );
+        }
+        Ok(())
+    }
+
+    /// Records the formats of the cluster, and returns the one that it writes.
+    ///
+    /// # Errors
+    /// The record has no format version, or this program does not support the required one. The latter also stops the node.
+    pub(crate) fn check_format(&self, cluster: &Item) -> Result<u32> {
+        let format = number(cluster, "format_version");
+        let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
+        let written = number(cluster, "written_format").unwrap_or(format);
+        self.catalog.set_formats(written, format);
+        let newest = self.config.newest_format;
+        if format > newest {
+            let why = format!(
+                "the cluster uses format {format}, and this program supports up to {newest}: start a newer version of Stator on this node"
+            );
+            self.state.fail(&why);
+            return Err(Error::internal(why));
+        }
+        Ok(written)
+    }
+
+    /// Whether every other node reports that it supports `format`. This includes founders without a catalog record, which
+    /// may still be starting.
+    async fn all_know(&self, format: u32, cluster: &Item, cx: &CallContext) -> Result<bool> {
+        let founders = number(cluster, "founders").map_or(0, u64::from);
+        let mut others: BTreeSet<NodeId> = (1..=founders).map(NodeId).collect();
+        for record in self.service.records(cx).all_nodes().await? {
+            match record.state {
+                stator_catalog::nodes::NodeState::Removed => others.remove(&record.id),
+                _ => others.insert(record.id),
+            };
+        }
+        others.remove(&self.record.id);
+        let newest = join_all(others.into_iter().map(|other| self.newest_on(other))).await;
+        Ok(newest.into_iter().all(|newest| newest.is_some_and(|newest| newest >= format)))
+    }
+
+    /// The newest format that the program on a node knows, if it answers.
+    async fn newest_on(&self, other: NodeId) -> Option<u32> {
+        let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
+        let answer = self.peers.as_ref()?.replica_status(other, request, POLL_TIMEOUT).await;
+        answer.ok().map(|answer| answer.newest_format.max(FIRST))
+    }
+}
+
+fn number(cluster: &Item, name: &str) -> Option<u32> {
+    cluster.get(name)?.as_n()?.to_u64()?.try_into().ok()
+}

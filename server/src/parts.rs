@@ -1,0 +1,105 @@
+//! The parts of a running node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use stator_consensus::NodeId;
+use stator_replicas::Resources;
+use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::wiring::LoopHandles;
+use tokio::sync::Notify;
+
+use crate::admission::Admission;
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
+use crate::clock::cluster::ClusterClock;
+use crate::config::NodeConfig;
+use crate::context::{CallContext, REQUEST_TIME_MAX};
+use crate::dir::DataDir;
+use crate::membership::Membership;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::recovery::NodeRecovery;
+use crate::regions::Regions;
+use crate::routing::Router;
+use crate::serve::Service;
+use crate::snapshots::ReceivedSnapshots;
+use crate::state::NodeState;
+use crate::status::StatusReader;
+use crate::tables::TableOperations;
+use crate::telemetry::{RequestIds, SlowLog};
+use crate::verify::Verify;
+
+/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the other parts that it needs.
+pub(crate) struct NodeParts {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: Arc<ClusterClock>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) router: Arc<Router>,
+    /// Notified when a read finds damaged data.
+    pub(crate) damage_found: Arc<Notify>,
+    pub(crate) state: Arc<NodeState>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) request_ids: RequestIds,
+    pub(crate) slow_log: SlowLog,
+    /// The other nodes. `None` for an embedded database.
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) admission: Arc<Admission>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) tables: Arc<TableOperations>,
+    pub(crate) status: Arc<StatusReader>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) verify: Arc<Verify>,
+    pub(crate) snapshots: ReceivedSnapshots,
+    pub(crate) loops: LoopHandles,
+    pub(crate) recovery: Arc<NodeRecovery>,
+    pub(crate) regions: Arc<Regions>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) resources: Arc<Resources>,
+    pub(crate) dir: Option<Arc<DataDir>>,
+}
+
+impl NodeParts {
+    /// This node's id.
+    pub(crate) fn id(&self) -> NodeId {
+        self.resources.own
+    }
+
+    /// Creates the context of a client's request. `timeout` defaults to `request_timeout`, and is capped at that
+    /// setting or `REQUEST_TIME_MAX`, whichever is longer.
+    pub(crate) fn context(&self, request_id: Arc<str>, timeout: Option<Duration>) -> CallContext {
+        let default = self.config.request_timeout;
+        let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
+        self.service.context(request_id, timeout)
+    }
+
+    /// How many replicas on this node know no leader.
+    pub(crate) fn leaderless(&self) -> usize {
+        self.resources.replicas.matching(|it| it.view.leader().is_none() && it.is_voter()).len()
+    }
+
+    /// Why this node is not ready to serve; empty if it is.
+    pub(crate) fn unready(&self) -> Vec<String> {
+        let mut reasons = Vec::new();
+        if let Some(why) = self.state.failure() {
+            reasons.push(format!("the node has failed: {why}"));
+        }
+        if !self.state.has_joined() {
+            reasons.push("the node has not connected to the catalog yet".to_owned());
+            reasons.extend(self.membership.missing_founders());
+            reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
+        }
+        let leaderless = self.leaderless();
+        if leaderless > 0 {
+            reasons.push(format!("{leaderless} partitions here have no leader"));
+        }
+        if let Some(count) = self.lifecycle.replicas_without_data() {
+            reasons.push(format!("rebuilding the engine: {count} replicas are missing their data"));
+        }
+        for (group, why) in self.resources.replicas.failures() {
+            reasons.push(format!("the replica of group {} has stopped: {why}", group.0));
+        }
+        reasons
+    }
+}

@@ -1,0 +1,203 @@
+//! Connections to other clusters.
+//!
+//! A cluster is known by the endpoints of some of its nodes. Each of them accepts every call and forwards it if another node has to serve
+//! it. The answer names the node that served it, which is tried first the next time.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use prost::Message as _;
+use stator_model::error::{Applied, ErrorCode};
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::channel::Channel;
+use stator_proto::metadata::FORWARDED_TO;
+use stator_proto::operation::Effect;
+use stator_proto::status::{from_status, never_served};
+use stator_proto::v1;
+use stator_proto::v1::region_client::RegionClient;
+use stator_proto::v1::stator_client::StatorClient;
+use tokio::time::Instant;
+use tonic::codec::CompressionEncoding;
+use tonic::transport::Endpoint;
+use tonic::{Response, Status};
+
+use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
+
+/// Clusters can be far apart, so connecting may take this long.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// An endpoint that could not be reached is tried after the others for this long.
+const AVOID_FOR: Duration = Duration::from_secs(30);
+/// Maximum cached connections. At the limit, all are dropped, and reopened when they are next used.
+const CONNECTIONS_MAX: usize = 256;
+
+/// Maximum size of a message to another cluster. One delivery holds up to half a megabyte plus one item of changes, and
+/// the same amount of items for the initial sync.
+pub(crate) const REGION_MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Deliveries of this size or more are compressed, because long-distance traffic is slow and is paid for.
+const COMPRESSED_FROM: usize = 4 << 10;
+
+#[derive(Default)]
+pub(crate) struct Links {
+    channels: Mutex<BTreeMap<String, Channel>>,
+    /// The time of the last failure to reach each endpoint.
+    unreachable: Mutex<BTreeMap<String, Instant>>,
+}
+
+/// An answer, and the node that gave it.
+pub(crate) struct Reply<T> {
+    pub(crate) answer: T,
+    /// The endpoint of the node that served the call, after any forwarding.
+    pub(crate) endpoint: String,
+}
+
+/// A client of one node of another cluster.
+pub(crate) struct RemoteNode {
+    channel: Channel,
+    timeout: Duration,
+}
+
+impl RemoteNode {
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.set_timeout(self.timeout);
+        request
+    }
+
+    fn client(&self) -> RegionClient<Channel> {
+        RegionClient::new(self.channel.clone())
+            .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) async fn meet(
+        self,
+        message: v1::MeetRequest,
+    ) -> Result<Response<v1::MeetResponse>, Status> {
+        self.client().meet(self.request(message)).await
+    }
+
+    pub(crate) async fn share_table(
+        self,
+        message: v1::ShareTableRequest,
+    ) -> Result<Response<v1::ShareTableResponse>, Status> {
+        self.client().share_table(self.request(message)).await
+    }
+
+    pub(crate) async fn merge_items(
+        self,
+        message: v1::MergeItemsRequest,
+    ) -> Result<Response<v1::MergeItemsResponse>, Status> {
+        let mut client = self.client();
+        if message.encoded_len() >= COMPRESSED_FROM {
+            client = client.send_compressed(CompressionEncoding::Gzip);
+        }
+        client.merge_items(self.request(message)).await
+    }
+
+    pub(crate) async fn describe_routes(
+        self,
+        message: v1::DescribeRoutesRequest,
+    ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
+        let client = StatorClient::new(self.channel.clone());
+        let mut client = client.max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
+        client.describe_routes(self.request(message)).await
+    }
+
+    pub(crate) async fn list_regions(
+        self,
+        message: v1::ListRegionsRequest,
+    ) -> Result<Response<v1::ListRegionsResponse>, Status> {
+        StatorClient::new(self.channel.clone()).list_regions(self.request(message)).await
+    }
+
+    pub(crate) async fn describe_table(
+        self,
+        message: v1::DescribeTableRequest,
+    ) -> Result<Response<v1::DescribeTableResponse>, Status> {
+        StatorClient::new(self.channel.clone()).describe_table(self.request(message)).await
+    }
+}
+
+impl Links {
+    /// Sends a request to the first of these nodes that can be reached. The timeout is for each node.
+    ///
+    /// # Errors
+    /// The error that the node returns; `UnavailableException` if none can be reached.
+    pub(crate) async fn call<Q: Clone, A, F>(
+        &self,
+        endpoints: impl IntoIterator<Item = &String>,
+        timeout: Duration,
+        message: Q,
+        ask: impl Fn(RemoteNode, Q) -> F,
+    ) -> Result<Reply<A>>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let mut last = "no endpoint is known".to_owned();
+        let mut endpoints: Vec<&String> = endpoints.into_iter().collect();
+        let unreachable = lock(&self.unreachable).clone();
+        let is_unreachable = |endpoint: &&String| {
+            unreachable.get(*endpoint).is_some_and(|at| at.elapsed() < AVOID_FOR)
+        };
+        endpoints.sort_by_key(is_unreachable);
+        for endpoint in endpoints {
+            let far = RemoteNode { channel: self.channel(endpoint)?, timeout };
+            let asked = tokio::time::timeout(timeout, ask(far, message.clone())).await;
+            match asked {
+                Ok(Ok(response)) => {
+                    let served_by = response.metadata().get(FORWARDED_TO);
+                    let served_by = served_by.and_then(|it| it.to_str().ok()).unwrap_or(endpoint);
+                    let endpoint = served_by.to_owned();
+                    return Ok(Reply { answer: response.into_inner(), endpoint });
+                }
+                Ok(Err(status)) if never_served(&status) => {
+                    self.mark_unreachable(endpoint);
+                    last = format!("{endpoint}: {}", status.message());
+                }
+                Ok(Err(status)) => return Err(from_status(&status, Effect::Write).error),
+                Err(_) => {
+                    self.mark_unreachable(endpoint);
+                    last = format!("{endpoint}: no answer in time");
+                }
+            }
+        }
+        let what = format!("Cannot reach any node of the other region: {last}");
+        let error = Error::new(ErrorKind::Unavailable, what).with_applied(Applied::Unknown);
+        Err(error.with_code(ErrorCode::RegionUnreachable))
+    }
+
+    fn mark_unreachable(&self, endpoint: &str) {
+        let mut unreachable = lock(&self.unreachable);
+        if unreachable.len() >= CONNECTIONS_MAX {
+            unreachable.clear();
+        }
+        unreachable.insert(endpoint.to_owned(), Instant::now());
+    }
+
+    /// Returns the connection to an endpoint. It connects when it is used, and again after a failure.
+    fn channel(&self, endpoint: &str) -> Result<Channel> {
+        let mut channels = lock(&self.channels);
+        if let Some(channel) = channels.get(endpoint) {
+            return Ok(channel.clone());
+        }
+        let invalid = |error| Error::validation(format!("invalid endpoint {endpoint}: {error}"));
+        let way = Endpoint::from_shared(endpoint.to_owned())
+            .map_err(invalid)?
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(Duration::from_secs(10))
+            .keep_alive_timeout(Duration::from_secs(10))
+            .keep_alive_while_idle(true);
+        let channel = Channel::connect_lazy(way);
+        if channels.len() >= CONNECTIONS_MAX {
+            channels.clear();
+        }
+        channels.insert(endpoint.to_owned(), channel.clone());
+        Ok(channel)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,47 @@
+//! Checks the clocks of the other regions, whose writes carry their time.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use stator_model::api::MergeItems;
+
+use crate::clock::Clock;
+use crate::metrics::Metrics;
+
+/// If another region's clock is ahead by more than this, a warning is logged: its writes win over later writes from here.
+const CLOCK_AHEAD_MAX_MS: u64 = 1000;
+const WARN_INTERVAL_MS: u64 = 60_000;
+
+/// Warns about regions whose clocks are ahead.
+#[derive(Default)]
+pub(super) struct RemoteClocks {
+    /// When a warning about each region's clock was last logged.
+    warned_ms: Mutex<BTreeMap<String, u64>>,
+}
+
+impl RemoteClocks {
+    /// Records how far another region's clock is ahead, and warns if it is too far. It uses the sender's wall clock,
+    /// because item stamps can carry times adopted from other regions.
+    pub(super) fn check(&self, clock: &dyn Clock, metrics: &Metrics, request: &MergeItems) {
+        if request.wall_ms == 0 {
+            return;
+        }
+        let now_ms = clock.wall_ms();
+        let ahead_ms = request.wall_ms.saturating_sub(now_ms);
+        let region = &request.region_name;
+        metrics.clock_ahead(region, ahead_ms);
+        if ahead_ms <= CLOCK_AHEAD_MAX_MS {
+            return;
+        }
+        let mut clocks = self.warned_ms.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = clocks.get(region).copied();
+        if last.is_none_or(|last| now_ms.abs_diff(last) >= WARN_INTERVAL_MS) {
+            clocks.insert(region.clone(), now_ms);
+            tracing::warn!(
+                region,
+                ahead_ms,
+                "the clock of another region is ahead: its writes win over later writes from here"
+            );
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Whether the node runs, is stopping, or has failed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use stator_replicas::Fatal;
+use tokio::sync::watch;
+
+/// The state of a node.
+pub(crate) struct NodeState {
+    /// Why the node cannot continue, once it has failed.
+    failure: watch::Sender<Option<String>>,
+    /// Whether `failure` is set. Every request checks this flag, which needs no lock.
+    has_failed: AtomicBool,
+    /// Whether the node has connected to the catalog.
+    has_joined: AtomicBool,
+    /// Whether the node hands over its leaderships before it stops.
+    is_leaving: AtomicBool,
+    stop: watch::Sender<bool>,
+    /// Counts the executor's running tasks and blocking jobs: each holds one receiver until it ends.
+    tasks: watch::Sender<()>,
+}
+
+impl NodeState {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            failure: watch::channel(None).0,
+            has_failed: AtomicBool::new(false),
+            has_joined: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
+            stop: watch::channel(false).0,
+            tasks: watch::channel(()).0,
+        })
+    }
+
+    /// Returns a function that makes the node fail.
+    pub(crate) fn fatal(self: &Arc<Self>) -> Fatal {
+        let state = self.clone();
+        Arc::new(move |why| state.fail(&why))
+    }
+
+    /// Makes the node stop, because it cannot continue. Only the first reason counts.
+    pub(crate) fn fail(&self, why: &str) {
+        if !self.has_failed.swap(true, Ordering::Release) {
+            tracing::error!(why, "the node must stop");
+            self.failure.send_replace(Some(why.to_owned()));
+        }
+    }
+
+    /// Whether the node has failed. It accepts no requests then.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Why the node has failed, if it has.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.borrow().clone()
+    }
+
+    /// Resolves with the reason when the node fails.
+    pub(crate) async fn failed(&self) -> String {
+        let mut failure = self.failure.subscribe();
+        let why =
+            failure.wait_for(Option::is_some).await.map(|why| why.clone().unwrap_or_default());
+        match why {
+            Ok(why) => why,
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Records that the node has connected to the catalog. Returns whether this is the first time.
+    pub(crate) fn join(&self) -> bool {
+        !self.has_joined.swap(true, Ordering::AcqRel)
+    }
+
+    /// Whether the node has connected to the catalog since its start.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.has_joined.load(Ordering::Acquire)
+    }
+
+    /// Marks the node as stopping, while its tasks and listeners continue.
+    pub(crate) fn leave(&self) {
+        self.is_leaving.store(true, Ordering::Release);
+    }
+
+    /// Stops the tasks and listeners of the node.
+    pub(crate) fn stop(&self) {
+        self.stop.send_replace(true);
+    }
+
+    /// Whether the node is stopping. It hands over its leaderships and accepts none.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_leaving.load(Ordering::Acquire) || *self.stop.borrow()
+    }
+
+    /// Counts a task as running until the result is dropped.
+    pub(crate) fn track_task(&self) -> watch::Receiver<()> {
+        self.tasks.subscribe()
+    }
+
+    /// Resolves when no tracked task is running.
+    pub(crate) async fn tasks_ended(&self) {
+        self.tasks.closed().await;
+    }
+
+    /// Resolves when tasks and listeners have to stop.
+    pub(crate) async fn stopping(&self) {
+        let mut stop = self.stop.subscribe();
+        // Waiting cannot fail, because `self` owns the sender.
+        let _ = stop.wait_for(|stop| *stop).await;
+    }
+}

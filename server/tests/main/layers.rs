@@ -1,0 +1,51 @@
+//! Checks the imports of the crate's modules against the table of layers in `lib.rs`.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+fn source() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+}
+
+/// The modules in the table, from the highest to the lowest.
+fn modules() -> Vec<String> {
+    let text = std::fs::read_to_string(source().join("lib.rs")).expect("the crate's root");
+    let rows = text.lines().filter(|line| line.starts_with("//! |"));
+    rows.flat_map(|row| row.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
+}
+
+/// The files below `path`, without those of tests.
+fn files(path: &Path) -> Vec<PathBuf> {
+    if path.file_stem().is_some_and(|name| name == "tests" || name == "testing") {
+        return Vec::new();
+    }
+    let Ok(entries) = std::fs::read_dir(path) else { return vec![path.to_owned()] };
+    entries.flat_map(|entry| files(&entry.expect("an entry").path())).collect()
+}
+
+/// The names that follow `crate::` in the code, without its comments and tests.
+fn imports(text: &str) -> BTreeSet<&str> {
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
+    let paths = lines.flat_map(|line| line.split("crate::").skip(1));
+    paths.filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next()).collect()
+}
+
+#[test]
+fn modules_use_only_lower_ones() {
+    let modules = modules();
+    for file in files(&source()) {
+        let path = file.strip_prefix(source()).expect("a source file").with_extension("");
+        let module = path.iter().next().and_then(|name| name.to_str()).expect("a name");
+        if module == "lib" {
+            continue;
+        }
+        let place = modules.iter().position(|it| it == module);
+        let place = place.unwrap_or_else(|| panic!("add `{module}` to the layers in lib.rs"));
+        let text = std::fs::read_to_string(&file).expect("a text");
+        for used in imports(&text) {
+            let is_lower = modules[place..].iter().any(|it| it == used);
+            assert!(is_lower, "{} uses `crate::{used}`, which is not below it", file.display());
+        }
+    }
+}
