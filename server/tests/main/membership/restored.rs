@@ -57,8 +57,24 @@ async fn back_up_in_turn(cluster: &mut Cluster, order: [usize; 3]) -> Vec<(usize
         put(&cluster.any(), TABLE, &format!("kept-{number}"), "old").await;
         let [backup] = back_up(cluster, [number]).await;
         backups.push((number, backup));
+        wait_until_run_is_known(cluster, number).await;
     }
     backups
+}
+
+/// Waits until the other nodes have stored the current run of a node. Only then do their backups
+/// show that its backup is old. A node can be ready before all others have heard from it.
+async fn wait_until_run_is_known(cluster: &Cluster, number: usize) {
+    let read = |node, file| std::fs::read_to_string(cluster.config(node).data_dir.join(file));
+    let runs = read(number, "runs.toml").expect("the node's runs");
+    let id = runs.lines().rfind(|line| line.starts_with("id = ")).expect("the current run");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    for other in (0..3).filter(|other| *other != number) {
+        while !read(other, "peer-runs.toml").is_ok_and(|known| known.contains(id)) {
+            assert!(Instant::now() < deadline, "node {other} does not know the run with {id}");
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
 }
 
 /// Restores all nodes. The one with the newest backup refuses the others, which accept the loss.
