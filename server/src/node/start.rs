@@ -1,5 +1,6 @@
 //! Starts a node. The settings and the data directory are checked before anything is changed.
 
+#[cfg(feature = "server")]
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -17,7 +18,6 @@ use super::stored_replicas::{add_founders, load_stored_nodes, resume};
 use crate::config::NodeConfig;
 use crate::dir::runs::StaleMarker;
 use crate::dir::{DataDir, Mode};
-#[cfg(feature = "server")]
 use crate::errors::{StartError, refused};
 use crate::membership::identity::{self, NodeIdentity};
 use crate::membership::join_check;
