@@ -55,7 +55,7 @@ impl Membership {
     pub(crate) async fn update_format(&self, cx: &CallContext) -> Result<()> {
         let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
         let cluster = cluster.unwrap_or_default();
-        let written = self.check_format(&cluster)?;
+        let written = self.adopt_format(&cluster)?;
         let next = written + 1;
         // An embedded database has no use for the newer formats, so older programs can still open it.
         if next > self.config.newest_format
@@ -80,7 +80,7 @@ impl Membership {
     ///
     /// # Errors
     /// The record has no format version, or this program does not support the required one. The latter also stops the node.
-    pub(crate) fn check_format(&self, cluster: &Item) -> Result<u32> {
+    pub(crate) fn adopt_format(&self, cluster: &Item) -> Result<u32> {
         let format = number(cluster, "format_version");
         let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
         let written = number(cluster, "written_format").unwrap_or(format);

@@ -184,7 +184,7 @@ impl Membership {
             record = self.service.records(cx).get(key).await?;
         }
         let record = record.unwrap_or_default();
-        self.check_format(&record)?;
+        self.adopt_format(&record)?;
         let why = other_founders(&record, &self.config.initial_nodes);
         let why = why.or_else(|| self.other_length(&record));
         if let Some(why) = why {

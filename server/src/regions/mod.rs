@@ -22,6 +22,7 @@ use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
 use crate::context::CallContext;
+use crate::errors::unavailable;
 use crate::formats::WITH_FEEDS;
 use crate::peers::Peers;
 use crate::serve::Service;
@@ -109,10 +110,7 @@ impl Regions {
         let endpoints = nodes.iter().take(ENDPOINTS_MAX).map(|it| format!("http://{}", it.address));
         let cluster_id = self.peers.as_ref().and_then(|peers| peers.cluster_id());
         let cluster_id = cluster_id.ok_or_else(|| {
-            Error::new(
-                ErrorKind::Unavailable,
-                "The cluster is still starting: try again in a few seconds",
-            )
+            unavailable("The cluster is still starting: try again in a few seconds")
         })?;
         Ok(RegionRecord { name, is_own: true, cluster_id, endpoints: endpoints.collect() })
     }

@@ -82,8 +82,8 @@ impl Regions {
         table: &str,
     ) -> Result<Option<v1::TableDescription>> {
         let message = v1::DescribeTableRequest { table_name: table.to_owned() };
-        let links = &self.links;
-        match links
+        match self
+            .links
             .call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::describe_table)
             .await
         {
@@ -99,8 +99,8 @@ impl Regions {
     /// `ValidationException` if `region` does not know one of them.
     async fn check_all_known(&self, region: &RegionRecord, others: Vec<&String>) -> Result<()> {
         let message = v1::ListRegionsRequest {};
-        let links = &self.links;
-        let reply = links
+        let reply = self
+            .links
             .call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::list_regions)
             .await?;
         let answer: v1::ListRegionsResponse = reply.answer;
