@@ -149,6 +149,11 @@ fn json_output_has_every_field() {
     let node = Node::start();
     let mut lines = Lines::new();
     add_shape(&mut lines, "serve --json", &node.process.ready);
+    // A node reports the time of its syncs only after it has measured them for a moment.
+    assert!(eventually(|| {
+        let status = node.database.run(&["status", "--output", "json"]).lines();
+        status.iter().any(|status| status["nodes"][0]["log_sync_us"].is_number())
+    }));
     for command in JSON_COMMANDS {
         let arguments: Vec<&str> = command.split(' ').chain(["--output", "json"]).collect();
         let name = command.split(" songs").next().unwrap_or_default();
