@@ -262,7 +262,10 @@ async fn no_region_can_delete_the_last_copy_in_another_region() {
     // This fails if `us` already knows of its removal.
     let _ = update(&us.any(), remove("eu")).await;
     wait_for_table(&us.any(), |it| it.as_ref().is_ok_and(|it| it.replicas.is_empty())).await;
-    assert_eq!((all(&eu.any()).await.len(), all(&us.any()).await.len()), (2, 1));
+    // `b` may have reached `us` while the removal was spreading, but a later write cannot.
+    put(&eu.any(), TABLE, "c", "3").await;
+    let (here, there) = (all(&eu.any()).await, all(&us.any()).await);
+    assert!(here.len() == 3 && there.contains_key("a") && !there.contains_key("c"), "{there:?}");
     // The removed region can delete its own copy once pending updates have finished.
     let deadline = Instant::now() + TEST_TIMEOUT;
     while let Err(error) =
@@ -272,7 +275,7 @@ async fn no_region_can_delete_the_last_copy_in_another_region() {
         sleep(Duration::from_millis(50)).await;
     }
     wait_for_table(&us.any(), Result::is_err).await;
-    assert_eq!(all(&eu.any()).await.len(), 2);
+    assert_eq!(all(&eu.any()).await.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
