@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryFutureExt};
+use stator_client::api::{AnswerDetails, RequestOptions};
 use stator_client::{CallOptions, Client, Transport};
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::error::{Applied, Retry};
@@ -263,7 +264,7 @@ impl Transport for InProcess {
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<Answer, Error>> {
-        let answered = self.call_with_capacity(request, options, ReturnConsumedCapacity::None);
+        let answered = self.call_with(request, options, RequestOptions::new());
         answered.map_ok(|(answer, _)| answer).boxed()
     }
 
@@ -273,9 +274,20 @@ impl Transport for InProcess {
         options: CallOptions,
         level: ReturnConsumedCapacity,
     ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>), Error>> {
+        let wanted = RequestOptions::new().with_consumed_capacity(level);
+        let answered = self.call_with(request, options, wanted);
+        answered.map_ok(|(answer, details)| (answer, details.consumed_capacity)).boxed()
+    }
+
+    fn call_with<'a>(
+        &'a self,
+        request: &'a Request,
+        options: CallOptions,
+        wanted: RequestOptions,
+    ) -> BoxFuture<'a, Result<(Answer, AnswerDetails), Error>> {
         async move {
             let left = time_left(&options)?;
-            self.0.call_with_capacity(request, options.request_id, Some(left), level).await
+            self.0.call_with(request, options.request_id, Some(left), &wanted).await
         }
         .boxed()
     }

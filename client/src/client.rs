@@ -4,7 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::{ConsumedCapacity, Operation, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, Operation, ReturnConsumedCapacity};
 use stator_model::error::{Applied, ErrorKind};
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::{Answer, Request};
@@ -169,6 +169,35 @@ impl Client {
         self.call_with_capacity(request, settings).await
     }
 
+    /// Sends a typed request like [`execute`](Client::execute), with further options. Also returns
+    /// the details that they ask for.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use stator_client::api::{RequestOptions, Scan};
+    /// use stator_client::{KeyType, ReturnConsumedCapacity};
+    ///
+    /// # let client = stator::in_memory().await?.client();
+    /// # client.create_table().table_name("numbers").partition_key("id", KeyType::N).send().await?;
+    /// let scan = Scan { table_name: "numbers".into(), ..Scan::default() };
+    /// let options = RequestOptions::new().with_consumed_capacity(ReturnConsumedCapacity::Total);
+    /// let (_, details) = client.execute_with(scan, options).await?;
+    /// assert_eq!(details.consumed_capacity[0].table_name, "numbers");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The errors of [`execute`](Client::execute).
+    pub async fn execute_with<O: Operation>(
+        &self,
+        request: O,
+        options: RequestOptions,
+    ) -> Result<(O::Answer, AnswerDetails)> {
+        self.call_with(request, options, CallSettings::default()).await
+    }
+
     /// Waits up to a minute until a table accepts requests.
     ///
     /// ```
@@ -290,12 +319,23 @@ impl Client {
         request: O,
         settings: CallSettings,
     ) -> Result<(O::Answer, Vec<ConsumedCapacity>)> {
-        let (answer, consumed) = self.attempts(request.into(), settings).await?;
+        let wanted = RequestOptions::new().with_consumed_capacity(settings.capacity);
+        let (answer, details) = self.call_with(request, wanted, settings).await?;
+        Ok((answer, details.consumed_capacity))
+    }
+
+    async fn call_with<O: Operation>(
+        &self,
+        request: O,
+        wanted: RequestOptions,
+        settings: CallSettings,
+    ) -> Result<(O::Answer, AnswerDetails)> {
+        let (answer, details) = self.attempts(request.into(), wanted, settings).await?;
         let answer = O::answer(answer).ok_or_else(|| {
             let error = stator_model::Error::internal("The answer belongs to another operation");
             error.with_applied(Applied::Unknown)
         })?;
-        Ok((answer, consumed))
+        Ok((answer, details))
     }
 
     /// Generates a unique name.
@@ -316,8 +356,9 @@ impl Client {
     async fn attempts(
         &self,
         request: Request,
+        wanted: RequestOptions,
         settings: CallSettings,
-    ) -> Result<(Answer, Vec<ConsumedCapacity>)> {
+    ) -> Result<(Answer, AnswerDetails)> {
         let shared = &*self.shared;
         let effect = Effect::of(&request);
         let mut policy = shared.retry.clone();
@@ -344,7 +385,7 @@ impl Client {
             let options =
                 CallOptions { deadline: until.into_std(), request_id: Arc::clone(&request_id) };
             let until = until + GRACE;
-            let answer = shared.transport.call_with_capacity(&request, options, settings.capacity);
+            let answer = shared.transport.call_with(&request, options, wanted.clone());
             let error = match in_time(answer, until, effect).await {
                 Ok(answered) => return Ok(answered),
                 Err(error) => error,

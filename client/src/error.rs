@@ -4,14 +4,11 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use stator_model::error::{Applied, ErrorKind};
-
-/// The prefix of the error message if no node was reached. Only the transport creates such errors, never a node.
-pub(crate) const UNREACHABLE_PREFIX: &str = "No node can be reached";
+use stator_model::error::{Applied, Cause, ErrorKind};
 
 /// Whether the error means that the deadline passed before any node was reached. Some nodes may not have been tried.
 pub(crate) fn is_late(error: &stator_model::Error) -> bool {
-    error.kind() == ErrorKind::DeadlineExceeded && error.message().starts_with(UNREACHABLE_PREFIX)
+    error.kind() == ErrorKind::DeadlineExceeded && error.reason() == Some(&Cause::NoNodeReached)
 }
 
 /// A result whose error is [`Error`].
@@ -102,7 +99,7 @@ impl Error {
     /// [`is_unavailable`](Self::is_unavailable) is true, the cluster runs, but has too few nodes or is too slow.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
-        self.is_unavailable() && self.message().starts_with(UNREACHABLE_PREFIX)
+        self.reason() == Some(&Cause::NoNodeReached)
     }
 
     /// Converts into the model's error.

@@ -14,7 +14,6 @@
 
 mod builder;
 mod cluster;
-mod lane;
 mod nodes;
 mod regions;
 mod routes;
@@ -27,8 +26,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
-use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
-use stator_model::error::{Applied, Error, ErrorKind, Result, Retry};
+use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::error::{Applied, Cause, Error, ErrorKind, Result, Retry};
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
 use stator_proto::status::{Received, from_status, never_served};
@@ -39,7 +38,6 @@ pub use self::builder::GrpcTransportBuilder;
 use self::nodes::{Node, Nodes};
 use self::routes::{Preference, RouteCache};
 use self::send::{NodeResponse, send};
-use crate::error::UNREACHABLE_PREFIX;
 use crate::transport::{CallOptions, Transport};
 
 /// Sends requests over gRPC, see [the module](self). Clones share connections and routes.
@@ -108,7 +106,7 @@ impl Transport for GrpcTransport {
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<Answer>> {
-        let answered = self.call_with_capacity(request, options, ReturnConsumedCapacity::None);
+        let answered = self.call_with(request, options, RequestOptions::new());
         answered.map_ok(|(answer, _)| answer).boxed()
     }
 
@@ -117,14 +115,24 @@ impl Transport for GrpcTransport {
         request: &'a Request,
         options: CallOptions,
         level: ReturnConsumedCapacity,
+    ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>)>> {
+        let wanted = RequestOptions::new().with_consumed_capacity(level);
+        let answered = self.call_with(request, options, wanted);
+        answered.map_ok(|(answer, details)| (answer, details.consumed_capacity)).boxed()
+    }
+
+    fn call_with<'a>(
+        &'a self,
+        request: &'a Request,
+        options: CallOptions,
+        wanted: RequestOptions,
     ) -> BoxFuture<'a, Result<Answered>> {
         let shared = Arc::clone(&self.shared);
-        async move { shared.call(request, options, level).await }.boxed()
+        async move { shared.call(request, options, &wanted).await }.boxed()
     }
 }
 
-/// An answer, and the capacity that the request consumed.
-type Answered = (Answer, Vec<ConsumedCapacity>);
+type Answered = (Answer, AnswerDetails);
 
 /// A node could not be reached: the request certainly did not arrive.
 struct Unreachable {
@@ -144,7 +152,7 @@ impl Shared {
         self: Arc<Self>,
         request: &Request,
         options: CallOptions,
-        level: ReturnConsumedCapacity,
+        wanted: &RequestOptions,
     ) -> Result<Answered> {
         let effect = Effect::of(request);
         let preference = self.routes.preference(request);
@@ -159,7 +167,7 @@ impl Shared {
             if deadline <= Instant::now() {
                 return Err(deadline_passed(&reasons));
             }
-            let sending = send(&node, request, &options, level, by_lane);
+            let sending = send(&node, request, &options, wanted, by_lane);
             match timeout_at(deadline, sending).await {
                 Ok(Ok(response)) => return self.received(response, &preference, &node),
                 Ok(Err(Unreachable { reason, is_silent })) => {
@@ -346,17 +354,16 @@ fn no_answer(effect: Effect, endpoint: &str) -> Error {
 
 /// The error after all nodes were tried and none was reached.
 fn no_node_reached(reasons: &[String]) -> Error {
-    Error::new(ErrorKind::Unavailable, format!("{UNREACHABLE_PREFIX}: {}", reasons.join("; ")))
+    Error::new(ErrorKind::Unavailable, format!("No node can be reached: {}", reasons.join("; "))).with_cause(Cause::NoNodeReached)
 }
 
 /// The error if the deadline passed before a node was reached.
 fn deadline_passed(reasons: &[String]) -> Error {
-    let text = if reasons.is_empty() {
-        "The deadline passed before the request was sent".to_owned()
-    } else {
-        format!("{UNREACHABLE_PREFIX} before the deadline: {}", reasons.join("; "))
-    };
-    Error::new(ErrorKind::DeadlineExceeded, text)
+    let late = |text| Error::new(ErrorKind::DeadlineExceeded, text);
+    if reasons.is_empty() {
+        return late("The deadline passed before the request was sent".to_owned());
+    }
+    late(format!("No node can be reached before the deadline: {}", reasons.join("; "))).with_cause(Cause::NoNodeReached)
 }
 
 /// The error for an answer that cannot be decoded. The request may have been applied.

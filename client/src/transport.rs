@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use futures::future::BoxFuture;
-use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 
 /// The options of one call.
@@ -55,8 +55,8 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Sends one request like [`call`](Transport::call), and also returns the capacity that it consumed, by table.
     ///
-    /// The default implementation returns no capacity. A transport that wraps another one should forward this method to
-    /// the inner transport.
+    /// The default implementation returns no capacity. New transports implement
+    /// [`call_with`](Transport::call_with) instead.
     fn call_with_capacity<'a>(
         &'a self,
         request: &'a Request,
@@ -65,6 +65,24 @@ pub trait Transport: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>)>> {
         let answer = self.call(request, options);
         Box::pin(async move { Ok((answer.await?, Vec::new())) })
+    }
+
+    /// Sends one request with [`RequestOptions`], and also returns the details that they ask for.
+    /// [`Client`](crate::Client) sends every request by this method, so a transport that wraps
+    /// another one should forward it.
+    ///
+    /// The default implementation uses [`call_with_capacity`](Transport::call_with_capacity).
+    fn call_with<'a>(
+        &'a self,
+        request: &'a Request,
+        options: CallOptions,
+        wanted: RequestOptions,
+    ) -> BoxFuture<'a, Result<(Answer, AnswerDetails)>> {
+        let answered = self.call_with_capacity(request, options, wanted.return_consumed_capacity);
+        Box::pin(async move {
+            let (answer, consumed) = answered.await?;
+            Ok((answer, AnswerDetails::new().with_consumed_capacity(consumed)))
+        })
     }
 }
 
@@ -84,5 +102,14 @@ impl<T: Transport + ?Sized> Transport for Arc<T> {
         level: ReturnConsumedCapacity,
     ) -> BoxFuture<'a, Result<(Answer, Vec<ConsumedCapacity>)>> {
         (**self).call_with_capacity(request, options, level)
+    }
+
+    fn call_with<'a>(
+        &'a self,
+        request: &'a Request,
+        options: CallOptions,
+        wanted: RequestOptions,
+    ) -> BoxFuture<'a, Result<(Answer, AnswerDetails)>> {
+        (**self).call_with(request, options, wanted)
     }
 }

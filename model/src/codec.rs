@@ -38,6 +38,8 @@ mod encode;
 mod scan;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod view;
 mod wire;
 
 use bytes::Bytes;

@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use crate::codec::EncodedItem;
 
+mod cause;
 mod code;
 
+#[doc(hidden)]
+pub use cause::Cause;
 pub use code::ErrorCode;
 
 /// A result whose error is [`Error`].
@@ -114,14 +117,24 @@ pub enum Retry {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Error(Box<Inner>);
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Eq)]
 struct Inner {
     kind: ErrorKind,
     code: Option<ErrorCode>,
+    cause: Option<Cause>,
     message: String,
     applied: Applied,
     retry: Retry,
     item: Option<EncodedItem>,
+}
+
+/// Ignores the cause, so that an error equals its copy in another process.
+impl PartialEq for Inner {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { kind, code, cause: _, message, applied, retry, item } = self;
+        (kind, code, message) == (&other.kind, &other.code, &other.message)
+            && (applied, retry, item) == (&other.applied, &other.retry, &other.item)
+    }
 }
 
 impl Error {
@@ -143,6 +156,7 @@ impl Error {
         Self(Box::new(Inner {
             kind,
             code: None,
+            cause: None,
             message: message.into(),
             applied,
             retry,
@@ -189,6 +203,26 @@ impl Error {
     pub fn with_code(mut self, code: ErrorCode) -> Self {
         self.0.code = Some(code);
         self
+    }
+
+    /// Sets the cause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cause(mut self, cause: Cause) -> Self {
+        self.0.cause = Some(cause);
+        self
+    }
+
+    /// The cause, if this process has raised the error and some code depends on its cause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reason(&self) -> Option<&Cause> {
+        self.0.cause.as_ref()
+    }
+
+    /// Creates a `ValidationException` with [`Cause::Parameter`].
+    pub(crate) fn parameter(message: impl Into<String>) -> Self {
+        Self::validation(message).with_cause(Cause::Parameter)
     }
 
     /// Sets whether the request may have been applied.

@@ -23,7 +23,7 @@ use std::borrow::Borrow;
 
 use bytes::Bytes;
 
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::limits::{PARTITION_KEY_BYTES_MAX, SORT_KEY_BYTES_MAX};
 use crate::schema::{KeyAttribute, KeySchema};
 use crate::value::{AttributeValue, Item};
@@ -266,21 +266,28 @@ fn append_value(
     }
 }
 
-/// Whether an error says that the value of a key attribute is empty.
-pub(crate) fn is_empty_value(error: &Error) -> bool {
-    error.message().starts_with(EMPTY_VALUE)
+/// The start of DynamoDB's messages about empty values of keys.
+pub(crate) const NOT_VALID: &str = "One or more parameter values are not valid.";
+
+/// The sentence about an empty value of a key. `kind` is `string` or `binary`.
+pub(crate) fn empty_value(kind: &str) -> String {
+    format!("The AttributeValue for a key attribute cannot contain an empty {kind} value.")
 }
 
-/// The prefix of the error message for an empty value.
-const EMPTY_VALUE: &str = "One or more parameter values are not valid. ";
+/// The message for an empty value of an index's key.
+pub(crate) fn empty_index_key(index: &str, attribute: &str, kind: &str) -> String {
+    format!(
+        "{NOT_VALID} A value specified for a secondary index key is not supported. {} IndexName: {index}, IndexKey: {attribute}",
+        empty_value(kind)
+    )
+}
 
-fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &str, length: usize) -> Result<()> {
+fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &'static str, length: usize) -> Result<()> {
     if length == 0 {
-        return Err(Error::validation(format!(
-            "{EMPTY_VALUE}The AttributeValue for a key attribute cannot contain an empty {kind} value. Key: {}",
-            attribute.name,
-        ))
-        .with_code(ErrorCode::KeyMismatch));
+        let attribute = attribute.name.clone();
+        return Err(Error::validation(format!("{NOT_VALID} {} Key: {attribute}", empty_value(kind)))
+            .with_code(ErrorCode::KeyMismatch)
+            .with_cause(Cause::EmptyKey { attribute, kind }));
     }
     if length <= part.bytes_max() {
         return Ok(());
@@ -291,7 +298,7 @@ fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &str, length: usi
 /// Creates the error for a partition key or sort key that is too long.
 fn too_long(part: KeyPart) -> Error {
     let max = part.bytes_max();
-    match part {
+    let error = match part {
         // DynamoDB's text has no space before the number.
         KeyPart::Partition => invalid(format_args!(
             "Size of hashkey has exceeded the maximum size limit of{max} bytes"
@@ -299,7 +306,8 @@ fn too_long(part: KeyPart) -> Error {
         KeyPart::Sort => invalid(format_args!(
             "Aggregated size of all range keys has exceeded the size limit of {max} bytes"
         )),
-    }
+    };
+    error.with_cause(Cause::KeyTooLong)
 }
 
 fn invalid(what: std::fmt::Arguments<'_>) -> Error {

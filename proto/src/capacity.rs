@@ -72,12 +72,14 @@ macro_rules! responses {
     };
 }
 
+/// Declares the messages of operations that consume no capacity.
 macro_rules! without_capacity {
-    ($($request:ident => $response:ident,)*) => { $(
-        impl CapacityRequest for v1::$request {}
-        impl CapacityResponse for v1::$response {}
+    ($($request:ident $(=> $response:ident)?,)*) => { $(
+        impl crate::capacity::CapacityRequest for v1::$request {}
+        $(impl crate::capacity::CapacityResponse for v1::$response {})?
     )* };
 }
+pub(crate) use without_capacity;
 
 requests! {
     PutItemRequest GetItemRequest UpdateItemRequest DeleteItemRequest QueryRequest ScanRequest BatchGetItemRequest BatchWriteItemRequest
@@ -86,22 +88,6 @@ requests! {
 responses! {
     one: PutItemResponse GetItemResponse UpdateItemResponse DeleteItemResponse QueryResponse ScanResponse;
     several: BatchGetItemResponse BatchWriteItemResponse;
-}
-
-without_capacity! {
-    CreateTableRequest => CreateTableResponse,
-    DescribeTableRequest => DescribeTableResponse,
-    ListTablesRequest => ListTablesResponse,
-    UpdateTableRequest => UpdateTableResponse,
-    DeleteTableRequest => DeleteTableResponse,
-    ListStreamsRequest => ListStreamsResponse,
-    DescribeStreamRequest => DescribeStreamResponse,
-    GetShardIteratorRequest => GetShardIteratorResponse,
-    GetRecordsRequest => GetRecordsResponse,
-    UpdateTimeToLiveRequest => UpdateTimeToLiveResponse,
-    DescribeTimeToLiveRequest => DescribeTimeToLiveResponse,
-    MergeItemsRequest => MergeItemsResponse,
-    WatchRequest => WatchResponse,
 }
 
 const fn level_to_wire(level: ReturnConsumedCapacity) -> v1::ReturnConsumedCapacity {

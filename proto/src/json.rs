@@ -26,8 +26,11 @@ use self::typed::Typed;
 use crate::v1::{self, attribute_value::Value as Wire};
 
 mod keys;
+mod stored;
 mod typed;
 
+#[doc(hidden)]
+pub use stored::Encoded;
 pub use typed::TypedItem;
 
 #[cfg(test)]

@@ -16,6 +16,13 @@
 //! When a node stops, it answers the calls that it has read, and then sends [`Kind::Goodbye`]. Calls without an
 //! answer were not processed, and can be sent to another node. A call without an operation is a ping, which is
 //! answered at once.
+//!
+//! A node forwards requests for single items over such a lane, too. It starts with `FORWARD_HELLO`.
+//! Its calls contain a `ForwardRequest`, and its answers a `ForwardResponse` of any size.
+
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod caller;
 
 use std::time::Duration;
 
@@ -26,7 +33,7 @@ use stator_model::error::{Error, Result};
 use stator_model::{Answer, Request};
 
 use crate::operation::{decode_answer, operation_of, put_answer, put_request};
-use crate::peer::v1::{MessageBatch, Operation};
+use crate::peer::v1::{ForwardRequest, ForwardResponse, MessageBatch, Operation};
 use crate::v1::ErrorDetail;
 
 /// The first bytes that each side sends.
@@ -35,6 +42,12 @@ pub const HELLO: [u8; 8] = *b"STLANE1\n";
 /// [`PEER_LANE`](crate::metadata::PEER_LANE), and the other node echoes the greeting to accept. Length-prefixed message
 /// batches follow.
 pub const PEER_HELLO: [u8; 8] = *b"STPEER1\n";
+/// The greeting on a lane for forwarded requests. A ticket follows, as after [`PEER_HELLO`].
+#[doc(hidden)]
+pub const FORWARD_HELLO: [u8; 8] = *b"STFORW1\n";
+/// The maximum number of pending calls on a lane for forwarded requests. Further calls use gRPC.
+#[doc(hidden)]
+pub const FORWARDS_MAX: usize = 4096;
 /// The maximum length of a frame, in bytes. Larger messages use gRPC.
 pub const FRAME_BYTES_MAX: usize = 64 << 10;
 
@@ -161,6 +174,36 @@ pub fn put_ping(out: &mut BytesMut, number: u32) {
     out.put_u8(0);
     out.put_u32_le(0);
     out.put_u8(0);
+}
+
+/// Appends a forwarded request. Returns false and appends nothing if it is too large.
+#[doc(hidden)]
+pub fn put_forward(out: &mut BytesMut, number: u32, request: &ForwardRequest) -> bool {
+    let length = CALL_FIXED + request.encoded_len();
+    if length > FRAME_BYTES_MAX {
+        return false;
+    }
+    out.reserve(LENGTH + length);
+    out.put_u32_le(length as u32);
+    out.put_u32_le(number);
+    out.put_u8(request.operation() as u8);
+    // The message has the timeout and the request id.
+    out.put_u32_le(0);
+    out.put_u8(0);
+    request.encode_raw(out);
+    true
+}
+
+/// Appends the answer to a forwarded request, and returns the number of bytes.
+#[doc(hidden)]
+pub fn put_forward_reply(out: &mut BytesMut, number: u32, response: &ForwardResponse) -> usize {
+    let length = ANSWER_FIXED + response.encoded_len();
+    out.reserve(LENGTH + length);
+    out.put_u32_le(length as u32);
+    out.put_u32_le(number);
+    out.put_u8(Kind::Answer as u8);
+    response.encode_raw(out);
+    LENGTH + length
 }
 
 /// Appends a batch of messages between nodes.

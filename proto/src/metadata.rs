@@ -42,6 +42,9 @@ pub const PEER_REFUSED: &str = "stator-peer-refused";
 /// A ticket (a hexadecimal number) that a node returns when it accepts a peer's message stream. With it, the peer can
 /// open a [lane](crate::lane::PEER_HELLO), a plain TCP connection that costs less than gRPC.
 pub const PEER_LANE: &str = "stator-peer-lane";
+/// A ticket like [`PEER_LANE`], for a lane that carries forwarded requests. Older nodes send none.
+#[doc(hidden)]
+pub const PEER_FORWARD_LANE: &str = "stator-peer-forward-lane";
 
 /// The maximum length of a message, in bytes. A batch of 16 MB fits, with its overhead.
 pub const MESSAGE_BYTES_MAX: usize = 20 * 1024 * 1024;

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
-use stator_model::api::{self, Answer, Request};
+use stator_model::api::{self, Access, Answer, OperationKind, Request};
 use stator_model::error::{Applied, Error, ErrorKind, Result};
 
 use crate::capacity::{CapacityRequest, CapacityResponse};
@@ -31,7 +31,7 @@ pub trait WireOperation:
         + From<Self::Answer>
         + TryInto<Self::Answer, Error = Error>
         + 'static;
-    /// The operation's id in messages between nodes.
+    /// The operation's id in messages between nodes. `Unspecified` if it has none.
     const OPERATION: Operation;
 
     /// Returns the encoded length of a request.
@@ -47,41 +47,61 @@ pub trait WireOperation:
     }
 }
 
+impl Effect {
+    /// Returns whether the request reads or writes.
+    #[must_use]
+    pub const fn of(request: &Request) -> Self {
+        Self::of_access(request.kind().access())
+    }
+
+    /// Returns whether an operation with this access reads or writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn of_access(access: Access) -> Self {
+        if access.writes() { Self::Write } else { Self::Read }
+    }
+}
+
+macro_rules! peer_id {
+    () => { Operation::Unspecified };
+    ($id:ident) => { Operation::$id };
+}
+
 macro_rules! operations {
-    ($($name:ident($effect:ident): $request:ident => $response:ident,)*) => {
+    (
+        typed { $(
+            $(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt {
+                handler: $part:ident.$handler:ident,
+                messages: $request:ident -> $response:ident,
+                rpc: $rpc:tt, peer_id: [$($id:ident)?],
+            }
+        )* }
+        others $others:tt
+    ) => {
         $(
             impl WireOperation for api::$name {
                 type RequestMessage = v1::$request;
                 type ResponseMessage = v1::$response;
-                const OPERATION: Operation = Operation::$name;
+                const OPERATION: Operation = peer_id!($($id)?);
             }
         )*
 
         impl Effect {
-            /// Returns whether the request reads or writes. An unknown operation counts as a write.
-            #[must_use]
-            pub const fn of(request: &Request) -> Self {
-                match request {
-                    $(Request::$name(_) => Self::$effect,)*
-                    _ => Self::Write,
-                }
-            }
-
             /// Returns whether the operation reads or writes. An unspecified operation counts as a write.
             #[must_use]
             pub const fn of_operation(operation: Operation) -> Self {
                 match operation {
-                    $(Operation::$name => Self::$effect,)*
+                    $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
                     Operation::Unspecified => Self::Write,
                 }
             }
         }
 
-        /// Returns the operation of a request. `Unspecified` if the request has no protobuf message.
+        /// Returns the operation of a request. `Unspecified` if it has no id between nodes.
         #[must_use]
         pub const fn operation_of(request: &Request) -> Operation {
             match request {
-                $(Request::$name(_) => Operation::$name,)*
+                $($(Request::$name(_) => Operation::$id,)?)*
                 _ => Operation::Unspecified,
             }
         }
@@ -101,10 +121,10 @@ macro_rules! operations {
         /// The errors of [`encode_request`].
         pub fn put_request(request: Request, out: &mut BytesMut) -> Result<Operation> {
             match request {
-                $(Request::$name(request) => {
+                $($(Request::$name(request) => {
                     put(&v1::$request::from(request), out);
-                    Ok(Operation::$name)
-                })*
+                    Ok(Operation::$id)
+                })?)*
                 other => Err(unknown(other.operation())),
             }
         }
@@ -116,10 +136,10 @@ macro_rules! operations {
         /// unspecified.
         pub fn decode_request(operation: Operation, bytes: Bytes) -> Result<Request> {
             match operation {
-                $(Operation::$name => {
+                $($(Operation::$id => {
                     let message = v1::$request::decode(bytes).map_err(|e| malformed(&e))?;
                     Ok(api::$name::try_from(message)?.into())
-                })*
+                })?)*
                 Operation::Unspecified => Err(unknown(operation.as_str_name())),
             }
         }
@@ -151,50 +171,19 @@ macro_rules! operations {
         /// `InternalServerError` if the bytes are invalid. The request may have been applied.
         pub fn decode_answer(operation: Operation, bytes: Bytes) -> Result<Answer> {
             match operation {
-                $(Operation::$name => {
+                $($(Operation::$id => {
                     let message = v1::$response::decode(bytes).map_err(|e| {
                         malformed_answer(&e)
                     })?;
                     Ok(Answer::$name(message.try_into()?))
-                })*
+                })?)*
                 Operation::Unspecified => Err(unknown(operation.as_str_name())),
             }
         }
     };
 }
 
-operations! {
-    CreateTable(Write): CreateTableRequest => CreateTableResponse,
-    DescribeTable(Read): DescribeTableRequest => DescribeTableResponse,
-    ListTables(Read): ListTablesRequest => ListTablesResponse,
-    UpdateTable(Write): UpdateTableRequest => UpdateTableResponse,
-    DeleteTable(Write): DeleteTableRequest => DeleteTableResponse,
-    PutItem(Write): PutItemRequest => PutItemResponse,
-    GetItem(Read): GetItemRequest => GetItemResponse,
-    UpdateItem(Write): UpdateItemRequest => UpdateItemResponse,
-    DeleteItem(Write): DeleteItemRequest => DeleteItemResponse,
-    Query(Read): QueryRequest => QueryResponse,
-    Scan(Read): ScanRequest => ScanResponse,
-    BatchGetItem(Read): BatchGetItemRequest => BatchGetItemResponse,
-    BatchWriteItem(Write): BatchWriteItemRequest => BatchWriteItemResponse,
-    ListStreams(Read): ListStreamsRequest => ListStreamsResponse,
-    DescribeStream(Read): DescribeStreamRequest => DescribeStreamResponse,
-    GetShardIterator(Read): GetShardIteratorRequest => GetShardIteratorResponse,
-    GetRecords(Read): GetRecordsRequest => GetRecordsResponse,
-    UpdateTimeToLive(Write): UpdateTimeToLiveRequest => UpdateTimeToLiveResponse,
-    DescribeTimeToLive(Read): DescribeTimeToLiveRequest => DescribeTimeToLiveResponse,
-    MergeItems(Write): MergeItemsRequest => MergeItemsResponse,
-    Watch(Read): WatchRequest => WatchResponse,
-}
-
-/// Nodes never forward this operation, so it has no id of its own in messages between them.
-impl WireOperation for api::CreateTableWithCopies {
-    type RequestMessage = v1::CreateTableWithCopiesRequest;
-    type ResponseMessage = v1::CreateTableResponse;
-    const OPERATION: Operation = Operation::CreateTable;
-}
-
-impl CapacityRequest for v1::CreateTableWithCopiesRequest {}
+stator_model::with_operations!(operations);
 
 /// Appends a message. A `BytesMut` grows as needed, so this cannot fail.
 fn put(message: &impl Message, out: &mut BytesMut) {

@@ -8,7 +8,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | start and stop | [`node`] |
-//! | protocols | `listener`, `dynamodb`, `signature`, [`admin`] |
+//! | protocols | `listener`, `dynamodb`, `signature`, `request_head`, [`admin`] |
 //! | the entry of requests | `entry`, `parts` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | tables and the cluster | `tables`, `regions`, `membership`, `verify`, `status` |
@@ -65,6 +65,8 @@ mod regions;
 #[cfg(not(feature = "grpc"))]
 #[path = "regions/no_grpc.rs"]
 mod regions;
+#[cfg(feature = "server")]
+mod request_head;
 mod routing;
 mod runtime;
 mod serve;

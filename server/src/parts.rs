@@ -1,7 +1,6 @@
 //! The parts of a running node.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use stator_consensus::NodeId;
 use stator_replicas::Resources;
@@ -14,7 +13,6 @@ use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
-use crate::context::{CallContext, REQUEST_TIME_MAX};
 use crate::dir::DataDir;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
@@ -64,14 +62,6 @@ impl NodeParts {
     /// This node's id.
     pub(crate) fn id(&self) -> NodeId {
         self.resources.own
-    }
-
-    /// Creates the context of a client's request. `timeout` defaults to `request_timeout`, and is capped at that
-    /// setting or `REQUEST_TIME_MAX`, whichever is longer.
-    pub(crate) fn context(&self, request_id: Arc<str>, timeout: Option<Duration>) -> CallContext {
-        let default = self.config.request_timeout;
-        let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
-        self.service.context(request_id, timeout)
     }
 
     /// How many replicas on this node know no leader.

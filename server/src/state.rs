@@ -90,7 +90,12 @@ impl NodeState {
 
     /// Whether the node is stopping. It hands over its leaderships and accepts none.
     pub(crate) fn is_stopping(&self) -> bool {
-        self.is_leaving.load(Ordering::Acquire) || *self.stop.borrow()
+        self.is_leaving.load(Ordering::Acquire) || self.is_stopped()
+    }
+
+    /// Whether the tasks and listeners were told to stop.
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stop.borrow()
     }
 
     /// Counts a task as running until the result is dropped.

@@ -94,6 +94,14 @@ pub(crate) fn new_table(name: &str) -> CreateTable {
     }
 }
 
+/// The sum of all series of a metric.
+pub(crate) fn metric(node: &Node, name: &str) -> u64 {
+    let text = node.inner.metrics.encode();
+    let series = text.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+    let values = series.map(|line| line.rsplit(' ').next().and_then(|it| it.parse::<u64>().ok()));
+    values.map(|value| value.expect("a number")).reduce(|sum, value| sum + value).expect(name)
+}
+
 /// Polls a condition, and fails the test after a minute.
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);

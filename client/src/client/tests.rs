@@ -383,10 +383,8 @@ async fn a_timeout_reports_the_previous_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_attempt_does_not_hide_the_previous_error() {
-    let late = ModelError::new(
-        ErrorKind::DeadlineExceeded,
-        format!("{} before the deadline", crate::error::UNREACHABLE_PREFIX),
-    );
+    let late = ModelError::new(ErrorKind::DeadlineExceeded, "late")
+        .with_cause(stator_model::error::Cause::NoNodeReached);
     for (before, expected) in [(Some(ErrorKind::Unavailable), "scripted"), (None, late.message())] {
         let mut script: Vec<Step> = before.into_iter().map(fail).collect();
         script.push(Step::Fail(late.clone()));

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_model::error::{Error, Result};
+use stator_proto::lane::caller::Lane;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::v1::stator_client::StatorClient;
@@ -16,7 +17,6 @@ use tonic::client::GrpcService;
 use tonic::transport::Endpoint;
 
 use super::Unreachable;
-use super::lane::Lane;
 
 /// The maximum length of an error detail, in bytes. The largest item fits.
 pub(super) const DETAIL_BYTES_MAX: usize = 1024 * 1024;

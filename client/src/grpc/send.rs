@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use stator_model::api::{ReturnConsumedCapacity, WriteRequest};
+use stator_model::api::{AnswerDetails, RequestOptions, WriteRequest};
 use stator_model::error::{ErrorCode, Result};
 use stator_model::limits::ITEM_BYTES_MAX;
 use stator_model::{Answer, EncodedItem, Error, Request};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse};
+use stator_proto::lane::caller::{CallFailure, Lane};
 use stator_proto::lane::{self, Kind};
 use stator_proto::metadata;
 use stator_proto::operation::Effect;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::{Response, Status};
 
-use super::lane::{CallFailure, Lane};
 use super::nodes::{DETAIL_BYTES_MAX, Node};
 use super::{Answered, Unreachable, undecodable_answer};
 use crate::transport::CallOptions;
@@ -36,15 +36,15 @@ pub(super) struct NodeResponse {
 }
 
 /// Sends a request to a node and waits for the response. It uses a lane if `by_lane` is true, the request is
-/// suitable, and a lane is open. Answers on lanes do not report the consumed capacity.
+/// suitable, and a lane is open. Lanes carry no [`RequestOptions`].
 pub(super) async fn send(
     node: &Arc<Node>,
     request: &Request,
     options: &CallOptions,
-    level: ReturnConsumedCapacity,
+    wanted: &RequestOptions,
     by_lane: bool,
 ) -> Result<NodeResponse, Unreachable> {
-    if by_lane && level == ReturnConsumedCapacity::None && lane::takes(request) {
+    if by_lane && *wanted == RequestOptions::default() && lane::takes(request) {
         match node.lane() {
             Some(lane) => {
                 if let Some(response) = send_by_lane(&lane, request, options).await? {
@@ -56,24 +56,33 @@ pub(super) async fn send(
         }
     }
     // The future of a gRPC call is large, and requests on lanes would have to copy it.
-    Box::pin(send_by_grpc(node, request, options, level)).await
+    Box::pin(send_by_grpc(node, request, options, wanted)).await
 }
 
 async fn send_by_grpc(
     node: &Arc<Node>,
     request: &Request,
     options: &CallOptions,
-    level: ReturnConsumedCapacity,
+    wanted: &RequestOptions,
 ) -> Result<NodeResponse, Unreachable> {
     let effect = Effect::of(request);
     let mut client = node.client().await?;
 
     macro_rules! call {
-        ($($operation:ident: $method:ident, $message:ident;)*) => {
+        (
+            typed { $(
+                $(#[$doc:meta])* $operation:ident -> $answer:ident $facts:tt {
+                    handler: $part:ident.$handler:ident,
+                    messages: $message:ident -> $response:ident,
+                    rpc: [$($method:ident)?], peer_id: $id:tt,
+                }
+            )* }
+            others $others:tt
+        ) => {
             match request.clone() {
-                $(Request::$operation(typed) => {
+                $($(Request::$operation(typed) => {
                     let mut message = v1::$message::from(typed);
-                    message.set_capacity_level(level);
+                    message.set_capacity_level(wanted.return_consumed_capacity);
                     // tonic would reset the stream, which looks like a write with an unknown outcome.
                     let bytes = message.encoded_len();
                     if bytes > metadata::MESSAGE_BYTES_MAX {
@@ -84,7 +93,7 @@ async fn send_by_grpc(
                     to_response(effect, client.$method(message).await, |message| {
                         Ok(Answer::$operation(message.try_into()?))
                     })
-                })*
+                })?)*
                 // `Request` can have operations that this client does not support. Fail them without sending.
                 other => {
                     let status = Status::unimplemented(other.operation());
@@ -94,29 +103,7 @@ async fn send_by_grpc(
         };
     }
 
-    call! {
-        CreateTable: create_table, CreateTableRequest;
-        CreateTableWithCopies: create_table_with_copies, CreateTableWithCopiesRequest;
-        DescribeTable: describe_table, DescribeTableRequest;
-        ListTables: list_tables, ListTablesRequest;
-        UpdateTable: update_table, UpdateTableRequest;
-        DeleteTable: delete_table, DeleteTableRequest;
-        PutItem: put_item, PutItemRequest;
-        GetItem: get_item, GetItemRequest;
-        UpdateItem: update_item, UpdateItemRequest;
-        DeleteItem: delete_item, DeleteItemRequest;
-        Query: query, QueryRequest;
-        Scan: scan, ScanRequest;
-        BatchGetItem: batch_get_item, BatchGetItemRequest;
-        BatchWriteItem: batch_write_item, BatchWriteItemRequest;
-        ListStreams: list_streams, ListStreamsRequest;
-        DescribeStream: describe_stream, DescribeStreamRequest;
-        GetShardIterator: get_shard_iterator, GetShardIteratorRequest;
-        GetRecords: get_records, GetRecordsRequest;
-        Watch: watch_once, WatchRequest;
-        UpdateTimeToLive: update_time_to_live, UpdateTimeToLiveRequest;
-        DescribeTimeToLive: describe_time_to_live, DescribeTimeToLiveRequest;
-    }
+    stator_model::with_operations!(call)
 }
 
 /// The error for a request whose message has too many bytes to be sent. If an item is the cause, it
@@ -167,7 +154,7 @@ async fn send_by_lane(
     let result = match reply.kind {
         Kind::Answer => {
             let answer = lane::answer_to(request, reply.message).map_err(undecodable_answer);
-            Ok(answer.map(|answer| (answer, Vec::new())))
+            Ok(answer.map(|answer| (answer, AnswerDetails::new())))
         }
         Kind::TooLarge if effect == Effect::Read => return Ok(None),
         Kind::Error => match from_detail_bytes(reply.message) {
@@ -205,9 +192,9 @@ fn to_response<T: CapacityResponse>(
         Ok(response) => {
             let forwarded = response.metadata().contains_key(metadata::FORWARDED_TO);
             let mut message = response.into_inner();
-            let consumed = message.take_consumed_capacity();
+            let details = AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
             let answer = read(message).map_err(undecodable_answer);
-            Ok(NodeResponse { result: Ok(answer.map(|answer| (answer, consumed))), forwarded })
+            Ok(NodeResponse { result: Ok(answer.map(|answer| (answer, details))), forwarded })
         }
         Err(status) if never_served(&status) => Err(Unreachable::because(status.message())),
         Err(status) => {

@@ -129,7 +129,7 @@ pub(super) fn entry(message: &[u8]) -> Result<(&str, &[u8])> {
 /// Refuses an attribute name that is empty or too long.
 pub(crate) fn check_name(name: &str) -> Result<()> {
     if name.is_empty() {
-        return Err(Error::validation("Empty attribute name"));
+        return Err(Error::parameter("Empty attribute name"));
     }
     check_name_length(name)
 }
@@ -137,7 +137,7 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 /// Refuses an attribute name that is too long.
 pub(crate) fn check_name_length(name: &str) -> Result<()> {
     if name.len() > ATTRIBUTE_NAME_BYTES_MAX {
-        return Err(Error::validation(format!(
+        return Err(Error::parameter(format!(
             "Attribute name is too large, must be less than {} bytes",
             ATTRIBUTE_NAME_BYTES_MAX + 1
         )));
@@ -203,7 +203,7 @@ fn not_empty<T>(set: BTreeSet<T>, otherwise: &str) -> Result<BTreeSet<T>> {
     Ok(set)
 }
 
-fn text(bytes: &[u8]) -> Result<&str> {
+pub(super) fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(|_| malformed("a string is not UTF-8"))
 }
 

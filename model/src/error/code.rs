@@ -96,6 +96,8 @@ codes! {
     IndexBehind,
     /// The node has too much to do: try again later.
     Overloaded,
+    /// An update expression uses an attribute that has another type than its operation needs.
+    OperandTypeMismatch,
 }
 
 impl ErrorCode {

@@ -52,7 +52,7 @@ pub use projection::Projection;
 pub use substitutions::Substitutions;
 pub use update::Update;
 
-use crate::error::Error;
+use crate::error::{Cause, Error};
 
 /// The kind of an expression, which error texts mention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,6 +84,7 @@ impl ExpressionKind {
 
     /// Creates the error for an invalid expression of this kind.
     fn invalid(self, why: impl std::fmt::Display) -> Error {
-        Error::validation(format!("Invalid {}: {why}", self.name()))
+        let problem = why.to_string();
+        Error::validation(format!("Invalid {}: {problem}", self.name())).with_cause(Cause::Expression { kind: self, problem })
     }
 }

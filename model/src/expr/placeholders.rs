@@ -20,7 +20,7 @@ impl<'a> Placeholders<'a> {
     /// Adds an attribute name and returns its placeholder.
     pub(crate) fn name(&mut self, name: &str) -> Result<String> {
         if name.is_empty() {
-            return Err(Error::validation("Empty attribute name"));
+            return Err(Error::parameter("Empty attribute name"));
         }
         let key = unused('#', &mut self.next_name, |key| self.names.contains_key(key));
         self.names.insert(key.clone(), name.to_owned());

@@ -50,7 +50,7 @@ impl<'a> Substitutions<'a> {
         for (key, name) in names {
             check_key("ExpressionAttributeNames", '#', key)?;
             if name.is_empty() {
-                return Err(Error::validation(format!(
+                return Err(Error::parameter(format!(
                     "ExpressionAttributeNames contains invalid value: Empty attribute name for key {key}"
                 )));
             }
@@ -102,7 +102,7 @@ impl<T, S> Slot<T, S> {
 /// Checks that a placeholder is not too long, and consists of `sigil` (`#` or `:`) followed by letters, digits and underscores.
 fn check_key(parameter: &str, sigil: char, key: &str) -> Result<()> {
     if key.len() > PLACEHOLDER_BYTES_MAX {
-        return Err(Error::validation(format!(
+        return Err(Error::parameter(format!(
             "{parameter} contains invalid key: The expression attribute map contains a key that is too long; \
              size of key: {}",
             key.len()
@@ -110,7 +110,7 @@ fn check_key(parameter: &str, sigil: char, key: &str) -> Result<()> {
     }
     match key.strip_prefix(sigil) {
         Some(name) if !name.is_empty() && name.bytes().all(is_name_byte) => Ok(()),
-        _ => Err(Error::validation(format!(
+        _ => Err(Error::parameter(format!(
             "{parameter} contains invalid key: Syntax error; key: \"{key}\""
         ))),
     }
@@ -122,7 +122,7 @@ fn refuse_unused<T, S>(parameter: &str, slots: &BTreeMap<&str, Slot<T, S>>) -> R
     if unused.is_empty() {
         return Ok(());
     }
-    Err(Error::validation(format!(
+    Err(Error::parameter(format!(
         "Value provided in {parameter} unused in expressions: keys: {{{}}}",
         unused.join(", ")
     )))
@@ -154,6 +154,6 @@ fn spend_value(bytes_left: &mut usize, value: &AttributeValue) -> Result<()> {
 fn spend(bytes_left: &mut usize, bytes: usize) -> Result<()> {
     *bytes_left = bytes_left
         .checked_sub(bytes)
-        .ok_or_else(|| Error::validation("ExpressionAttributeValues exceeds max size"))?;
+        .ok_or_else(|| Error::parameter("ExpressionAttributeValues exceeds max size"))?;
     Ok(())
 }

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::encoding::decode_value;
-use super::{EMPTY_VALUE, Key, KeyPart, append_value, invalid, key_mismatch, too_long};
+use super::{Key, KeyPart, append_value, empty_index_key, invalid, key_mismatch, too_long};
 use crate::codec::EncodedItem;
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::expr::Projection;
 use crate::schema::{GlobalIndex, IndexProjection, KeyAttribute, KeySchema, KeyType, LocalIndex};
 use crate::size::value_size;
@@ -34,12 +34,9 @@ fn append_index_value(
         _ => None,
     };
     if let Some(kind) = empty {
-        return Err(Error::validation(format!(
-            "{EMPTY_VALUE}A value specified for a secondary index key is not supported. The AttributeValue for a key \
-             attribute cannot contain an empty {kind} value. IndexName: {name}, IndexKey: {}",
-            attribute.name
-        ))
-        .with_code(ErrorCode::IndexKeyMismatch));
+        return Err(Error::validation(empty_index_key(name, &attribute.name, kind))
+            .with_code(ErrorCode::IndexKeyMismatch)
+            .with_cause(Cause::EmptyKey { attribute: attribute.name.clone(), kind }));
     }
     let mismatch = |attribute: &KeyAttribute, value: &AttributeValue| {
         invalid(format_args!(
@@ -49,6 +46,7 @@ fn append_index_value(
             value.type_name(),
         ))
         .with_code(ErrorCode::IndexKeyMismatch)
+        .with_cause(Cause::IndexKeyType { attribute: attribute.name.clone() })
     };
     append_value(attribute, part, value, mismatch, out)
 }

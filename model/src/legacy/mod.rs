@@ -34,7 +34,7 @@ mod updates;
 
 use std::collections::BTreeMap;
 
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, ErrorCode, Result};
 
 pub use conditions::{ComparisonOperator, Condition, ExpectedValue};
 pub use updates::{AttributeUpdate, UpdateAction};
@@ -95,29 +95,18 @@ impl LegacyParameters {
     /// Rewrites an error of the converted request with DynamoDB's message for legacy parameters, if that differs.
     #[must_use]
     pub fn reword(&self, error: Error) -> Error {
-        const WORDS: [(&str, &str); 3] = [
-            (
-                "An operand in the update expression has an incorrect data type",
-                "Type mismatch for attribute to update",
+        let message = match (error.code(), error.reason()) {
+            (Some(ErrorCode::OperandTypeMismatch), _) if self.attribute_updates.is_some() => {
+                "Type mismatch for attribute to update".to_owned()
+            }
+            (_, Some(Cause::FilterOnKey { attribute })) if self.filter.is_some() => format!(
+                "QueryFilter can only contain non-primary key attributes: Primary key attribute: {attribute}"
             ),
-            (
-                "Filter Expression can only contain non-primary key attributes",
-                "QueryFilter can only contain non-primary key attributes",
+            (_, Some(Cause::ProjectionWithSelect { selected })) if self.attributes_to_get.is_some() => format!(
+                "1 validation error detected: Cannot specify the AttributesToGet when choosing to get {selected}"
             ),
-            (
-                "Cannot specify the ProjectionExpression when",
-                "Cannot specify the AttributesToGet when",
-            ),
-        ];
-        let is_used = [
-            self.attribute_updates.is_some(),
-            self.filter.is_some(),
-            self.attributes_to_get.is_some(),
-        ];
-        let words = WORDS.into_iter().zip(is_used).filter(|(_, is_used)| *is_used);
-        let found = words.map(|(words, _)| words).find(|(old, _)| error.message().contains(old));
-        let Some((old, new)) = found else { return error };
-        let message = error.message().replace(old, new);
+            _ => return error,
+        };
         error.with_message(message)
     }
 

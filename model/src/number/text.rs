@@ -11,7 +11,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::{DIGITS_MAX, MAGNITUDE_MAX, MAGNITUDE_MIN, Number, OutOfRange};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 
 /// The maximum bytes of invalid input to quote in an error message. Messages are sent in response headers, whose size is limited.
 const ECHO_BYTES_MAX: usize = 1024;
@@ -34,7 +34,8 @@ fn not_numeric(text: &str) -> Error {
         end -= 1;
     }
     let echo = &text[..end];
-    Error::validation(format!("The parameter cannot be converted to a numeric value: {echo}"))
+    let error = Error::validation(format!("The parameter cannot be converted to a numeric value: {echo}"));
+    if text.is_empty() { error.with_cause(Cause::EmptyNumber) } else { error }
 }
 
 /// A parsed number before its range is checked. The counts are i64 because a text can be very long.

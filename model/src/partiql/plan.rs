@@ -13,8 +13,7 @@ use super::ast::{self, Condition};
 use super::selection::Selection;
 use crate::api::{Answer, Names, Request, Values};
 use crate::codec::EncodedItem;
-use crate::error::{Error, ErrorKind, Result};
-use crate::expr::ExpressionKind;
+use crate::error::{Cause, Error, ErrorKind, Result};
 use crate::expr::placeholders::Placeholders;
 use crate::schema::{GlobalIndex, KeyAttribute, KeySchema};
 use crate::value::{AttributeValue, Item};
@@ -116,26 +115,14 @@ impl Plan {
 
 /// Removes prefixes such as `Invalid FilterExpression: ` from an error message, because the client sent PartiQL and not expressions.
 fn without_expression(error: Error) -> Error {
-    let text = error.message().strip_prefix("One or more parameter values were invalid: ");
-    if let Some(text) = text.filter(|text| text.starts_with("Cannot update attribute")) {
-        let text = text.to_owned();
-        return error.with_message(text);
-    }
-    let kinds = [
-        ExpressionKind::Condition,
-        ExpressionKind::Filter,
-        ExpressionKind::Update,
-        ExpressionKind::Projection,
-        ExpressionKind::KeyCondition,
-    ];
-    let message = kinds.into_iter().find_map(|kind| {
-        let rest = error.message().strip_prefix("Invalid ")?.strip_prefix(kind.name())?;
-        Some(rest.strip_prefix(": ")?.to_owned())
-    });
-    match message {
-        Some(message) => error.with_message(message),
-        None => error,
-    }
+    let message = match error.reason() {
+        Some(Cause::Expression { problem, .. }) => problem.clone(),
+        Some(Cause::KeyUpdated { attribute }) => {
+            format!("Cannot update attribute {attribute}. This attribute is part of the key")
+        }
+        _ => return error,
+    };
+    error.with_message(message)
 }
 
 /// The `#name` and `:value` placeholders generated while a statement is converted to a request.

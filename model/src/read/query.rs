@@ -4,14 +4,14 @@ use bytes::Bytes;
 
 use super::page::{PageBuilder, Selection};
 use crate::api::{Query, Select};
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::expiry::Hidden;
 use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{
     Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions,
 };
 use crate::key::{
-    Key, KeyRange, LocalIndexKey, hash64, is_empty_value, partition_prefix, sort_range,
+    Key, KeyRange, LocalIndexKey, hash64, partition_prefix, sort_range,
 };
 use crate::schema::{KeySchema, LocalIndex};
 use crate::value::Item;
@@ -152,7 +152,7 @@ fn start_key(
     };
     // For Query, DynamoDB's error does not say what is wrong with the start key, unless a value is empty.
     let (partition, bytes) = read.map_err(|error| {
-        if is_empty_value(&error) {
+        if matches!(error.reason(), Some(Cause::EmptyKey { .. })) {
             return error;
         }
         Error::validation("The provided starting key is invalid")
@@ -207,7 +207,7 @@ fn refuse_key_attributes(filter: &Condition, schema: &KeySchema) -> Result<()> {
             return Err(Error::validation(format!(
                 "Filter Expression can only contain non-primary key attributes: Primary key attribute: {}",
                 attribute.name
-            )));
+            )).with_cause(Cause::FilterOnKey { attribute: attribute.name.clone() }));
         }
     }
     Ok(())

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use super::page::{PageBuilder, Selection};
 use super::query::{after, named_index};
 use crate::api::{Scan, Segment, Select};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::expiry::Hidden;
 use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{Condition, ExpressionKind, Projection, Substitutions};
-use crate::key::{Key, LocalIndexKey, is_empty_value};
+use crate::key::{Key, LocalIndexKey, empty_index_key};
 use crate::schema::{KeyAttribute, KeySchema, LocalIndex};
 use crate::value::{AttributeValue, Item};
 
@@ -149,10 +149,13 @@ fn start_key(
             .map(|(key, entry)| (key.hash(), entry.bytes().clone())),
         None => Key::of_key_attributes(schema, start).map(|key| (key.hash(), key.bytes().clone())),
     };
-    read.map_err(|error| match index_name {
-        Some(name) if is_empty_value(&error) => of_index_key(error, name),
-        Some(_) => invalid_index_start(schema, &schema.ordered_by(index), start, error),
-        None => invalid_start(&error),
+    read.map_err(|error| match (index_name, error.reason()) {
+        (Some(name), Some(Cause::EmptyKey { attribute, kind })) => {
+            let message = empty_index_key(name, attribute, kind);
+            error.with_message(message)
+        }
+        (Some(_), _) => invalid_index_start(schema, &schema.ordered_by(index), start, error),
+        (None, _) => invalid_start(&error),
     })
 }
 
@@ -172,15 +175,4 @@ fn invalid_index_start(schema: &KeySchema, order: &KeySchema, start: &Item, erro
             == Some(key.key_type.attribute_type())
     };
     if order.own_keys().all(fits) { invalid_start(&error) } else { error }
-}
-
-/// Rewrites the error for an empty key value so that it names the index.
-fn of_index_key(error: Error, index: &str) -> Error {
-    let message = error.message();
-    let message = message.replace(
-        "valid. The",
-        "valid. A value specified for a secondary index key is not supported. The",
-    );
-    let message = message.replace(" Key: ", &format!(" IndexName: {index}, IndexKey: "));
-    error.with_message(message)
 }

@@ -1,8 +1,8 @@
 //! Error messages for attributes that are invalid as index keys.
 
 use super::{Action, PreparedWrite};
-use crate::error::Error;
-use crate::expr::Update;
+use crate::error::{Cause, Error};
+use crate::key::{NOT_VALID, empty_value};
 
 /// The prefix of DynamoDB's messages for an update that makes an index key invalid.
 const ATTEMPTED: &str = "The update expression attempted to update";
@@ -13,26 +13,19 @@ impl PreparedWrite {
     #[must_use]
     pub fn word_index_error(&self, error: Error) -> Error {
         let Action::Update(Some(update)) = &self.action else { return error };
-        match of_update(update, error.message()) {
-            Some(message) => error.with_message(message),
-            None => error,
-        }
+        let message = match error.reason() {
+            Some(Cause::IndexKeyType { attribute }) if !update.sets_to_value(attribute) => {
+                format!("{ATTEMPTED} the secondary index key to unsupported type")
+            }
+            Some(Cause::EmptyKey { kind, .. }) => format!(
+                "{NOT_VALID} {ATTEMPTED} a secondary index key to a value that is not supported. {}",
+                empty_value(kind)
+            ),
+            Some(Cause::KeyTooLong) => {
+                format!("{ATTEMPTED} the secondary index key beyond allowed size limits")
+            }
+            _ => return error,
+        };
+        error.with_message(message)
     }
-}
-
-fn of_update(update: &Update, message: &str) -> Option<String> {
-    if let Some((_, rest)) = message.split_once("Type mismatch for Index Key ") {
-        let (attribute, _) = rest.rsplit_once(" Expected: ")?;
-        let is_known = update.sets_to_value(attribute);
-        return (!is_known)
-            .then(|| format!("{ATTEMPTED} the secondary index key to unsupported type"));
-    }
-    if let Some((_, rest)) = message.split_once("A value specified for a secondary index key is ") {
-        let (what, _) = rest.rsplit_once(" IndexName: ")?;
-        return Some(format!(
-            "One or more parameter values are not valid. {ATTEMPTED} a secondary index key to a value that is {what}"
-        ));
-    }
-    let is_too_long = message.contains("has exceeded the");
-    is_too_long.then(|| format!("{ATTEMPTED} the secondary index key beyond allowed size limits"))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Action, PreparedWrite};
 use crate::api::{DeleteItem, Names, PutItem, ReturnValues, UpdateItem, Values, WriteRequest};
 use crate::codec::{EncodedItem, key_attributes_of_encoded, key_of_encoded};
-use crate::error::{Error, ErrorCode, Result};
+use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{Condition, ExpressionKind, Substitutions, Update};
 use crate::key::{Key, LocalIndexKey};
@@ -198,7 +198,7 @@ fn refuse_key_changes(update: &Update, schema: &KeySchema) -> Result<()> {
             return Err(Error::validation(format!(
                 "One or more parameter values were invalid: Cannot update attribute {}. This attribute is part of the key",
                 attribute.name
-            )));
+            )).with_cause(Cause::KeyUpdated { attribute: attribute.name.clone() }));
         }
     }
     Ok(())

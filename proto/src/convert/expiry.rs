@@ -5,6 +5,12 @@ use stator_model::error::{Error, Result};
 
 use super::broken_answer;
 use crate::v1;
+use crate::capacity::without_capacity;
+
+without_capacity! {
+    UpdateTimeToLiveRequest => UpdateTimeToLiveResponse,
+    DescribeTimeToLiveRequest => DescribeTimeToLiveResponse,
+}
 
 convert_same_fields! {
     UpdateTimeToLive <-> UpdateTimeToLiveRequest { table_name, attribute_name, enabled, hide_expired }

@@ -7,6 +7,11 @@ use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
 use super::{broken_answer, missing};
 use crate::v1;
+use crate::capacity::without_capacity;
+
+without_capacity! {
+    MergeItemsRequest => MergeItemsResponse,
+}
 
 convert_same_fields! {
     SourceState <-> SourceState { epoch, deliveries, heard_until, knows_until, knows_yours_until, latest, first_hash, last_hash, is_whole, place }

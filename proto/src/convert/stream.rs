@@ -7,6 +7,15 @@ use stator_model::error::{Error, Result};
 use super::table::stream_view;
 use super::{broken_answer, item_from_wire, item_to_wire, unknown_value};
 use crate::v1;
+use crate::capacity::without_capacity;
+
+without_capacity! {
+    ListStreamsRequest => ListStreamsResponse,
+    DescribeStreamRequest => DescribeStreamResponse,
+    GetShardIteratorRequest => GetShardIteratorResponse,
+    GetRecordsRequest => GetRecordsResponse,
+    WatchRequest => WatchResponse,
+}
 
 convert_same_fields! {
     ListStreams <-> ListStreamsRequest { table_name, limit, exclusive_start_stream_arn }

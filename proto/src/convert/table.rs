@@ -6,6 +6,16 @@ use stator_model::schema::{LatestStream, StreamView, TableDescription, TableStat
 
 use super::{broken_answer, missing, unknown_value};
 use crate::v1;
+use crate::capacity::without_capacity;
+
+without_capacity! {
+    CreateTableRequest => CreateTableResponse,
+    DescribeTableRequest => DescribeTableResponse,
+    ListTablesRequest => ListTablesResponse,
+    UpdateTableRequest => UpdateTableResponse,
+    DeleteTableRequest => DeleteTableResponse,
+    CreateTableWithCopiesRequest,
+}
 
 impl From<TableStatus> for v1::TableStatus {
     fn from(status: TableStatus) -> Self {

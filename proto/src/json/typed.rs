@@ -42,7 +42,7 @@ impl Serialize for Typed<'_> {
 }
 
 /// Serializes a value as a string, using `Display`.
-struct Text<T>(T);
+pub(super) struct Text<T>(pub(super) T);
 
 impl<T: std::fmt::Display> Serialize for Text<T> {
     fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {

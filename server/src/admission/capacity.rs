@@ -3,9 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use stator_model::Request;
-use stator_model::api::{Values, WriteRequest};
-use stator_model::size::value_size;
+use stator_model::api::Memory;
 
 /// The estimated memory overhead of each request, in addition to its items.
 const BASE_BYTES: usize = 2 << 10;
@@ -94,16 +92,13 @@ impl Capacity {
 
     /// Reserves capacity for a request whose message is `bytes` long. The reservation is capped at half of the memory
     /// limit, so that a busy node can still admit a huge request.
-    pub(crate) fn reserve(&self, request: &Request, bytes: usize) -> Option<Permit> {
-        self.reserve_bytes(weight(request, bytes))
-    }
-
-    /// Reserves capacity for a call that has no typed `Request`, from its message size alone.
-    pub(super) fn reserve_call(&self, bytes: usize) -> Option<Permit> {
-        self.reserve_bytes(bytes.saturating_add(BASE_BYTES))
-    }
-
-    fn reserve_bytes(&self, bytes: usize) -> Option<Permit> {
+    pub(crate) fn reserve(&self, memory: Memory, bytes: usize) -> Option<Permit> {
+        let more = match memory {
+            Memory::Message => 0,
+            Memory::MessageTwice => bytes,
+            Memory::Page => PAGE_BYTES,
+        };
+        let bytes = bytes.saturating_add(more).saturating_add(BASE_BYTES);
         self.free.reserve(1, (bytes / UNIT_BYTES).clamp(1, (self.units_max / 2).max(1)))
     }
 
@@ -113,45 +108,10 @@ impl Capacity {
     }
 }
 
-/// About how much memory a request and its answer need.
-const fn weight(request: &Request, bytes: usize) -> usize {
-    let more = match request {
-        // Count the message twice: the expression values are held by the request and by the leader that evaluates it.
-        Request::UpdateItem(_) | Request::DeleteItem(_) => bytes,
-        // Only paged reads reserve memory for their answer here. A batch reserves it as the answer grows, and a write's
-        // answer is counted with its log entry.
-        Request::Query(_) | Request::Scan(_) | Request::GetRecords(_) | Request::Watch(_) => {
-            PAGE_BYTES
-        }
-        _ => 0,
-    };
-    bytes.saturating_add(more).saturating_add(BASE_BYTES)
-}
-
-/// Estimates the message size of a request that did not arrive as an encoded message, such as an in-process call.
-pub(crate) fn request_bytes(request: &Request) -> usize {
-    let values = |values: &Values| values.values().map(value_size).sum::<usize>();
-    let write = |write: &WriteRequest| match write {
-        WriteRequest::Put(item) => item.as_bytes().len(),
-        WriteRequest::Delete(_) => 0,
-    };
-    match request {
-        Request::PutItem(put) => {
-            put.item.as_bytes().len() + values(&put.expression_attribute_values)
-        }
-        Request::UpdateItem(update) => values(&update.expression_attribute_values),
-        Request::DeleteItem(delete) => values(&delete.expression_attribute_values),
-        Request::Query(query) => values(&query.expression_attribute_values),
-        Request::Scan(scan) => values(&scan.expression_attribute_values),
-        Request::BatchWriteItem(batch) => batch.request_items.values().flatten().map(write).sum(),
-        _ => 0,
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use stator_model::api::{BatchWriteItem, DeleteItem, PutItem, Query, ReturnValues, UpdateItem};
-    use stator_model::{AttributeValue, EncodedItem, Item};
+    use stator_model::api::{BatchWriteItem, DeleteItem, PutItem, Query, ReturnValues, UpdateItem, Values};
+    use stator_model::{AttributeValue, EncodedItem, Item, Request};
 
     use super::*;
 
@@ -160,23 +120,23 @@ mod tests {
         let capacity = Capacity::new(100, 600 << 10);
         let page = Request::from(Query::default());
         let held: Vec<Permit> =
-            (0..4).map(|_| capacity.reserve(&page, 0).expect("capacity")).collect();
-        assert!(capacity.reserve(&page, 0).is_none(), "600 KiB hold four pages");
+            (0..4).map(|_| capacity.reserve(page.kind().memory(), 0).expect("capacity")).collect();
+        assert!(capacity.reserve(page.kind().memory(), 0).is_none(), "600 KiB hold four pages");
         drop(held);
-        assert!(capacity.reserve(&page, 0).is_some());
+        assert!(capacity.reserve(page.kind().memory(), 0).is_some());
     }
 
     #[test]
     fn a_small_node_has_capacity_for_hundreds_of_clients() {
         let plan = crate::config::NodeConfig::default().memory_plan();
         let capacity = Capacity::new(4096, plan.in_flight_requests);
-        let requests = [
+        let requests: [Request; 2] = [
             Query::default().into(),
             DeleteItem { return_values: ReturnValues::AllOld, ..DeleteItem::default() }.into(),
         ];
         for request in requests {
             let held: Vec<Permit> =
-                (0..256).map_while(|_| capacity.reserve(&request, 100)).collect();
+                (0..256).map_while(|_| capacity.reserve(request.kind().memory(), 100)).collect();
             assert_eq!(held.len(), 256);
         }
     }
@@ -185,10 +145,10 @@ mod tests {
     fn requests_are_limited_too() {
         let capacity = Capacity::new(1, 1 << 30);
         let page = Request::from(Query::default());
-        let held = capacity.reserve(&page, 0).expect("capacity");
-        assert!(capacity.reserve(&page, 0).is_none());
+        let held = capacity.reserve(page.kind().memory(), 0).expect("capacity");
+        assert!(capacity.reserve(page.kind().memory(), 0).is_none());
         drop(held);
-        assert!(capacity.reserve(&page, 0).is_some());
+        assert!(capacity.reserve(page.kind().memory(), 0).is_some());
     }
 
     #[test]
@@ -196,7 +156,7 @@ mod tests {
         let value = AttributeValue::from("x".repeat(400_000));
         let values = Values::from([(":d".to_owned(), value.clone())]);
         let key = Item::from([("id".to_owned(), AttributeValue::from("a"))]);
-        let requests = [
+        let requests: [Request; 3] = [
             UpdateItem {
                 key: key.clone(),
                 expression_attribute_values: values.clone(),
@@ -211,11 +171,11 @@ mod tests {
             .into(),
         ];
         for request in requests {
-            let bytes = request_bytes(&request);
+            let bytes = request.estimated_bytes();
             assert!(bytes >= 400_000);
             let capacity = Capacity::new(1000, 64 << 20);
             let held: Vec<Permit> =
-                (0..1000).map_while(|_| capacity.reserve(&request, bytes)).collect();
+                (0..1000).map_while(|_| capacity.reserve(request.kind().memory(), bytes)).collect();
             assert!(held.len() >= 50 && held.len() <= 170, "{}", held.len());
         }
     }
@@ -225,11 +185,11 @@ mod tests {
         let capacity = Capacity::new(10, 64 << 10);
         let (small, batch) =
             (Request::from(PutItem::default()), Request::from(BatchWriteItem::default()));
-        let other = capacity.reserve(&small, 0).expect("capacity");
-        let held = capacity.reserve(&batch, 16 << 20).expect("other requests do not block it");
-        assert!(capacity.reserve(&batch, 16 << 20).is_none(), "but another large one does");
-        assert!(capacity.reserve(&small, 0).is_some());
+        let other = capacity.reserve(small.kind().memory(), 0).expect("capacity");
+        let held = capacity.reserve(batch.kind().memory(), 16 << 20).expect("other requests do not block it");
+        assert!(capacity.reserve(batch.kind().memory(), 16 << 20).is_none(), "but another large one does");
+        assert!(capacity.reserve(small.kind().memory(), 0).is_some());
         drop((other, held));
-        assert!(capacity.reserve(&batch, 16 << 20).is_some());
+        assert!(capacity.reserve(batch.kind().memory(), 16 << 20).is_some());
     }
 }

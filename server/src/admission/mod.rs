@@ -15,15 +15,16 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_model::api::Memory;
 use stator_consensus::NodeId;
 use stator_model::error::ErrorCode;
-use stator_model::{Error, ErrorKind, Request, Result};
+use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replicas;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub(crate) use self::capacity::{AnswerSpace, Capacity, Permit, request_bytes};
+pub(crate) use self::capacity::{AnswerSpace, Capacity, Permit};
 #[cfg(test)]
 pub(crate) use self::writes::LOGS_FULL;
 pub(crate) use self::writes::RETRY_AFTER;
@@ -132,26 +133,14 @@ impl Admission {
     ///
     /// # Errors
     /// `ThrottlingException` if there is no capacity, `Unavailable` if the node has failed.
-    pub(crate) fn admit(&self, request: &Request, bytes: usize) -> Result<Permit> {
-        self.check(self.capacity.reserve(request, bytes))
-    }
-
-    /// Reserves capacity for a call that has no typed `Request`. `bytes` is the size of its message.
-    ///
-    /// # Errors
-    /// The errors of [`Admission::admit`].
-    pub(crate) fn admit_call(&self, bytes: usize) -> Result<Permit> {
-        self.check(self.capacity.reserve_call(bytes))
-    }
-
-    fn check(&self, permit: Option<Permit>) -> Result<Permit> {
+    pub(crate) fn admit(&self, memory: Memory, bytes: usize) -> Result<Permit> {
         if self.state.has_failed() {
             return Err(unavailable("the node has failed and is stopping"));
         }
         if self.peers.as_ref().is_some_and(|peers| !peers.runs.is_serving()) {
             return Err(unavailable("the other nodes have not accepted this node's data yet"));
         }
-        permit.ok_or_else(|| Limit::InFlight.refuse(&self.metrics))
+        self.capacity.reserve(memory, bytes).ok_or_else(|| Limit::InFlight.refuse(&self.metrics))
     }
 
     /// Memory for an answer, which is reserved while the answer grows.

@@ -1,8 +1,9 @@
-//! What a node knows about a request while it serves it: its id, its deadline, the size of its answer, and the capacity
+//! What a node knows about a request while it serves it: its caller, its id, its deadline, the size of its answer, and the capacity
 //! that it consumes.
 
 mod usage;
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,9 +19,38 @@ const RESERVED_BYTES: usize = 128 << 10;
 /// memory and a place in admission control.
 pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// Who has sent a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Caller {
+    /// The program that embeds this node.
+    Embedder,
+    /// A client on the network, with the id of its access key if its signature was verified.
+    Client(Option<Arc<str>>),
+    /// Another cluster.
+    Region,
+    /// Another node of this cluster, which has authorized the request itself.
+    Node(NodeId),
+    /// A task of this node.
+    Background,
+}
+
+impl fmt::Display for Caller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Embedder => f.write_str("embedder"),
+            Self::Client(None) => f.write_str("client"),
+            Self::Client(Some(key)) => write!(f, "key:{key}"),
+            Self::Region => f.write_str("region"),
+            Self::Node(node) => write!(f, "node:{node}"),
+            Self::Background => f.write_str("background"),
+        }
+    }
+}
+
 /// The context of a request.
 #[derive(Clone, Debug)]
 pub(crate) struct CallContext {
+    pub(crate) caller: Caller,
     /// The client's id for the request, or a generated one, for logs.
     pub(crate) request_id: Arc<str>,
     /// When the request, or this attempt at it, began, by the node's monotonic clock, in nanoseconds.
@@ -53,10 +83,10 @@ pub(crate) struct Target {
 }
 
 impl CallContext {
-    /// The context of a client's request.
     #[must_use]
-    pub(crate) fn new(request_id: Arc<str>, came_ns: u64, deadline_ns: u64) -> Self {
+    pub(crate) fn new(caller: Caller, request_id: Arc<str>, came_ns: u64, deadline_ns: u64) -> Self {
         Self {
+            caller,
             request_id,
             came_ns,
             deadline_ns,
@@ -98,7 +128,7 @@ impl CallContext {
 
     /// Returns the context for a catalog request made on behalf of this request, with the same id and deadline.
     pub(crate) fn to_catalog(&self) -> Self {
-        let new = Self::new(self.request_id.clone(), self.came_ns, self.deadline_ns);
+        let new = Self::new(self.caller.clone(), self.request_id.clone(), self.came_ns, self.deadline_ns);
         Self { of_catalog: true, ..new }
     }
 

@@ -1,62 +1,26 @@
-//! Answers as JSON.
+//! The answers of the operations on items, as JSON.
 
 use std::collections::BTreeMap;
 
-use serde::{Serialize, Serializer};
-use serde_json::json;
+use serde::Serialize;
 use stator_model::api::{
-    Answer, ConsumedCapacity, ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select,
+    BatchGetItemAnswer, BatchWriteItemAnswer, GetItemAnswer, ConsumedCapacity, ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select,
     WriteRequest,
 };
 use stator_model::{EncodedItem, Item};
-use stator_proto::json::TypedItem;
+use stator_proto::json::{Encoded, TypedItem};
 
-use super::streams;
-
-/// Writes the answer to a request of this operation.
-pub(super) fn write(
-    operation: &str,
-    request: Option<&Request>,
-    answer: &Answer,
-    consumed: &[ConsumedCapacity],
-) -> serde_json::Result<Vec<u8>> {
-    // Operations other than batches use one table, so they have at most one entry.
+/// Writes the answer of GetItem.
+pub(super) fn write_got(answer: &GetItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
+    let item = answer.item.as_ref();
+    // Binaries grow by a third.
+    let mut json = Vec::with_capacity(64 + item.map_or(0, |item| item.as_bytes().len() * 3 / 2));
     let consumed_capacity = consumed.first().map(Consumed::new);
-    match answer {
-        Answer::GetItem(answer) => serde_json::to_vec(&GetItemBody {
-            item: answer.item.as_ref().map(Encoded),
-            consumed_capacity,
-        }),
-        Answer::PutItem(answer) => write_item(
-            answer.attributes.as_ref(),
-            answer.item_collection_metrics.as_ref(),
-            consumed_capacity,
-        ),
-        Answer::UpdateItem(answer) => write_item(
-            answer.attributes.as_ref(),
-            answer.item_collection_metrics.as_ref(),
-            consumed_capacity,
-        ),
-        Answer::DeleteItem(answer) => write_item(
-            answer.attributes.as_ref(),
-            answer.item_collection_metrics.as_ref(),
-            consumed_capacity,
-        ),
-        Answer::Query(answer) => write_page(
-            request,
-            &answer.items,
-            [answer.count, answer.scanned_count],
-            answer.last_evaluated_key.as_ref(),
-            consumed_capacity,
-        ),
-        Answer::Scan(answer) => write_page(
-            request,
-            &answer.items,
-            [answer.count, answer.scanned_count],
-            answer.last_evaluated_key.as_ref(),
-            consumed_capacity,
-        ),
-        Answer::BatchGetItem(answer) => {
+    serde_json::to_writer(&mut json, &GetItemBody { item: item.map(Encoded), consumed_capacity })?;
+    Ok(json)
+}
+
+pub(super) fn write_batch_get(answer: &BatchGetItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
             let responses = answer.responses.iter();
             let unprocessed = answer.unprocessed_keys.iter();
             serde_json::to_vec(&BatchGetBody {
@@ -66,8 +30,9 @@ pub(super) fn write(
                     .collect(),
                 consumed_capacity: consumed.iter().map(Consumed::new).collect(),
             })
-        }
-        Answer::BatchWriteItem(answer) => {
+}
+
+pub(super) fn write_batch_write(answer: &BatchWriteItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
             let unprocessed = answer.unprocessed_items.iter();
             let metrics = answer.item_collection_metrics.iter();
             let metrics =
@@ -81,38 +46,15 @@ pub(super) fn write(
                 item_collection_metrics: metrics.collect(),
                 consumed_capacity: consumed.iter().map(Consumed::new).collect(),
             })
-        }
-        Answer::ListStreams(answer) => serde_json::to_vec(&streams::write_list(answer)),
-        Answer::DescribeStream(answer) => {
-            serde_json::to_vec(&streams::write_description(&answer.stream))
-        }
-        Answer::GetShardIterator(answer) => {
-            serde_json::to_vec(&json!({"ShardIterator": answer.shard_iterator}))
-        }
-        Answer::ListTables(answer) => serde_json::to_vec(&Tables {
-            table_names: &answer.table_names,
-            last_evaluated_table_name: answer.last_evaluated_table_name.as_deref(),
-        }),
-        Answer::UpdateTimeToLive(answer) => serde_json::to_vec(&json!({
-            "TimeToLiveSpecification": {"AttributeName": answer.attribute_name, "Enabled": answer.enabled},
-        })),
-        Answer::DescribeTimeToLive(answer) => {
-            let mut description = json!({"TimeToLiveStatus": answer.status.name()});
-            if let Some(name) = &answer.attribute_name {
-                description["AttributeName"] = name.as_str().into();
-            }
-            serde_json::to_vec(&json!({"TimeToLiveDescription": description}))
-        }
-        _ => Err(serde::ser::Error::custom(format_args!("{operation} has no answer here"))),
-    }
 }
 
 /// Writes the answer of an operation that writes one item.
-fn write_item(
+pub(super) fn write_item(
     attributes: Option<&EncodedItem>,
     metrics: Option<&ItemCollectionMetrics>,
-    consumed_capacity: Option<Consumed<'_>>,
+    consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
+    let consumed_capacity = consumed.first().map(Consumed::new);
     serde_json::to_vec(&WriteItemBody {
         attributes: attributes.map(Encoded),
         item_collection_metrics: metrics.map(Metrics::new),
@@ -121,16 +63,17 @@ fn write_item(
 }
 
 /// Writes a page of Query or Scan. Without items if the request asks for the count.
-fn write_page(
-    request: Option<&Request>,
+pub(super) fn write_page(
+    request: &Request,
     items: &[EncodedItem],
     [count, scanned_count]: [u32; 2],
     last_evaluated_key: Option<&Item>,
-    consumed_capacity: Option<Consumed<'_>>,
+    consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
+    let consumed_capacity = consumed.first().map(Consumed::new);
     let select = match request {
-        Some(Request::Query(query)) => query.select,
-        Some(Request::Scan(scan)) => scan.select,
+        Request::Query(query) => query.select,
+        Request::Scan(scan) => scan.select,
         _ => None,
     };
     let items = (select != Some(Select::Count)).then(|| encoded(items));
@@ -141,16 +84,6 @@ fn write_page(
 
 pub(super) fn encoded(items: &[EncodedItem]) -> Vec<Encoded<'_>> {
     items.iter().map(Encoded).collect()
-}
-
-/// A stored item that is decoded only when it is serialized to JSON.
-pub(super) struct Encoded<'a>(pub(super) &'a EncodedItem);
-
-impl Serialize for Encoded<'_> {
-    fn serialize<S: Serializer>(&self, json: S) -> Result<S::Ok, S::Error> {
-        let item = self.0.decode().map_err(serde::ser::Error::custom)?;
-        TypedItem(&item).serialize(json)
-    }
 }
 
 #[derive(Serialize)]
@@ -303,12 +236,4 @@ impl<'a> UnprocessedWrite<'a> {
             WriteRequest::Delete(key) => Self::Delete { key: TypedItem(key) },
         }
     }
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Tables<'a> {
-    table_names: &'a [String],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_evaluated_table_name: Option<&'a str>,
 }

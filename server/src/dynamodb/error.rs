@@ -2,10 +2,14 @@
 
 use std::borrow::Cow;
 
+use stator_model::expr::ExpressionKind;
+use stator_model::error::{Applied, Cause};
 use serde_json::{Map, Value};
 use stator_model::{Error, ErrorKind};
 use stator_proto::json::TypedItem;
 
+use crate::metrics::Outcome;
+use crate::entry::Failure;
 use super::value::is_unreadable;
 use crate::signature::Denial;
 
@@ -33,6 +37,12 @@ impl From<Error> for Refusal {
     }
 }
 
+impl Failure for Refusal {
+    fn outcome(&self) -> Outcome {
+        if let Self::Error(error) = self { error.outcome() } else { Outcome::Refused }
+    }
+}
+
 impl From<Denial> for Refusal {
     fn from(denial: Denial) -> Self {
         Self::Denied(denial)
@@ -48,8 +58,10 @@ impl Refusal {
             Self::TooLarge => 413,
             Self::Error(error) => match error.kind() {
                 ErrorKind::InternalServerError | ErrorKind::Uncertain => 500,
-                // Nothing was applied: SDKs send the request again.
-                ErrorKind::Unavailable | ErrorKind::DeadlineExceeded => 503,
+                // SDKs send the request again in both cases, but 503 promises that nothing was applied.
+                ErrorKind::Unavailable | ErrorKind::DeadlineExceeded => {
+                    if error.applied() == Applied::No { 503 } else { 500 }
+                }
                 _ => 400,
             },
         }
@@ -119,33 +131,22 @@ fn exception(kind: ErrorKind) -> String {
     format!("{namespace}#{name}")
 }
 
-/// The prefixes of errors that depend only on the request, not on its table or item.
-const OF_REQUEST: [&str; 8] = [
-    "Invalid ConditionExpression:",
-    "Invalid UpdateExpression:",
-    "Value provided in ExpressionAttribute",
-    "ExpressionAttributeNames ",
-    "ExpressionAttributeValues ",
-    "Attribute name is too large",
-    "Empty attribute name",
-    "ReturnValues can only be",
-];
-
 /// Rewrites a node's error to match DynamoDB's text for this operation.
 pub(super) fn worded(operation: &str, error: Error) -> Error {
-    let is_of_request = OF_REQUEST.iter().any(|text| error.message().starts_with(text));
+    use ExpressionKind::{Condition, Update};
+    let is_of_request = matches!(
+        error.reason(),
+        Some(Cause::Parameter | Cause::Expression { kind: Condition | Update, .. })
+    );
     if is_of_request { of_request(operation, error) } else { error }
 }
 
 /// Rewrites an error that does not depend on the table or item. PutItem, UpdateItem and DeleteItem add `1 validation error
 /// detected`.
 pub(super) fn of_request(operation: &str, error: Error) -> Error {
-    if operation == "BatchWriteItem"
-        && let Some(message) = error.message().strip_suffix(" numeric value: ")
-    {
-        // For an empty number, BatchWriteItem's message has no trailing colon.
-        let message = format!("{message} numeric value");
-        return error.with_message(message);
+    if operation == "BatchWriteItem" && error.reason() == Some(&Cause::EmptyNumber) {
+        // BatchWriteItem's message has no trailing colon.
+        return error.with_message("The parameter cannot be converted to a numeric value");
     }
     let is_write = matches!(operation, "PutItem" | "UpdateItem" | "DeleteItem");
     if !is_write || is_unreadable(&error) {

@@ -4,7 +4,7 @@ use stator_model::api::{Names, Values};
 use stator_model::shape::{Document, Field};
 use stator_model::{AttributeValue, Error, Item, Result};
 
-use super::value::is_unreadable;
+use super::value::{is_unreadable, unreadable};
 
 pub(super) const NAMES: &str = "ExpressionAttributeNames";
 pub(super) const VALUES: &str = "ExpressionAttributeValues";
@@ -157,7 +157,7 @@ impl<'a> Fields<'a> {
             Some(Document::Item(Err(invalid))) if is_unreadable(&invalid.error) => {
                 let (error, name) = (invalid.error.message(), invalid.name);
                 let text = format!("{VALUES} contains invalid value: {error} for key {name}");
-                Err(Error::validation(text))
+                Err(unreadable(text))
             }
             Some(Document::Item(Err(invalid))) => Err(invalid.error),
             _ => Ok(Values::new()),

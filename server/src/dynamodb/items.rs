@@ -9,6 +9,7 @@ use stator_model::api::{
 use stator_model::shape::Document;
 use stator_model::{EncodedItem, Error, Result};
 
+use super::value::unreadable;
 use super::fields::Fields;
 use super::legacy;
 use super::order::check_placeholders;
@@ -153,7 +154,7 @@ fn write_request(mut fields: Fields<'_>) -> Result<WriteRequest> {
         (None, Some(mut delete)) => {
             Ok(WriteRequest::Delete(delete.item("Key")?.unwrap_or_default()))
         }
-        _ => Err(Error::validation(
+        _ => Err(unreadable(
             "Supplied AttributeValue has more than one datatypes set, must contain exactly one of the supported datatypes",
         )),
     }

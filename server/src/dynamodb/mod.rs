@@ -6,8 +6,8 @@
 //! 1. `reader` reads the body into a [`Document`](stator_model::shape::Document), guided by the generated shape of the operation ([`stator_model::shape`]). A value of the
 //!    wrong JSON type ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
-//! 3. `items`, `legacy` and `streams` convert it to a request of [`stator_model::api`]. `partiql` does so with statements, once it has their table.
-//!    The node answers that request as it answers gRPC: `NodeParts::answer`.
+//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy` and `streams`. The call then passes the
+//!    node's [`Entry`] once, under its own name. `partiql` converts statements after that, when it has their table.
 //! 4. `table_call` does the operations on a table, which has settings and tags that the typed API does not have. `tables` and `schema` read
 //!    their parameters, and `changing` adjusts the table description in the answer to a change.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
@@ -44,15 +44,17 @@ mod tables;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod value;
 
 use serde_json::{Value, json};
-use stator_model::api::{Answer, DescribeTimeToLive, Request, ReturnConsumedCapacity};
+use stator_model::api::{Access, Answer, Memory, OperationKind, Request, ReturnConsumedCapacity};
 use stator_model::legacy::LegacyParameters;
 use stator_model::shape::check;
 use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 
+use crate::entry::{Action, Entry};
 use self::arns::TableArns;
 pub(crate) use self::error::Refusal;
 use self::fields::Fields;
@@ -66,8 +68,8 @@ use crate::parts::NodeParts;
 
 /// A parsed DynamoDB request.
 #[derive(Debug)]
-pub(crate) struct Call<'a> {
-    operation: &'a str,
+pub(crate) struct Call {
+    kind: OperationKind,
     work: Work,
     /// The request's legacy parameters, which affect error texts.
     legacy: LegacyParameters,
@@ -102,57 +104,89 @@ enum Work {
     Statements(partiql::Batch),
 }
 
-impl<'a> Call<'a> {
+impl Call {
     /// Reads a request.
     ///
     /// # Errors
     /// DynamoDB's error for an unknown operation, a malformed body or a violated constraint.
-    pub(crate) fn read(target: Option<&'a str>, body: &[u8]) -> Result<Self, Refusal> {
+    pub(crate) fn read(target: Option<&str>, body: &[u8]) -> Result<Self, Refusal> {
         let (operation, shape) = match operations::named(target) {
             Ok(found) => found,
             // DynamoDB reports invalid JSON before an unknown operation.
             Err(_) if !body.is_empty() && !reader::is_json(body) => return Err(reader::not_json()),
             Err(error) => return Err(error.into()),
         };
+        let kind = OperationKind::from_name(operation).ok_or_else(|| operations::refused(operation))?;
         let (fields, arns) = reader::read(shape, body)?;
         streams::check_arn(operation, &fields)?;
         check(operation, &fields)?;
         let mut fields = Fields::new(fields);
         let capacity = fields.text("ReturnConsumedCapacity");
         let capacity = capacity.and_then(|name| ReturnConsumedCapacity::from_name(&name));
-        let converted = convert(operation, fields);
+        let converted = convert(kind, fields);
         let (mut work, legacy) = converted.map_err(|error| error::of_request(operation, error))?;
         let stream = match &mut work {
             Work::Request(request) => GivenArn::take(request),
             _ => None,
         };
-        Ok(Self { operation, work, legacy, capacity: capacity.unwrap_or_default(), arns, stream })
+        Ok(Self { kind, work, legacy, capacity: capacity.unwrap_or_default(), arns, stream })
+    }
+
+    /// What the call reads or writes.
+    fn access(&self) -> Access {
+        match &self.work {
+            Work::Statement(statement) if statement.is_read() => Access::ReadItems,
+            Work::Statements(batch) if batch.is_read() => Access::ReadItems,
+            _ => self.kind.access(),
+        }
     }
 
     /// Whether the call reads or writes.
     pub(crate) fn effect(&self) -> Effect {
-        let is_read = match &self.work {
-            Work::Constant(_) | Work::Endpoints | Work::Policy(_) => true,
-            Work::Request(request) | Work::Table(TableCall { request, .. }) => {
-                return Effect::of(request);
-            }
-            Work::Statement(statement) => statement.is_read(),
-            Work::Statements(batch) => batch.is_read(),
+        Effect::of_access(self.access())
+    }
+
+    /// Whether the answer depends on the client's region.
+    pub(crate) fn has_arns(&self) -> bool {
+        self.stream.is_some() || !matches!(self.access(), Access::ReadItems | Access::WriteItems)
+    }
+
+    fn action(&self, body_bytes: usize) -> Action<'_> {
+        let tables = match &self.work {
+            Work::Request(request) => return Action::of(request, body_bytes),
+            Work::Constant(_) | Work::Endpoints => Vec::new(),
+            Work::Table(call) => call.request.table_names(),
+            Work::Policy(call) => vec![call.table_name.as_str()],
+            Work::Statement(statement) => vec![statement.table_name()],
+            Work::Statements(batch) => batch.table_names(),
         };
-        if is_read { Effect::Read } else { Effect::Write }
+        let is_page = matches!(&self.work, Work::Statement(statement) if statement.is_read());
+        let memory = if is_page { Memory::Page } else { self.kind.memory() };
+        Action { access: self.access(), memory, ..Action::new(self.kind, tables, body_bytes) }
     }
 
     /// Executes the request and writes the answer.
     ///
     /// # Errors
     /// The operation fails. The error has DynamoDB's wording.
-    pub(crate) async fn answer(
+    pub(crate) fn answer<'a>(
+        &'a self,
+        entry: &'a Entry,
+        client: ClientInfo<'a>,
+        body_bytes: usize,
+        cx: &'a CallContext,
+    ) -> impl Future<Output = Result<Vec<u8>, Refusal>> {
+        entry.enter(self.action(body_bytes), cx, move |node| self.run(node, client, cx))
+    }
+
+    async fn run(
         &self,
         node: &NodeParts,
         client: ClientInfo<'_>,
-        body_bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
+        let operation = self.kind.name();
+        // Rare work is boxed, so that requests for items need less memory.
         let body = match &self.work {
             Work::Constant(answer) => return Ok(answer.to_string().into_bytes()),
             Work::Endpoints => {
@@ -160,12 +194,10 @@ impl<'a> Call<'a> {
                 return Ok(json!({"Endpoints": [endpoint]}).to_string().into_bytes());
             }
             Work::Table(call) => {
-                return call.answer(self.operation, node, client.region, body_bytes, cx).await;
+                return Box::pin(call.answer(operation, node, client.region, cx)).await;
             }
-            Work::Policy(call) => {
-                return Err(call.refusal(self.operation, node, body_bytes, cx).await);
-            }
-            Work::Request(request) => match run(request, node, body_bytes, cx).await {
+            Work::Policy(call) => return Err(Box::pin(call.refusal(operation, node, cx)).await),
+            Work::Request(request) => match serve(request, node, cx).await {
                 Ok(answer) => {
                     let written = self.write(request, answer, node, client, cx).await;
                     written.map_err(unwritable)
@@ -175,10 +207,10 @@ impl<'a> Call<'a> {
                     None => self.legacy.reword(error),
                 }),
             },
-            Work::Statement(statement) => statement.answer(node, body_bytes, cx).await,
-            Work::Statements(batch) => batch.answer(node, body_bytes, cx).await,
+            Work::Statement(statement) => Box::pin(statement.answer(node, cx)).await,
+            Work::Statements(batch) => Box::pin(batch.answer(node, cx)).await,
         };
-        body.map_err(|error| error::worded(self.operation, error).into())
+        body.map_err(|error| error::worded(operation, error).into())
     }
 
     async fn write(
@@ -194,36 +226,38 @@ impl<'a> Call<'a> {
             stream.restore(&mut answer);
         }
         if let (Request::GetRecords(request), Answer::GetRecords(answer)) = (request, &answer) {
-            let view = node.service.view_of_stream(&request.shard_iterator, cx).await;
+            let view = Box::pin(node.service.view_of_stream(&request.shard_iterator, cx)).await;
             return streams::write_records(answer, view, client.region.name());
         }
         let mut consumed = cx.consumed_capacity();
         self.arns.restore(&mut answer);
         self.arns.restore_consumed(&mut consumed);
-        answer::write(self.operation, Some(request), &answer, &consumed)
+        typed::write(request, &answer, &consumed)
     }
 }
 
-/// Runs a request. A filter on a secondary index follows DynamoDB's rules here, which differ from the typed API's.
-async fn run(
-    request: &Request,
-    node: &NodeParts,
-    bytes: usize,
-    cx: &CallContext,
-) -> Result<Answer> {
+/// Serves a request. A filter on a secondary index follows DynamoDB's rules here, which differ from the typed API's.
+async fn serve(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<Answer> {
+    let filters_index = match request {
+        Request::Scan(it) => it.index_name.is_some() && it.filter_expression.is_some(),
+        Request::Query(it) => it.index_name.is_some() && it.filter_expression.is_some(),
+        _ => false,
+    };
+    if filters_index {
+        return Box::pin(filter_index(request, node, cx)).await;
+    }
+    node.serve(request, cx).await
+}
+
+async fn filter_index(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<Answer> {
     if let Request::Scan(scan) = request
-        && scan.index_name.is_some()
-        && scan.filter_expression.is_some()
         && let Ok(table) = node.service.table(&scan.table_name, cx).await
         && let Some(scan) = scan.with_index_filter(table.schema())
     {
-        return scan.filter(node.answer(&scan.unfiltered, bytes, cx).await?);
+        return scan.filter(node.serve(&scan.unfiltered, cx).await?);
     }
-    let answer = node.answer(request, bytes, cx).await?;
-    if let Request::Query(query) = request
-        && query.index_name.is_some()
-        && query.filter_expression.is_some()
-    {
+    let answer = node.serve(request, cx).await?;
+    if let Request::Query(query) = request {
         // Every other error of a query takes precedence, so this check comes after running it.
         let table = node.service.table(&query.table_name, cx).await?;
         query.check_index_filter(table.schema(), &table.global_indexes())?;
@@ -239,14 +273,14 @@ fn unwritable(error: serde_json::Error) -> Error {
 
 /// Converts a request's fields to `Work`, and also returns its legacy parameters. The checks run in DynamoDB's order,
 /// so that the same error comes first.
-fn convert(operation: &str, mut fields: Fields<'_>) -> Result<(Work, LegacyParameters)> {
-    order::check_written(operation, &fields)?;
+fn convert(kind: OperationKind, mut fields: Fields<'_>) -> Result<(Work, LegacyParameters)> {
+    order::check_written(kind.name(), &fields)?;
     legacy::refuse_mixing(&fields)?;
     order::check_placeholders(&fields)?;
     let start_key = order::take_invalid_start_key(&mut fields)?;
     let choice = order::unknown_choice(&fields);
     let legacy = legacy::take(&mut fields);
-    let mut work = convert_others(operation, fields)?;
+    let mut work = convert_others(kind, fields)?;
     let legacy = legacy?;
     if let Work::Request(request) = &mut work {
         legacy::convert(request, &legacy)?;
@@ -262,7 +296,8 @@ fn convert(operation: &str, mut fields: Fields<'_>) -> Result<(Work, LegacyParam
 }
 
 /// Converts the parameters that are not legacy ones.
-fn convert_others(operation: &str, mut fields: Fields<'_>) -> Result<Work> {
+fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
+    let operation = kind.name();
     if let Some(answer) = operations::constant(operation) {
         return Ok(Work::Constant(answer));
     }
@@ -272,25 +307,10 @@ fn convert_others(operation: &str, mut fields: Fields<'_>) -> Result<Work> {
     if let Some(call) = TableCall::read(operation, &mut fields)? {
         return Ok(Work::Table(call));
     }
-    Ok(Work::Request(match operation {
-        "PutItem" => items::put_item(fields)?.into(),
-        "GetItem" => items::get_item(fields)?.into(),
-        "UpdateItem" => items::update_item(fields)?.into(),
-        "DeleteItem" => items::delete_item(fields)?.into(),
-        "Query" => items::query(fields)?.into(),
-        "Scan" => items::scan(fields)?.into(),
-        "BatchGetItem" => items::batch_get_item(fields)?.into(),
-        "BatchWriteItem" => items::batch_write_item(fields)?.into(),
-        "ExecuteStatement" => return partiql::Execution::read(fields).map(Work::Statement),
-        "BatchExecuteStatement" => return partiql::Batch::read(fields).map(Work::Statements),
-        "ListTables" => tables::list_tables(fields).into(),
-        "UpdateTimeToLive" => tables::update_time_to_live(fields).into(),
-        "DescribeTimeToLive" => DescribeTimeToLive { table_name: fields.table_name() }.into(),
-        "ListStreams" => streams::list_streams(fields).into(),
-        "DescribeStream" => streams::describe_stream(fields)?.into(),
-        "GetShardIterator" => streams::get_shard_iterator(fields)?.into(),
-        "GetRecords" => streams::get_records(fields).into(),
-        "DescribeEndpoints" => return Ok(Work::Endpoints),
-        _ => return Err(operations::refused(operation)),
-    }))
+    match kind {
+        OperationKind::ExecuteStatement => partiql::Execution::read(fields).map(Work::Statement),
+        OperationKind::BatchExecuteStatement => partiql::Batch::read(fields).map(Work::Statements),
+        OperationKind::DescribeEndpoints => Ok(Work::Endpoints),
+        _ => typed::read(kind, fields).map(Work::Request),
+    }
 }

@@ -14,10 +14,10 @@ use stator_model::api::Request;
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
 use stator_model::{EncodedItem, Result};
-use stator_proto::json::TypedItem;
+use stator_proto::json::{Encoded, TypedItem};
 
 pub(crate) use self::batch::Batch;
-use super::answer::{Consumed, Encoded, encoded};
+use super::answer::{Consumed, encoded};
 use super::fields::Fields;
 use super::items::returns_old;
 use super::unwritable;
@@ -68,6 +68,10 @@ impl Execution {
         self.statement.is_read()
     }
 
+    pub(super) fn table_name(&self) -> &str {
+        self.statement.table_name()
+    }
+
     /// Turns the statement into a request.
     async fn plan(
         &self,
@@ -95,14 +99,13 @@ impl Execution {
         Ok((table, plan))
     }
 
-    /// Runs the statement and writes the answer. `bytes` is the size of the request's body.
+    /// Runs the statement and writes the answer.
     pub(super) async fn answer(
         &self,
         node: &NodeParts,
-        bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
-        let (items, end) = self.run(node, bytes, cx).await?;
+        let (items, end) = self.run(node, cx).await?;
         let consumed = cx.consumed_capacity();
         let last_evaluated_key = end.as_ref().and_then(|(end, _)| end.exclusive_start_key.as_ref());
         let executed = Executed {
@@ -119,7 +122,6 @@ impl Execution {
     async fn run(
         &self,
         node: &NodeParts,
-        bytes: usize,
         cx: &CallContext,
     ) -> Result<(Vec<EncodedItem>, Option<(ReadOptions, bool)>)> {
         let mut options = self.options.clone();
@@ -128,12 +130,9 @@ impl Execution {
         let mut space = node.admission.answer_space();
         let mut is_late = node.service.expiry(cx);
         loop {
-            // Hold an admission permit while planning, which may have to wait for the catalog.
-            let permit = node.admission.admit_call(bytes)?;
             let (_, plan) = self.plan(&options, node, cx).await?;
-            drop(permit);
             let part_cx = cx.for_a_part().with_answered(size);
-            let answer = super::run(&plan.request, node, bytes, &part_cx).await;
+            let answer = super::serve(&plan.request, node, &part_cx).await;
             let answer = plan.answer(answer)?;
             cx.include(&part_cx);
             let part_size: usize = answer.items.iter().map(|item| item.as_bytes().len()).sum();

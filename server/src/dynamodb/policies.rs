@@ -3,7 +3,6 @@
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::label;
 use stator_model::Result;
-use stator_model::api::{DescribeTable, Request};
 
 use super::error::Refusal;
 use super::fields::Fields;
@@ -18,8 +17,7 @@ pub(super) const CHANGES: [&str; 2] = ["PutResourcePolicy", "DeleteResourcePolic
 /// A request about the policy of a table or its stream.
 #[derive(Debug)]
 pub(super) struct PolicyCall {
-    /// The request that finds the table. Admission control and metrics use it.
-    request: Request,
+    pub(super) table_name: String,
     arn: String,
     is_of_stream: bool,
 }
@@ -29,7 +27,7 @@ impl PolicyCall {
         tags::require_arn(fields)?;
         let arn = fields.text("ResourceArn").unwrap_or_default();
         let (table_name, is_of_stream) = tags::table_of(&arn)?;
-        Ok(Self { request: DescribeTable { table_name }.into(), arn, is_of_stream })
+        Ok(Self { table_name, arn, is_of_stream })
     }
 
     /// Looks for the table, and returns the error that answers the request.
@@ -37,14 +35,12 @@ impl PolicyCall {
         &self,
         operation: &str,
         node: &NodeParts,
-        body_bytes: usize,
         cx: &CallContext,
     ) -> Refusal {
-        let find = Box::pin(node.tables.existing_table(self.request.table_name(), cx));
         let has_stream = |table: &TableRecord| {
             table.settings.streams.iter().any(|it| self.arn.ends_with(&label(it.begun_ms)))
         };
-        match node.answer_by(&self.request, body_bytes, cx, find).await {
+        match node.tables.existing_table(&self.table_name, cx).await {
             Err(error) => error.into(),
             Ok(table) if self.is_of_stream && !has_stream(&table) => {
                 tags::not_found(&self.arn).into()

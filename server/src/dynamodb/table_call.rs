@@ -21,7 +21,7 @@ use crate::tables::busy;
 /// A request about a table.
 #[derive(Debug)]
 pub(super) struct TableCall {
-    /// The equivalent request of the typed API. Admission control and metrics use it.
+    /// The equivalent request of the typed API.
     pub(super) request: Request,
     change: Change,
     /// The table's ARN, for operations that only accept an ARN.
@@ -104,11 +104,9 @@ impl TableCall {
         operation: &str,
         node: &NodeParts,
         region: Region<'_>,
-        body_bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>, Refusal> {
-        let work = Box::pin(self.run(node, cx));
-        let answer = node.answer_by(&self.request, body_bytes, cx, work).await;
+        let answer = self.run(node, cx).await;
         let (table, options, before) = answer.map_err(|error| self.refusal(operation, error))?;
         let answer = match (operation, operations::disabled(operation, &table)) {
             ("TagResource" | "UntagResource", _) => return Ok(Vec::new()),

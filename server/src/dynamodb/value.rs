@@ -2,6 +2,7 @@
 
 use std::collections::btree_map::Entry;
 
+use stator_model::error::Cause;
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -33,7 +34,7 @@ pub(super) fn read_item<'de, A: MapAccess<'de>>(
             ..seed
         })? {
             Document::Value(value) => value,
-            _ => Err(Error::validation(format!(
+            _ => Err(unreadable(format!(
                 "The supplied Item contains a null AttributeValue: {name} is null"
             ))),
         };
@@ -51,9 +52,12 @@ pub(super) fn read_item<'de, A: MapAccess<'de>>(
 
 /// Whether an error says that something is not an attribute value at all. Other errors are about the contents of a value.
 pub(super) fn is_unreadable(error: &Error) -> bool {
-    ["Supplied AttributeValue ", "The supplied Item "]
-        .iter()
-        .any(|text| error.message().contains(text))
+    error.reason() == Some(&Cause::NotAValue)
+}
+
+/// Creates the error for something that is not an attribute value at all.
+pub(super) fn unreadable(message: impl Into<String>) -> Error {
+    Error::validation(message).with_cause(Cause::NotAValue)
 }
 
 /// Reads an attribute value.
@@ -83,7 +87,7 @@ pub(super) fn read<'de, A: MapAccess<'de>>(
         Some(_) => "has more than one datatypes set",
         None => "is empty",
     };
-    Ok(Err(Error::validation(format!(
+    Ok(Err(unreadable(format!(
         "Supplied AttributeValue {problem}, must contain exactly one of the supported datatypes"
     ))))
 }
@@ -120,7 +124,7 @@ fn read_typed<'de, A: MapAccess<'de>>(
         Document::List(list) if name == "L" => {
             let values = list.into_iter().map(|value| match value {
                 Document::Value(value) => value,
-                _ => Err(Error::validation("The supplied Item contains a null AttributeValue")),
+                _ => Err(unreadable("The supplied Item contains a null AttributeValue")),
             });
             // Report an invalid element before reporting that the nesting is too deep.
             values.collect::<Result<_>>().and_then(|list| level.map(|_| AttributeValue::L(list)))

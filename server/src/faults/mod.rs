@@ -5,6 +5,7 @@
 //!
 //! ```toml
 //! sync_delay_ms = 80                # each sync of the log takes this much longer
+//! read_delay_ms = 5                 # the first read of each key takes this much longer
 //! disk_full = true                  # the log cannot create files, and the disk reports no free space
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
 //! ```
@@ -12,14 +13,18 @@
 //! Faults that the file omits are off. A missing or invalid file stops the node, so that a test cannot pass without its fault. Replace the
 //! file atomically, because it may be read at any moment.
 
+mod slow_reads;
+
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use serde::Deserialize;
 use stator_replicas::Fatal;
+use stator_storage::engine::Engine;
 
+use self::slow_reads::SlowReads;
 use crate::clock::{Clock, RealClock, of_machine};
 use crate::config::NodeConfig;
 
@@ -41,6 +46,7 @@ struct InjectedFaults {
 #[serde(default, deny_unknown_fields)]
 struct FaultSettings {
     sync_delay_ms: u64,
+    read_delay_ms: u64,
     disk_full: bool,
     wall_clock_offset_ms: i64,
 }
@@ -81,6 +87,14 @@ impl Faults {
         match &self.0 {
             Some(injected) => Arc::new(WrongClock(injected.clone())),
             None => of_machine(),
+        }
+    }
+
+    /// Wraps an engine, so that its reads can be slowed down.
+    pub(crate) fn engine(&self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+        match self.0.clone() {
+            Some(faults) => Arc::new(SlowReads { engine, faults, cached: Mutex::default() }),
+            None => engine,
         }
     }
 

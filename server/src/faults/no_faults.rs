@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use stator_replicas::Fatal;
+use stator_storage::engine::Engine;
 
 use crate::clock::{Clock, of_machine};
 use crate::config::NodeConfig;
@@ -24,6 +25,10 @@ impl Faults {
 
     pub(crate) fn clock(&self) -> Arc<dyn Clock> {
         of_machine()
+    }
+
+    pub(crate) fn engine(&self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
+        engine
     }
 
     pub(crate) const fn before_create(&self) -> io::Result<()> {

@@ -67,3 +67,66 @@ fn a_node_does_not_start_with_an_invalid_fault_file() {
     write_faults(&file, "sync_delay_ms = 'long'");
     assert!(of(&file).is_err_and(|why| why.contains("sync_delay_ms") || why.contains("invalid")));
 }
+
+/// The runtime has one thread. So reads are in flight together only if they wait on others.
+#[tokio::test]
+async fn slow_reads_wait_for_the_disk_together() {
+    use stator_model::api::{BatchGetItem, DeleteItem, GetItem, KeysAndAttributes};
+    use stator_model::{Item, Request};
+
+    use crate::testing::{metric, new_table, wait_until};
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let (file, data_dir) = (directory.path().join("faults"), directory.path().join("node"));
+    write_faults(&file, "");
+    let config = NodeConfig { data_dir, faults: Some(file.clone()), ..NodeConfig::default() };
+    let node = crate::Node::embedded(config, false).await.expect("starts");
+    node.wait_ready(PATIENCE).await.expect("ready");
+    let call = async |request: Request| {
+        node.call(&request, "test".into(), Some(PATIENCE)).await.expect("served");
+    };
+    call(new_table("songs").into()).await;
+    let keys = std::cell::Cell::new(0);
+    let new_key = || Item::from([("id".into(), keys.replace(keys.get() + 1).to_string().into())]);
+    let table_name = || "songs".to_owned();
+    let get = |key| GetItem { table_name: table_name(), key, ..GetItem::default() }.into();
+    let delete = |key| DeleteItem { table_name: table_name(), key, ..Default::default() }.into();
+    let batch = |key| {
+        let keys = KeysAndAttributes { keys: vec![key], ..KeysAndAttributes::default() };
+        BatchGetItem { request_items: [(table_name(), keys)].into() }.into()
+    };
+    let pooled = || metric(&node, "stator_disk_reads_total");
+
+    write_faults(&file, "read_delay_ms = 100");
+    let begun = Instant::now();
+    while pooled() == 0 {
+        assert!(begun.elapsed() < PATIENCE, "writes alone show that reads are slow");
+        call(delete(new_key())).await;
+    }
+    for request in [&get as &dyn Fn(Item) -> Request, &delete, &batch] {
+        let load = async {
+            loop {
+                futures::future::join_all((0..16).map(|_| call(request(new_key())))).await;
+            }
+        };
+        let in_flight = || metric(&node, "stator_disk_reads_in_flight");
+        tokio::select! {
+            biased;
+            () = wait_until("reads wait together", || in_flight() >= 8) => {}
+            () = load => {}
+        }
+        wait_until("the reads end", || in_flight() == 0).await;
+    }
+
+    write_faults(&file, "");
+    let begun = Instant::now();
+    loop {
+        assert!(begun.elapsed() < PATIENCE, "quick reads leave the pool");
+        let before = pooled();
+        call(get(new_key())).await;
+        if pooled() == before {
+            break;
+        }
+    }
+    node.shutdown().await;
+}

@@ -18,8 +18,9 @@ use tonic::codegen::http::header::ORIGIN;
 use tonic::codegen::http::{Request, Response};
 use tonic::server::NamedService;
 
+use crate::entry::Entry;
 use super::answers::{self, Outgoing};
-use super::budget::{ConnectionBudget, RequestBudget, counted, refusal};
+use super::budget::{ConnectionBudget, RequestBudget, count, refusal};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::admission::Limit;
@@ -34,7 +35,7 @@ pub(super) trait Admission: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// The call is refused. The client receives this status, and the service is not called.
-    fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status>;
+    fn admit(&self, call: &mut Request<Body>) -> Result<(), Status>;
 }
 
 type Answered = Result<Response<Body>, Infallible>;
@@ -69,9 +70,9 @@ where
         self.service.poll_ready(cx)
     }
 
-    fn call(&mut self, call: Request<Body>) -> Self::Future {
-        match self.admission.admit(call) {
-            Ok(mut call) => {
+    fn call(&mut self, mut call: Request<Body>) -> Self::Future {
+        match self.admission.admit(&mut call) {
+            Ok(()) => {
                 let outgoing = call.extensions_mut().remove();
                 Either::Right(AdmittedCall { answered: self.service.call(call), outgoing })
             }
@@ -109,16 +110,17 @@ impl<F: Future<Output = Answered> + Unpin> Future for AdmittedCall<F> {
 /// Admits clients, up to the limits for connections and for bytes that are being received.
 #[derive(Clone)]
 pub(super) struct ClientAdmission {
-    pub(super) node: Arc<NodeParts>,
+    pub(super) entry: Arc<Entry>,
 }
 
 impl Admission for ClientAdmission {
-    fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
-        let conn = connection_of(&call)?;
+    fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
+        let conn = connection_of(call)?;
         if !conn.admit_as_client() {
-            return Err(refusal(&Limit::Connection.refuse(&self.node.metrics)));
+            return Err(refusal(&Limit::Connection.refuse(self.entry.metrics())));
         }
-        Ok(counted(call, conn.budget.clone()))
+        count(call, conn.budget.clone());
+Ok(())
     }
 }
 
@@ -156,23 +158,23 @@ impl StreamAdmission {
     /// Creates the limits for streams that watch the node's health: at most `max_connections` streams. They have no
     /// time limit, because clients keep them open to choose a healthy node.
     pub(super) fn of_health(clients: ClientAdmission) -> Self {
-        let permits = Arc::new(Semaphore::new(clients.node.config.max_connections));
+        let permits = Arc::new(Semaphore::new(clients.entry.config().max_connections));
         Self { clients, path: "/grpc.health.v1.Health/Watch", permits, time_max: None }
     }
 }
 
 impl Admission for StreamAdmission {
-    fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
-        let mut call = self.clients.admit(call)?;
+    fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
+        self.clients.admit(call)?;
         if call.uri().path() != self.path {
-            return Ok(call);
+            return Ok(());
         }
-        let conn = connection_of(&call)?;
+        let conn = connection_of(call)?;
         let permit = |of: &Arc<Semaphore>| of.clone().try_acquire_owned().ok();
         // Take the permit of the connection first, so that a connection at its limit uses none of the shared permits.
         let permits = permit(&conn.standard_streams).zip(permit(&self.permits));
         let Some((own, of_all)) = permits else {
-            Limit::Connection.count(&self.clients.node.metrics);
+            Limit::Connection.count(self.clients.entry.metrics());
             let what = "too many open streams of this kind: close some, or try again later";
             return Err(Status::resource_exhausted(what));
         };
@@ -181,7 +183,7 @@ impl Admission for StreamAdmission {
             outgoing.close_after(time, &conn);
         }
         call.extensions_mut().insert(Arc::new(outgoing));
-        Ok(call)
+        Ok(())
     }
 }
 
@@ -204,14 +206,14 @@ const WHILE_RECOVERING: [&str; 2] =
     ["/stator.peer.v1.Peer/DescribeMembers", "/stator.peer.v1.Peer/DescribeLogs"];
 
 impl Admission for PeerAdmission {
-    fn admit(&self, call: Request<Body>) -> Result<Request<Body>, Status> {
-        let conn = connection_of(&call)?;
+    fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
+        let conn = connection_of(call)?;
         let path = call.uri().path();
         let has_capacity = if path == JOIN {
             conn.admit_as_client()
         } else {
             let caller = CallerIdentity::of_call(call.headers())?;
-            check_own_directory(&self.node, &call, caller.node)?;
+            check_own_directory(&self.node, call, caller.node)?;
             admit(&self.node, &caller)?;
             conn.admit_as_peer()
         };
@@ -219,10 +221,11 @@ impl Admission for PeerAdmission {
             return Err(refusal(&Limit::Connection.refuse(&self.node.metrics)));
         }
         if STREAMS.contains(&path) {
-            return Ok(call);
+            return Ok(());
         }
         let budget = Arc::new(ConnectionBudget::of_connection(&self.global));
-        Ok(counted(call, budget))
+        count(call, budget);
+Ok(())
     }
 }
 

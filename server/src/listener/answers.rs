@@ -276,7 +276,7 @@ impl Reservation {
     }
 
     /// Splits off this many bytes, or all if there are fewer.
-    fn split(&mut self, bytes: usize) -> Self {
+    pub(super) fn split(&mut self, bytes: usize) -> Self {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         Self { bytes, waits_for: self.waits_for, answers: self.answers.clone() }

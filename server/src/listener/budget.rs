@@ -208,8 +208,9 @@ impl ArrivingCall {
 }
 
 /// Counts the bytes of a request until it is read or dropped.
-pub(super) fn counted(call: Request<Body>, budget: Arc<ConnectionBudget>) -> Request<Body> {
-    call.map(|body| Body::new(CountedBody { body, call: Call::begin(budget), end: None }))
+pub(super) fn count(call: &mut Request<Body>, budget: Arc<ConnectionBudget>) {
+    let body = std::mem::take(call.body_mut());
+    *call.body_mut() = Body::new(CountedBody { body, call: Call::begin(budget), end: None });
 }
 
 /// Converts an error to a gRPC status whose details are small enough for every client.

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::Operation;
-use stator_model::{Error, Result};
+use futures::future::BoxFuture;
+use stator_model::api::{Operation, OperationKind};
+use stator_model::{Error, Request, Result};
 use stator_proto::capacity::{CapacityRequest as _, CapacityResponse as _};
 use stator_proto::metadata::{
     FORWARDED_TO, REQUEST_ID, answer_bytes_max, detail_bytes_max, request_id_value,
 };
 use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
@@ -19,10 +20,12 @@ use self::pages::PAGE_READS_PER_THREAD;
 use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
-use crate::context::CallContext;
+use crate::context::{CallContext, Caller};
+use crate::entry::{Action, Entry};
 use crate::parts::NodeParts;
 
 mod methods;
+mod other_requests;
 mod pages;
 
 /// Processing ends up to this long before the client's timeout, to leave time for sending an error.
@@ -33,35 +36,47 @@ const PAGE_STREAMS_MAX: usize = 256;
 /// ten thousand partitions.
 const DESCRIPTIONS_MAX: usize = 8;
 
+/// The caller of the service for clients, which has no credentials.
+const CLIENT: Caller = Caller::Client(None);
+
+/// The message of an operation that has no typed request.
+pub(super) trait OtherRequest: prost::Message {
+    const KIND: OperationKind;
+    /// How long the operation may take, if that is longer than for other requests.
+    const TIME_MAX: Option<Duration> = None;
+
+    /// The table that the request is about.
+    fn table_name(&self) -> Option<&str> {
+        None
+    }
+}
+
 pub(crate) struct ClientService {
-    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     /// Permits for streams of pages on all connections.
     page_streams: Arc<Semaphore>,
     /// Permits to read a page, for all streams.
     page_reads: Arc<Semaphore>,
     /// Permits to describe the cluster.
-    descriptions: Semaphore,
+    descriptions: Arc<Semaphore>,
 }
 
 impl ClientService {
-    pub(crate) fn new(node: Arc<NodeParts>) -> Self {
+    pub(crate) fn new(entry: Arc<Entry>) -> Self {
         let page_reads =
-            Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * node.config.query_threads));
+            Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * entry.config().query_threads));
         let page_streams = Arc::new(Semaphore::new(PAGE_STREAMS_MAX));
-        Self { node, page_streams, page_reads, descriptions: Semaphore::new(DESCRIPTIONS_MAX) }
+        Self { entry, page_streams, page_reads, descriptions: Arc::new(Semaphore::new(DESCRIPTIONS_MAX)) }
     }
 
-    pub(super) fn node(&self) -> &NodeParts {
-        &self.node
-    }
-
-    /// Processes a request for one operation.
+    /// Processes a typed request.
     pub(super) async fn answer<O: WireOperation>(
         &self,
+        caller: Caller,
         request: tonic::Request<O::RequestMessage>,
     ) -> Result<Response<O::ResponseMessage>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let cx = self.context(&metadata);
+        let cx = self.context(caller, &metadata);
         let cx = match message.capacity_level() {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
@@ -69,11 +84,11 @@ impl ClientService {
         let conn = extensions.get::<Arc<ConnectionState>>();
         let answer = async {
             let bytes = O::request_bytes(&message);
-            let request = O::try_from(message)?;
+            let request = O::try_from(message)?.into();
             let mut answer: O::ResponseMessage =
-                call(&self.node, request, bytes, &cx).await?.into();
+                call::<O>(&self.entry, &request, bytes, &cx).await?.into();
             answer.set_consumed_capacity(cx.consumed_capacity());
-            let held = reserve_answer(&self.node, conn, effect::<O>(), O::answer_bytes(&answer))?;
+            let held = reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
             Ok((answer, held))
         };
         match answer.await {
@@ -87,54 +102,48 @@ impl ClientService {
         }
     }
 
-    /// Processes a request that is not a `WireOperation`, such as `DescribeCluster`. Admission control and the limit on
-    /// unread answers still apply.
-    pub(super) async fn answer_other<Q: prost::Message, A: prost::Message>(
+    /// Processes a request that has no typed form, such as `DescribeCluster`.
+    pub(super) async fn answer_other<Q: OtherRequest, A: prost::Message>(
         &self,
+        caller: Caller,
         request: tonic::Request<Q>,
-        answer: impl AsyncFnOnce(Q, &CallContext) -> Result<A>,
-    ) -> Result<Response<A>, Status> {
-        let cx = self.context(request.metadata());
-        self.answer_other_within(request, cx, answer).await
-    }
-
-    /// Like `answer_other`, with a given context, for requests that may take longer.
-    async fn answer_other_within<Q: prost::Message, A: prost::Message>(
-        &self,
-        request: tonic::Request<Q>,
-        cx: CallContext,
-        answer: impl AsyncFnOnce(Q, &CallContext) -> Result<A>,
+        work: impl for<'a> FnOnce(&'a NodeParts, Q, &'a CallContext) -> BoxFuture<'a, Result<A>>,
     ) -> Result<Response<A>, Status> {
         let (metadata, extensions, message) = request.into_parts();
+        let mut cx = self.context(caller, &metadata);
+        if let Some(max) = Q::TIME_MAX {
+            let time = time(&metadata).unwrap_or(max).min(max);
+            cx = self.entry.long_context(cx.caller, cx.request_id, time);
+        }
+        let table = message.table_name().map(str::to_owned);
+        let action = Action::new(Q::KIND, Vec::from_iter(table.as_deref()), message.encoded_len());
         let result = async {
-            let _permit = self.node.admission.admit_call(message.encoded_len())?;
-            let answer = answer(message, &cx).await?;
-            let held =
-                reserve_answer(&self.node, extensions.get(), Effect::Read, answer.encoded_len())?;
-            Ok((answer, held))
+            let answer = self.entry.enter(action, &cx, |node| work(node, message, &cx)).await?;
+            let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());
+            Ok((answer, reserve_answer(&self.entry, extensions.get(), effect, bytes)?))
         };
         let (answer, held) = result.await.map_err(|error| refusal(&error, &cx, &metadata))?;
         Ok(response(answer, held))
     }
 
-    /// Reserves capacity for a request that asks all nodes for all their replicas.
-    fn description_permit(&self) -> Result<SemaphorePermit<'_>> {
-        let permit = self.descriptions.try_acquire();
-        permit.map_err(|_| Limit::ClusterDescriptions.refuse(&self.node.metrics))
+    /// Returns a function that reserves capacity for a request that asks all nodes for their replicas.
+    fn description_permit(&self) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
+        let permits = self.descriptions.clone();
+        |node| permits.try_acquire_owned().map_err(|_| Limit::ClusterDescriptions.refuse(&node.metrics))
     }
 
     /// Adds the endpoint of the node that served the request, so that the client uses it the next time.
     fn add_route(&self, cx: &CallContext, metadata: &mut MetadataMap) {
-        let endpoint = cx.served_by().and_then(|node| self.node.membership.endpoint_of(node));
+        let endpoint = cx.served_by().and_then(|node| self.entry.endpoint_of(node));
         if let Some(endpoint) = endpoint.and_then(|endpoint| endpoint.parse().ok()) {
             metadata.insert(FORWARDED_TO, endpoint);
         }
     }
 
     /// Creates the context of a request from its headers.
-    fn context(&self, metadata: &MetadataMap) -> CallContext {
+    fn context(&self, caller: Caller, metadata: &MetadataMap) -> CallContext {
         let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-        let cx = self.node.context(self.node.request_ids.given_or_made(given), time(metadata));
+        let cx = self.entry.context(caller, self.entry.request_ids().given_or_made(given), time(metadata));
         cx.with_message_bytes_max(answer_bytes_max(metadata))
     }
 }
@@ -166,12 +175,12 @@ fn add_request_id(metadata: &mut MetadataMap, cx: &CallContext) {
 
 /// Executes a request on the node. `bytes` is its encoded size, for admission control.
 async fn call<O: Operation>(
-    node: &NodeParts,
-    request: O,
+    entry: &Entry,
+    request: &Request,
     bytes: usize,
     cx: &CallContext,
 ) -> Result<O::Answer> {
-    let answer = node.answer(&request.into(), bytes, cx).await?;
+    let answer = entry.answer(request, bytes, cx).await?;
     O::answer(answer).ok_or_else(|| Error::uncertain("the answer belongs to another operation"))
 }
 
@@ -180,7 +189,7 @@ async fn call<O: Operation>(
 /// # Errors
 /// There is no space for the answer of a request that only reads.
 pub(super) fn reserve_answer(
-    node: &NodeParts,
+    entry: &Entry,
     conn: Option<&Arc<ConnectionState>>,
     effect: Effect,
     bytes: usize,
@@ -189,7 +198,7 @@ pub(super) fn reserve_answer(
     if let Some(held) = conn.answers.take(bytes) {
         return Ok(Some(held));
     }
-    let refusal = Limit::UnreadAnswers.refuse(&node.metrics);
+    let refusal = Limit::UnreadAnswers.refuse(entry.metrics());
     if effect == Effect::Read {
         return Err(refusal);
     }
@@ -198,10 +207,6 @@ pub(super) fn reserve_answer(
         conn.cut_off();
     }
     Ok(Some(held))
-}
-
-const fn effect<O: WireOperation>() -> Effect {
-    Effect::of_operation(O::OPERATION)
 }
 
 /// Returns the time allowed for processing. It is a little less than the client's timeout, so that the node can send

@@ -19,9 +19,9 @@ use super::answers::{self, ConnectionAnswers};
 use super::budget::ConnectionBudget;
 use crate::metrics::Metrics;
 
-/// The maximum number of connections of other nodes. Each node has one for its stream of messages, one for its lane, one for calls,
+/// The maximum number of connections of other nodes. Each node has one for its stream of messages, two for lanes, one for calls,
 /// and one for each snapshot.
-const PEERS_MAX: usize = 256;
+const PEERS_MAX: usize = 336;
 /// The maximum number of connections that have not had a call admitted yet.
 const WAITING_MAX: usize = 256;
 /// How long a connection may wait for its first call.

@@ -11,6 +11,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 use tonic::service::Routes;
 
+use crate::entry::Entry;
 use super::budget::ConnectionBudget;
 use super::connections::ConnectionState;
 use super::{incoming, routes, shared};
@@ -25,15 +26,15 @@ pub struct FuzzService {
 }
 
 impl FuzzService {
-    pub(crate) async fn connect(node: &Arc<NodeParts>) -> Result<Self, String> {
+    pub(crate) async fn connect(node: &Arc<NodeParts>, entry: &Arc<Entry>) -> Result<Self, String> {
         let options = super::HttpOptions::default();
-        let (routes, _) = routes(node, options).await?;
+        let (routes, _) = routes(node, entry, options).await?;
         let shared = shared(node);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0).into()).await;
         let listener = listener.map_err(|error| error.to_string())?;
         let lanes = listener.local_addr().map_err(|error| error.to_string())?;
         // This listener serves lanes only.
-        drop(incoming::connections(node.clone(), listener, shared.clone(), options));
+        drop(incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options));
         let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
         Ok(Self { routes, conn, lanes })
     }

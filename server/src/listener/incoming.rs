@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_machine::net::{TcpListener, TcpStream};
-use stator_proto::lane::{HELLO, PEER_HELLO};
+use stator_proto::lane::{FORWARD_HELLO, HELLO, PEER_HELLO};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -19,6 +19,8 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
+use super::peer::PeerService;
+use crate::entry::Entry;
 use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
 use super::{HttpOptions, lane, messages};
@@ -54,38 +56,39 @@ pub(super) struct Shared {
 /// is notified once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
     node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
 ) -> (impl Stream<Item = io::Result<Connection>>, oneshot::Receiver<()>) {
     let (taken, stream) = mpsc::channel(1);
-    let serve = move |node, stream, conn| receive(node, stream, conn, taken.clone(), options);
-    (ReceiverStream::new(stream), accept(node, listener, shared, serve))
+    let serve = move |entry, stream, conn| receive(node.clone(), entry, stream, conn, taken.clone(), options);
+    (ReceiverStream::new(stream), accept(entry, listener, shared, serve))
 }
 
 /// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all connections have ended.
 #[cfg(feature = "server")]
 pub(super) fn serve_http(
-    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
 ) -> oneshot::Receiver<()> {
     let serve =
-        move |node, stream, conn| super::http::serve(node, Connection::new(stream, conn), options);
-    accept(node, listener, shared, serve)
+        move |entry, stream, conn| super::http::serve(entry, Connection::new(stream, conn), options);
+    accept(entry, listener, shared, serve)
 }
 
 /// Accepts connections until the node stops, and serves each in its own task. The returned receiver gets a message once
 /// all of them have ended.
 fn accept<F: Future<Output = ()> + Send + 'static>(
-    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     listener: TcpListener,
     shared: Shared,
-    serve: impl Fn(Arc<NodeParts>, TcpStream, Arc<ConnectionState>) -> F + Send + 'static,
+    serve: impl Fn(Arc<Entry>, TcpStream, Arc<ConnectionState>) -> F + Send + 'static,
 ) -> oneshot::Receiver<()> {
     let (ended, all_ended) = oneshot::channel();
-    let fatal = node.state.fatal();
+    let fatal = entry.state().fatal();
     tokio::spawn(fatal_on_panic(fatal, "taking connections", async move {
         let mut sweep = tokio::time::interval(SWEEP_EVERY);
         // Dropping the set aborts the tasks.
@@ -93,7 +96,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = node.state.stopping() => break,
+                () = entry.state().stopping() => break,
                 _ = sweep.tick() => {
                     shared.limits.sweep();
                     while conns.try_join_next().is_some() {}
@@ -108,7 +111,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                         continue;
                     }
                     let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
-                    conns.spawn(serve(node.clone(), stream, conn));
+                    conns.spawn(serve(entry.clone(), stream, conn));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -118,7 +121,7 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
         }
         // Close the listener now: new connections must be refused instead of waiting, and a node that restarts needs
         // the port.
-        drop((listener, serve, shared, node));
+        drop((listener, serve, shared, entry));
         while conns.join_next().await.is_some() {}
         // The receiver may already be dropped.
         let _ = ended.send(());
@@ -158,6 +161,7 @@ async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
 /// Serves lanes and HTTP/1.1 here, and passes HTTP/2 connections on.
 async fn receive(
     node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     mut stream: TcpStream,
     conn: Arc<ConnectionState>,
     taken: mpsc::Sender<io::Result<Connection>>,
@@ -175,12 +179,18 @@ async fn receive(
     };
     // Each future is boxed, so that a connection only uses the memory that its protocol needs.
     match protocol {
-        Ok(Protocol::Lane(HELLO)) => Box::pin(lane::serve(node, stream, conn)).await,
+        Ok(Protocol::Lane(HELLO)) => {
+            drop(node);
+            Box::pin(lane::serve_client(entry, stream, conn)).await;
+        }
+        Ok(Protocol::Lane(FORWARD_HELLO)) => {
+            Box::pin(PeerService::new(node, entry).serve_lane(stream, conn)).await;
+        }
         Ok(Protocol::Lane(PEER_HELLO)) => Box::pin(messages::serve(node, stream, conn)).await,
         #[cfg(feature = "server")]
         Ok(Protocol::Http1) => {
-            drop(taken);
-            Box::pin(super::http::serve(node, Connection::new(stream, conn), options)).await;
+            drop((node, taken));
+            Box::pin(super::http::serve(entry, Connection::new(stream, conn), options)).await;
         }
         // If the receiver is dropped, the node is stopping.
         Ok(Protocol::Http2) => _ = taken.send(Ok(Connection::new(stream, conn))).await,
@@ -209,7 +219,7 @@ impl Connection {
     /// Puts back the bytes that were read last.
     #[cfg(feature = "server")]
     pub(super) fn put_back(&mut self, unread: Bytes) {
-        self.unread = unread;
+        self.unread = if self.unread.is_empty() { unread } else { [unread, self.unread.clone()].concat().into() };
     }
 
     /// Waits for bytes to read. Returns false if the connection is closed.

@@ -27,12 +27,13 @@ use stator_proto::peer::v1::Operation;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
+use crate::context::Caller;
 use super::answers::Reservation;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
 use crate::admission::{Limit, overloaded};
-use crate::parts::NodeParts;
+use crate::entry::Entry;
 
 /// No more calls are read while this many bytes of answers wait.
 const UNSENT_MAX: usize = lane::FRAME_BYTES_MAX;
@@ -47,35 +48,56 @@ const STOPPING_MAX: Duration = Duration::from_secs(1);
 /// How long a client may take to close the connection after the node has sent `Goodbye`.
 const HANG_UP_TIME: Duration = Duration::from_millis(500);
 
-/// Serves a client's connection until the client closes it or the node stops.
-pub(super) async fn serve(node: Arc<NodeParts>, stream: TcpStream, conn: Arc<ConnectionState>) {
+/// Answers the calls of one kind of lane.
+pub(super) trait LaneService: Sync {
+    /// The greeting that accepts a connection.
+    const HELLO: [u8; 8];
+    /// The maximum number of concurrent calls on a connection.
+    const CALLS_MAX: usize;
+    type Answer: Send;
+
+    fn entry(&self) -> &Entry;
+    fn answer(&self, call: Call) -> impl Future<Output = Self::Answer> + Send;
+    /// Appends the frame of an answer, and returns its size.
+    fn put(out: &mut BytesMut, number: u32, answer: Self::Answer) -> usize;
+}
+
+/// Serves a client's connection.
+pub(super) async fn serve_client(entry: Arc<Entry>, stream: TcpStream, conn: Arc<ConnectionState>) {
     // A client over the limit gets no greeting, and uses gRPC instead.
     if !conn.admit_as_client() {
-        return Limit::Connection.count(&node.metrics);
+        return Limit::Connection.count(entry.metrics());
     }
-    let mut lane_conn = LaneConnection::new(stream, conn);
+    serve(ClientLane(entry), stream, conn).await;
+}
+
+/// Serves a connection until the caller closes it or the node stops.
+pub(super) async fn serve<S: LaneService>(service: S, stream: TcpStream, conn: Arc<ConnectionState>) {
+    let entry = service.entry();
+    let mut lane_conn = LaneConnection::new(stream, conn, S::HELLO);
     let ended = tokio::select! {
         biased;
-        () = async { node.state.stopping().await; sleep(STOPPING_MAX).await } => {
+        () = async { entry.state().stopping().await; sleep(STOPPING_MAX).await } => {
             Err(io::ErrorKind::TimedOut.into())
         }
         // Poll this branch last: a busy client uses up tokio's cooperative budget, which would starve later branches.
-        ended = answer_all(&node, &mut lane_conn) => ended,
+        ended = answer_all(&service, &mut lane_conn) => ended,
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a lane ended");
     }
     // Allow the node to be dropped.
-    drop(node);
+    drop(service);
     if lane_conn.sent_goodbye {
         // Drain the input first: closing a socket with unread input resets the connection, and the client could lose answers.
         let _ = timeout(HANG_UP_TIME, lane_conn.drain()).await;
     }
 }
 
-async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io::Result<()> {
+async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection) -> io::Result<()> {
+    let entry = service.entry();
     let mut calls = FuturesUnordered::new();
-    let mut stopping = pin!(node.state.stopping().fuse());
+    let mut stopping = pin!(entry.state().stopping().fuse());
     let mut is_stopping = false;
     let mut silence = interval_at(Instant::now() + SILENCE_MAX, SILENCE_MAX);
     poll_fn(|cx| {
@@ -96,11 +118,15 @@ async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io
                     Poll::Ready(Some(call)) if call.operation == Some(Operation::Unspecified) => {
                         lane::put_word(&mut lane_conn.unsent.bytes, call.number, Kind::Pong);
                     }
-                    Poll::Ready(Some(call)) if calls.len() >= CALLS_MAX => {
-                        Limit::Connection.count(&node.metrics);
+                    Poll::Ready(Some(call)) if calls.len() >= S::CALLS_MAX => {
+                        Limit::Connection.count(entry.metrics());
                         lane_conn.refuse(call.number);
                     }
-                    Poll::Ready(Some(call)) => calls.push(answer(node, call)),
+                    Poll::Ready(Some(call)) => {
+                        let number = call.number;
+                        let effect = Effect::of_operation(call.operation.unwrap_or_default());
+                        calls.push(service.answer(call).map(move |answer| (number, effect, answer)));
+                    }
                     Poll::Ready(None) => return Poll::Ready(Ok(())),
                     Poll::Pending => break,
                 }
@@ -109,7 +135,7 @@ async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io
             let begun = Instant::now();
             let mut is_long = false;
             while !is_long && let Poll::Ready(Some(answered)) = calls.poll_next_unpin(cx) {
-                lane_conn.put(node, answered);
+                lane_conn.put::<S>(entry, answered);
                 made_progress = true;
                 is_long = begun.elapsed() > TURN;
             }
@@ -125,7 +151,7 @@ async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io
             // There is space for answers again, so calls that were not read can be read now.
             made_progress |= was_full && lane_conn.unsent.bytes.len() < UNSENT_MAX;
             if is_long {
-                // Reads can block on the disk, so let other tasks run, and send the client the answers that are ready.
+                // Let other tasks run, and send the client the answers that are ready.
                 cx.waker().wake_by_ref();
             }
             if is_long || !made_progress {
@@ -136,30 +162,40 @@ async fn answer_all(node: &Arc<NodeParts>, lane_conn: &mut LaneConnection) -> io
     .await
 }
 
-struct Answered {
-    number: u32,
-    effect: Effect,
-    forwarded: bool,
-    answer: Result<Answer>,
-}
+/// The lane of a client.
+struct ClientLane(Arc<Entry>);
 
-async fn answer(node: &NodeParts, call: Call) -> Answered {
-    let Call { number, operation, left_ms, name, request } = call;
-    let effect = Effect::of_operation(operation.unwrap_or_default());
-    let name = node.request_ids.given_or_made(std::str::from_utf8(&name).ok());
-    let cx = node.context(name, Some(processing_time(Duration::from_millis(left_ms.into()))));
-    let answer = async {
-        let Some(operation) = operation.filter(|operation| lane::serves(*operation)) else {
-            return Err(Error::new(
-                ErrorKind::UnknownOperation,
-                "This operation is not available on this connection",
-            ));
+impl LaneService for ClientLane {
+    const HELLO: [u8; 8] = HELLO;
+    const CALLS_MAX: usize = CALLS_MAX;
+    /// The answer, and whether another node has served the request.
+    type Answer = (Result<Answer>, bool);
+
+    fn entry(&self) -> &Entry {
+        &self.0
+    }
+
+    async fn answer(&self, call: Call) -> Self::Answer {
+        let Call { operation, left_ms, name, request, .. } = call;
+        let name = self.0.request_ids().given_or_made(std::str::from_utf8(&name).ok());
+        let time = processing_time(Duration::from_millis(left_ms.into()));
+        let cx = self.0.context(Caller::Client(None), name, Some(time));
+        let answer = async {
+            let Some(operation) = operation.filter(|operation| lane::serves(*operation)) else {
+                return Err(Error::new(
+                    ErrorKind::UnknownOperation,
+                    "This operation is not available on this connection",
+                ));
+            };
+            let bytes = request.len();
+            self.0.answer(&decode_request(operation, request)?, bytes, &cx).await
         };
-        let bytes = request.len();
-        node.answer(&decode_request(operation, request)?, bytes, &cx).await
-    };
-    let answer = answer.await;
-    Answered { number, effect, forwarded: cx.served_by().is_some(), answer }
+        (answer.await, cx.served_by().is_some())
+    }
+
+    fn put(out: &mut BytesMut, number: u32, (answer, forwarded): Self::Answer) -> usize {
+        lane::put_reply(out, number, forwarded, answer)
+    }
 }
 
 /// Encoded answers, with their reserved space.
@@ -191,9 +227,9 @@ struct LaneConnection {
 }
 
 impl LaneConnection {
-    fn new(stream: TcpStream, conn: Arc<ConnectionState>) -> Self {
+    fn new(stream: TcpStream, conn: Arc<ConnectionState>, hello: [u8; 8]) -> Self {
         let mut unsent = Outgoing::default();
-        unsent.bytes.extend_from_slice(&HELLO);
+        unsent.bytes.extend_from_slice(&hello);
         Self {
             stream,
             conn,
@@ -261,15 +297,15 @@ impl LaneConnection {
         Poll::Ready(read)
     }
 
-    fn put(&mut self, node: &NodeParts, answered: Answered) {
-        let Answered { number, effect, forwarded, answer } = answered;
+    fn put<S: LaneService>(&mut self, entry: &Entry, answered: (u32, Effect, S::Answer)) {
+        let (number, effect, answer) = answered;
         let start = self.unsent.bytes.len();
-        let bytes = lane::put_reply(&mut self.unsent.bytes, number, forwarded, answer);
-        match reserve_answer(node, Some(&self.conn), effect, bytes) {
+        let bytes = S::put(&mut self.unsent.bytes, number, answer);
+        match reserve_answer(entry, Some(&self.conn), effect, bytes) {
             Ok(held) => self.unsent.held.extend(held),
             Err(error) => {
                 self.unsent.bytes.truncate(start);
-                lane::put_reply(&mut self.unsent.bytes, number, forwarded, Err(error));
+                lane::put_reply(&mut self.unsent.bytes, number, false, Err(error));
             }
         }
     }

@@ -14,6 +14,7 @@ use stator_replicas::disk_space::Full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use crate::state::NodeState;
 use super::connections::ConnectionState;
 use crate::parts::NodeParts;
 use crate::peers::Peers;
@@ -98,13 +99,7 @@ async fn wait_until_serving(node: &NodeParts, peers: &Peers) -> bool {
 /// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream that this node has accepted.
 pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
-    let ticket = tokio::select! {
-        biased;
-        ticket = stream.read_u64_le() => ticket,
-        () = tokio::time::sleep(TICKET_TIMEOUT) => return,
-        () = node.state.stopping() => return,
-    };
-    let Ok(ticket) = ticket else { return };
+    let Some(ticket) = read_ticket(&node.state, &mut stream).await else { return };
     let Some(taken) = peers.tickets.take(ticket).filter(|_| conn.admit_as_peer()) else { return };
     // This answer tells the sender that it has reached a node, and not a proxy.
     if stream.write_all(&PEER_HELLO).await.is_err() {
@@ -121,6 +116,16 @@ pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc
         _ = listen(receiver, stream) => {}
     }
     taken.over.notify_one();
+}
+
+/// Reads the ticket that follows the greeting of another node.
+pub(super) async fn read_ticket(state: &NodeState, stream: &mut TcpStream) -> Option<u64> {
+    tokio::select! {
+        biased;
+        ticket = stream.read_u64_le() => ticket.ok(),
+        () = tokio::time::sleep(TICKET_TIMEOUT) => None,
+        () = state.stopping() => None,
+    }
 }
 
 async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Result<()> {

@@ -37,6 +37,7 @@ use tonic_health::server::HealthReporter;
 
 #[cfg(feature = "server")]
 pub(crate) use self::admin::serve_admin;
+use crate::entry::Entry;
 use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmission};
 use self::budget::RequestBudget;
 use self::connections::ConnectionLimits;
@@ -70,21 +71,22 @@ pub(crate) struct HttpOptions {
 /// API.
 pub(crate) async fn serve(
     node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     listener: TcpListener,
     http: Option<TcpListener>,
     options: HttpOptions,
 ) {
-    let (routes, reporter) = match routes(&node, options).await {
+    let (routes, reporter) = match routes(&node, &entry, options).await {
         Ok(routes) => routes,
         Err(why) => return node.state.fail(&why),
     };
     let shared = shared(&node);
     let stopping = node.clone();
     let (connections, others_ended) =
-        incoming::connections(node.clone(), listener, shared.clone(), options);
+        incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
     #[cfg(feature = "server")]
     let http_ended =
-        http.map(|http| incoming::serve_http(node.clone(), http, shared.clone(), options));
+        http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
     // Without the feature `server`, DynamoDB's API is not served.
     #[cfg(not(feature = "server"))]
     let http_ended = http.map(|_| std::future::ready(()));
@@ -132,6 +134,7 @@ fn shared(node: &NodeParts) -> incoming::Shared {
 /// Creates the services with their admission control, and the reporter of the node's health.
 async fn routes(
     node: &Arc<NodeParts>,
+    entry: &Arc<Entry>,
     #[cfg_attr(
         not(feature = "server"),
         expect(unused_variables, reason = "this build has no HTTP")
@@ -145,7 +148,7 @@ async fn routes(
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
         .build_v1()
         .map_err(|error| format!("cannot load the API's descriptors: {error}"))?;
-    let service = Arc::new(client::ClientService::new(node.clone()));
+    let service = Arc::new(client::ClientService::new(entry.clone()));
     // Requests from other regions may be compressed. Limit their decompressed size here; admission control limits the compressed size.
     let region = RegionServer::from_arc(service.clone())
         .accept_compressed(CompressionEncoding::Gzip)
@@ -153,11 +156,11 @@ async fn routes(
     let client = StatorServer::from_arc(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let peer = PeerServer::new(peer::PeerService::new(node.clone()))
+    let peer = PeerServer::new(peer::PeerService::new(node.clone(), entry.clone()))
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
     let of_peers = RequestBudget::new(0, node.metrics.clone());
-    let clients = ClientAdmission { node: node.clone() };
+    let clients = ClientAdmission { entry: entry.clone() };
     let routes = Routes::new(WithAdmission::new(client, clients.clone()))
         .add_service(WithAdmission::new(region, clients.clone()))
         .add_service(WithAdmission::new(

@@ -6,12 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tonic::metadata::AsciiMetadataValue;
 use stator_catalog::reconcile::REPLICAS_AT_ONCE;
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, ReplicaId};
 use stator_model::limits::TABLE_PARTITIONS_MAX;
 use stator_proto::error::to_detail;
-use stator_proto::metadata::PEER_LANE;
+use stator_proto::metadata::{PEER_FORWARD_LANE, PEER_LANE};
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::peer_server::Peer;
@@ -19,6 +20,7 @@ use stator_replicas::lifecycle::{NewReplica, ReplicaName};
 use tokio_stream::Stream;
 use tonic::{Response, Status, Streaming};
 
+use crate::entry::Entry;
 use super::client::{reserve_answer, response};
 use super::messages::MessageReceiver;
 use crate::dir::runs::RUNS_MAX;
@@ -41,11 +43,12 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct PeerService {
     node: Arc<NodeParts>,
+    entry: Arc<Entry>,
 }
 
 impl PeerService {
-    pub(crate) const fn new(node: Arc<NodeParts>) -> Self {
-        Self { node }
+    pub(crate) const fn new(node: Arc<NodeParts>, entry: Arc<Entry>) -> Self {
+        Self { node, entry }
     }
 }
 
@@ -107,7 +110,8 @@ impl Peer for PeerService {
         let nothing = tokio_stream::wrappers::ReceiverStream::new(ended);
         let mut answer: Response<Self::MessagesStream> = Response::new(Box::pin(nothing));
         sign(&mut answer, own);
-        if let Ok(lane) = lane.parse() {
+        if let Ok(lane) = lane.parse::<AsciiMetadataValue>() {
+            answer.metadata_mut().insert(PEER_FORWARD_LANE, lane.clone());
             answer.metadata_mut().insert(PEER_LANE, lane);
         }
         Ok(answer)
@@ -117,19 +121,15 @@ impl Peer for PeerService {
         &self,
         request: tonic::Request<wire::ForwardRequest>,
     ) -> Result<Response<wire::ForwardResponse>, Status> {
+        let from = CallerIdentity::of_call(request.metadata().as_ref())?.node;
         let (_, extensions, message) = request.into_parts();
         let operation = message.operation();
-        let is_for_another = ![0, self.node.id().0].contains(&message.leader_node_id);
-        let mut answer = if is_for_another {
-            Box::pin(self.relay(message)).await
-        } else {
-            Box::pin(self.serve_forwarded(message)).await
-        };
+        let mut answer = self.answer_forwarded(from, message).await;
         let mut held = None;
         if let Some(wire::forward_response::Result::Answer(bytes)) = &answer.result {
             // A node that does not read its answers is limited like a client.
             match reserve_answer(
-                &self.node,
+                &self.entry,
                 extensions.get(),
                 Effect::of_operation(operation),
                 bytes.len(),

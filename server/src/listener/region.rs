@@ -7,7 +7,7 @@ use stator_proto::v1::region_server::Region;
 use tonic::{Response, Status};
 
 use super::client::ClientService;
-use crate::context::CallContext;
+use crate::context::Caller;
 
 #[tonic::async_trait]
 impl Region for ClientService {
@@ -15,18 +15,20 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::MeetRequest>,
     ) -> Result<Response<v1::MeetResponse>, Status> {
-        let meet =
-            async |message, cx: &CallContext| self.node().regions.accept_region(message, cx).await;
-        self.answer_other(request, meet).await
+        self.answer_other(Caller::Region, request, |node, message, cx| {
+            Box::pin(node.regions.accept_region(message, cx))
+        })
+        .await
     }
 
     async fn share_table(
         &self,
         request: tonic::Request<v1::ShareTableRequest>,
     ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        let share =
-            async |message, cx: &CallContext| self.node().tables.share_table(message, cx).await;
-        self.answer_other(request, share).await
+        self.answer_other(Caller::Region, request, |node, message, cx| {
+            Box::pin(node.tables.share_table(message, cx))
+        })
+        .await
     }
 
     async fn merge_items(
@@ -37,6 +39,6 @@ impl Region for ClientService {
         if kind_of(&request.get_ref().table_name) != "table" {
             return Err(Status::not_found("there is no table of that name"));
         }
-        self.answer::<api::MergeItems>(request).await
+        self.answer::<api::MergeItems>(Caller::Region, request).await
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use stator_model::api::OperationKind;
 use prometheus_client::metrics::counter::Counter;
 use stator_storage::engine::EngineSize;
 use stator_storage::log::LogStats;
@@ -13,7 +14,12 @@ impl Metrics {
     /// Records the start of a request. The guard records its outcome.
     #[must_use]
     pub fn request(&self, kind: RequestKind) -> RequestGuard<'_> {
-        self.requests.begin(kind)
+        self.requests.begin(OperationKind::from_name(kind.name()))
+    }
+
+    /// Like [`Metrics::request`], for any operation.
+    pub(crate) fn operation(&self, kind: OperationKind) -> RequestGuard<'_> {
+        self.requests.begin(Some(kind))
     }
 
     /// The number of requests in flight.
@@ -30,6 +36,21 @@ impl Metrics {
     /// Counts a request that was forwarded to another node.
     pub fn forwarded(&self) {
         self.forwarded.inc();
+    }
+
+    /// Counts a forwarded request that could not use a lane.
+    pub(crate) fn forwarded_by_grpc(&self) {
+        self.forwarded_by_grpc.inc();
+    }
+
+    /// Counts a read of an item that starts on a thread for the disk.
+    pub(crate) fn disk_read_started(&self) {
+        self.disk_reads.inc();
+        self.disk_reads_in_flight.inc();
+    }
+
+    pub(crate) fn disk_read_ended(&self) {
+        self.disk_reads_in_flight.dec();
     }
 
     /// A connection was opened.

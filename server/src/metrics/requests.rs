@@ -1,8 +1,10 @@
 //! Requests: how many, how they ended, and how long they took.
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use stator_model::api::OperationKind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -20,7 +22,6 @@ macro_rules! named {
         impl $type {
             /// All variants, ordered by discriminant.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
-            const COUNT: usize = Self::ALL.len();
 
             /// The label's value.
             #[must_use]
@@ -32,7 +33,8 @@ macro_rules! named {
 }
 
 named! {
-    /// The operation of a request.
+    /// The operations whose series exist from the start. The series of any other operation appear
+    /// with its first request.
     RequestKind {
         /// Creates a table.
         CreateTable = "CreateTable",
@@ -169,44 +171,56 @@ impl Outcome {
 
 /// The outcome counters and the latency histogram of one operation.
 struct Handles {
-    ended: [Counter; Outcome::COUNT],
+    ended: [Counter; Outcome::ALL.len()],
     seconds: Histogram,
 }
 
 pub(super) struct Requests {
     in_flight: Gauge<u64, AtomicU64>,
-    by_kind: [Handles; RequestKind::COUNT],
+    ended: Family<[(&'static str, &'static str); 2], Counter>,
+    seconds: Family<super::Label, Histogram>,
+    /// By the discriminant of the operation. The last one is for [`RequestKind::Other`].
+    handles: [OnceLock<Handles>; OperationKind::ALL.len() + 1],
 }
 
 impl Requests {
     pub(super) fn new(registry: &mut Registry) -> Self {
-        let ended = Family::<[(&str, &str); 2], Counter>::default();
+        let ended = Family::default();
         // 17 doubling buckets, from 50 us to 3.3 s. Timeouts have their own outcome.
-        let buckets = || Histogram::new(exponential_buckets(0.000_05, 2.0, 17));
-        let seconds = Family::<super::Label, Histogram, _>::new_with_constructor(buckets);
+        let buckets: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_05, 2.0, 17));
+        let seconds = Family::new_with_constructor(buckets);
         let in_flight = Gauge::default();
         registry.register("requests", "Completed requests, by result", ended.clone());
         let help = "Time from a request to its answer";
         registry.register_with_unit("request", help, Unit::Seconds, seconds.clone());
         registry.register("requests_in_flight", "Requests being worked on", in_flight.clone());
-        let by_kind = std::array::from_fn(|i| {
-            let operation = ("operation", RequestKind::ALL[i].name());
-            Handles {
-                ended: std::array::from_fn(|i| {
-                    let result = ("result", Outcome::ALL[i].name());
-                    ended.get_or_create_owned(&[operation, result])
-                }),
-                seconds: seconds.get_or_create_owned(&[operation]),
-            }
-        });
-        Self { in_flight, by_kind }
+        let handles = std::array::from_fn(|_| OnceLock::new());
+        let requests = Self { in_flight, ended, seconds, handles };
+        for kind in RequestKind::ALL {
+            requests.handles(OperationKind::from_name(kind.name()));
+        }
+        requests
     }
 
-    pub(super) fn begin(&self, kind: RequestKind) -> RequestGuard<'_> {
+    fn handles(&self, kind: Option<OperationKind>) -> &Handles {
+        let kind = kind.map(|kind| match kind {
+            OperationKind::CreateTableWithCopies => OperationKind::CreateTable,
+            kind => kind,
+        });
+        self.handles[kind.map_or(OperationKind::ALL.len(), |kind| kind as usize)].get_or_init(|| {
+            let operation = ("operation", kind.map_or(RequestKind::Other.name(), OperationKind::name));
+            Handles {
+                ended: std::array::from_fn(|i| {
+                    self.ended.get_or_create_owned(&[operation, ("result", Outcome::ALL[i].name())])
+                }),
+                seconds: self.seconds.get_or_create_owned(&[operation]),
+            }
+        })
+    }
+
+    pub(super) fn begin(&self, kind: Option<OperationKind>) -> RequestGuard<'_> {
         self.in_flight.inc();
-        // The handles are indexed by operation.
-        let handles = &self.by_kind[kind as usize];
-        RequestGuard { handles, in_flight: &self.in_flight, ended: None }
+        RequestGuard { handles: self.handles(kind), in_flight: &self.in_flight, ended: None }
     }
 
     pub(super) fn in_flight(&self) -> u64 {

@@ -23,6 +23,7 @@ use stator_storage::engine::{Engine, noted_damage};
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+use crate::entry::Entry;
 use super::Node;
 use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
@@ -353,6 +354,7 @@ pub(super) fn assemble_node(
         dir,
     });
     Node {
+        entry: Entry::new(inner.clone()),
         inner,
         threads,
         flusher,

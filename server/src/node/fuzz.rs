@@ -9,6 +9,6 @@ impl FuzzService {
     /// # Errors
     /// The node cannot create its services.
     pub async fn open(node: &Node) -> Result<Self, String> {
-        Self::connect(&node.inner).await
+        Self::connect(&node.inner, &node.entry).await
     }
 }

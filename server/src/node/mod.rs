@@ -28,7 +28,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 use stator_replicas::mailbox::Mailbox;
 
@@ -36,7 +36,8 @@ pub use self::checksums::ReplicaChecksum;
 use self::loops::RunningLoop;
 pub use self::sockets::Sockets;
 pub use self::storage::{FileStorage, Storage};
-use crate::admission::request_bytes;
+use crate::context::Caller;
+use crate::entry::Entry;
 pub use crate::errors::StartError;
 use crate::parts::NodeParts;
 
@@ -46,6 +47,7 @@ const READY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A running node.
 pub struct Node {
     pub(crate) inner: Arc<NodeParts>,
+    pub(crate) entry: Arc<Entry>,
     threads: Vec<RunningLoop>,
     /// Carries no messages. Closing this mailbox stops the flusher loop.
     flusher: Mailbox<Infallible>,
@@ -84,9 +86,8 @@ impl Node {
         request_id: Arc<str>,
         timeout: Option<Duration>,
     ) -> Result<Answer> {
-        let cx = self.inner.context(request_id, timeout);
-        let bytes = request_bytes(request);
-        self.inner.answer(request, bytes, &cx).await
+        let cx = self.entry.context(Caller::Embedder, request_id, timeout);
+        self.entry.answer(request, request.estimated_bytes(), &cx).await
     }
 
     /// Answers a request like [`Node::call`], and also returns the capacity that it consumed, by table.
@@ -100,10 +101,27 @@ impl Node {
         timeout: Option<Duration>,
         level: ReturnConsumedCapacity,
     ) -> Result<(Answer, Vec<ConsumedCapacity>)> {
-        let cx = self.inner.context(request_id, timeout).with_capacity(level);
-        let bytes = request_bytes(request);
-        let answer = self.inner.answer(request, bytes, &cx).await?;
-        Ok((answer, cx.consumed_capacity()))
+        let options = RequestOptions::new().with_consumed_capacity(level);
+        let (answer, details) = self.call_with(request, request_id, timeout, &options).await?;
+        Ok((answer, details.consumed_capacity))
+    }
+
+    /// Answers a request like [`Node::call`], with further options. Also returns the details that
+    /// they ask for.
+    ///
+    /// # Errors
+    /// The errors of [`Node::call`].
+    pub async fn call_with(
+        &self,
+        request: &Request,
+        request_id: Arc<str>,
+        timeout: Option<Duration>,
+        options: &RequestOptions,
+    ) -> Result<(Answer, AnswerDetails)> {
+        let cx = self.entry.context(Caller::Embedder, request_id, timeout);
+        let cx = cx.with_capacity(options.return_consumed_capacity);
+        let answer = self.entry.answer(request, request.estimated_bytes(), &cx).await?;
+        Ok((answer, AnswerDetails::new().with_consumed_capacity(cx.consumed_capacity())))
     }
 
     /// The node's id in its cluster.

@@ -98,7 +98,7 @@ pub(super) fn open(
     let opened = cx.storage.open_engine(&engine_dir, kind, &plan.engine_options());
     let opened =
         opened.inspect_err(|_| tracing::error!("the engine cannot be opened: {WAY_OUT}"))?;
-    let engine = trusted(opened)?;
+    let engine = cx.faults.engine(trusted(opened)?);
     let engine_ms = begun.elapsed().as_millis() - log_ms;
     tracing::info!(log_ms, engine_ms, "log and engine are open");
     let snapshots = dir.map(|dir| open_snapshots(dir, config.min_free.bytes(), cx)).transpose()?;

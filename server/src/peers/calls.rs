@@ -59,8 +59,16 @@ pub(crate) struct Failed {
 impl Failed {
     /// Creates the failure of a call that got no answer in time.
     pub(super) fn silence() -> Self {
-        let message = "no answer in time".to_owned();
-        let shown = format!("DeadlineExceeded: {message}");
+        Self::without_answer("DeadlineExceeded", "no answer in time")
+    }
+
+    /// Creates the failure of a call whose answer was lost.
+    pub(super) fn lost(why: &str) -> Self {
+        Self::without_answer("Unavailable", why)
+    }
+
+    fn without_answer(code: &str, why: &str) -> Self {
+        let (shown, message) = (format!("{code}: {why}"), why.to_owned());
         Self {
             error: Error::uncertain(shown.clone()),
             shown,
@@ -176,10 +184,19 @@ impl Peers {
     pub(crate) async fn forward(
         &self,
         node: NodeId,
-        request: wire::ForwardRequest,
+        request: &wire::ForwardRequest,
         timeout: Duration,
     ) -> Result<wire::ForwardResponse, CallFailure> {
-        self.call(node, timeout, |client| client.forward(request)).await
+        let started = Instant::now();
+        if let Some(peer) = self.peer(node)
+            && let Some(response) = peer.forwards.forward(request, timeout).await.map_err(CallFailure::Lost)?
+        {
+            return Ok(response);
+        }
+        self.metrics.forwarded_by_grpc();
+        let left = timeout.saturating_sub(started.elapsed());
+        // The future of a gRPC call is large.
+        Box::pin(self.call(node, left, |client| client.forward(request.clone()))).await
     }
 
     /// Makes a node create replicas.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 pub(crate) use stator_proto::channel::Channel;
 use stator_proto::metadata::{
-    MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE, PEER_NODE,
+    MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FORWARD_LANE, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE, PEER_NODE,
     PEER_REFUSED, PEER_TO, PEER_TO_INCARNATION,
 };
 use stator_proto::operation::Effect;
@@ -220,8 +220,9 @@ impl Client {
         let answer = self.0.messages(request).await?;
         let from = signature(answer.metadata().as_ref());
         let ticket = number(answer.metadata().as_ref(), PEER_LANE, 16);
+        let forward_ticket = number(answer.metadata().as_ref(), PEER_FORWARD_LANE, 16);
         let wall_ms = date_ms(answer.metadata().as_ref());
-        Ok(Incoming { from, ticket, wall_ms, frames: answer.into_inner() })
+        Ok(Incoming { from, ticket, forward_ticket, wall_ms, frames: answer.into_inner() })
     }
 }
 
@@ -232,6 +233,8 @@ pub(super) struct Incoming {
     pub(super) from: Option<(NodeId, u64)>,
     /// The ticket that this node must present to open a lane. `None` if the other node does not support lanes.
     pub(super) ticket: Option<u64>,
+    /// The same for a lane for forwarded requests.
+    pub(super) forward_ticket: Option<u64>,
     /// The node's wall clock when it answered, in milliseconds since the Unix epoch; 0 if unknown.
     pub(super) wall_ms: u64,
     frames: Streaming<wire::PeerFrame>,

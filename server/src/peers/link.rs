@@ -1,6 +1,7 @@
 //! The stream of messages to one node. It is opened again whenever it breaks. If the node supports lanes, the messages
 //! use a [`lane`](super::lane) instead, and the stream stays open beside it.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -105,6 +106,7 @@ impl Link {
         peers.runs.mark_asked(self.node);
         peers.clock.hear(self.node, incoming.wall_ms);
         drop(peers);
+        let forward_ticket = incoming.forward_ticket;
         let lane = match incoming.ticket {
             Some(ticket) => Lane::open(address, ticket).await.ok().map(Arc::new),
             None => None,
@@ -118,9 +120,16 @@ impl Link {
         queue.open();
         // A batch announces this node's run (R34).
         queue.ping();
+        let mut forwards = pin!(async {
+            if let Some(ticket) = forward_ticket {
+                self.peer.forwards.keep_open(address, ticket).await;
+            }
+            std::future::pending::<()>().await;
+        });
         loop {
             tokio::select! {
                 biased;
+                () = &mut forwards => {}
                 () = queue.wait() => {
                     let next = || {
                         let peers = self.peers.upgrade()?;

@@ -1,10 +1,12 @@
 //! The other nodes: their addresses, identities and connections.
 //!
 //! Raft messages to each node use one stream ([`link`]) with a bounded queue. Messages that do not fit are dropped and
-//! reported (R9). All other traffic uses gRPC calls ([`calls`]), which name their sender and receiver
+//! reported (R9). Requests for single items are forwarded on a lane (`forward_lane`). All other traffic uses gRPC calls ([`calls`]), which name their sender and receiver
 //! ([`introduction`]).
 
 mod calls;
+#[cfg(feature = "grpc")]
+mod forward_lane;
 mod full_nodes;
 #[cfg(feature = "grpc")]
 pub(crate) mod grpc;
@@ -35,7 +37,11 @@ pub(crate) use self::calls::{CallFailure, Failed};
 pub(crate) use self::link::PEER_FORMAT;
 
 pub(crate) use self::full_nodes::BlockedQuorum;
+#[cfg(feature = "grpc")]
+use self::forward_lane::ForwardLane;
 use self::full_nodes::FullNodes;
+#[cfg(not(feature = "grpc"))]
+use self::grpc::ForwardLane;
 use self::grpc::{Channel, Client, Credentials};
 use self::introduction::OwnIdentity;
 use self::peer::Peer;

@@ -185,6 +185,7 @@ impl Client {
 pub(super) struct Incoming {
     pub(super) from: Option<(NodeId, u64)>,
     pub(super) ticket: Option<u64>,
+    pub(super) forward_ticket: Option<u64>,
     pub(super) wall_ms: u64,
     never: Channel,
 }
@@ -192,5 +193,20 @@ pub(super) struct Incoming {
 impl Incoming {
     pub(super) async fn end(&mut self) {
         match self.never {}
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ForwardLane(());
+
+impl ForwardLane {
+    pub(super) async fn keep_open(&self, _: &str, _: u64) {}
+
+    pub(super) async fn forward(
+        &self,
+        _: &wire::ForwardRequest,
+        _: std::time::Duration,
+    ) -> Result<Option<wire::ForwardResponse>, Failed> {
+        Ok(None)
     }
 }

@@ -7,21 +7,22 @@ use stator_proto::peer::v1 as wire;
 use super::calls::Connection;
 use super::lane::Lane;
 use super::queue::Queue;
-use super::{Peers, link};
+use super::{ForwardLane, Peers, link};
 
 pub(super) struct Peer {
     pub(super) address: Mutex<String>,
     pub(super) queue: Queue,
     /// The lane to the node, while there is one.
     lane: RwLock<Option<Arc<Lane>>>,
+    pub(super) forwards: ForwardLane,
     pub(super) connection: Mutex<Connection>,
 }
 
 impl Peer {
     /// Creates the state for a peer at `address`, without connecting.
     pub(super) fn new(address: &str, queue: Queue) -> Self {
-        let (lane, connection) = Default::default();
-        Self { address: Mutex::new(address.to_owned()), queue, lane, connection }
+        let (lane, forwards, connection) = Default::default();
+        Self { address: Mutex::new(address.to_owned()), queue, lane, forwards, connection }
     }
 
     pub(super) fn set_lane(&self, lane: Option<Arc<Lane>>) {

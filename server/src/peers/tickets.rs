@@ -1,6 +1,7 @@
 //! Tickets for lanes between nodes: a node issues one when it accepts a gRPC message stream, and the sender presents it
 //! to open a lane. See [`stator_proto::lane::PEER_HELLO`].
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -19,13 +20,16 @@ type ValidTickets = BTreeMap<u64, Arc<Stream>>;
 pub(crate) struct Stream {
     pub(crate) from: NodeId,
     pub(crate) incarnation: u64,
-    /// Notified when the lane has ended.
+    /// Whether the lane for messages was opened.
+    has_lane: AtomicBool,
+    /// Notified when that lane has ended.
     pub(crate) over: Notify,
     /// Notified when the stream has ended, which also ends the lane.
     pub(crate) left: Notify,
 }
 
-/// Allows the sender of a stream to open one lane. Dropping the ticket revokes it and ends the lane.
+/// Allows the sender of a stream to open one lane for messages, and lanes for forwarded requests.
+/// Dropping the ticket revokes it, and ends the lane for messages.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     pub(crate) name: u64,
@@ -36,8 +40,8 @@ pub(crate) struct Ticket {
 impl Tickets {
     /// Creates a ticket for a stream.
     pub(crate) fn give(&self, from: NodeId, incarnation: u64) -> Ticket {
-        let (over, left) = Default::default();
-        let stream = Arc::new(Stream { from, incarnation, over, left });
+        let (has_lane, over, left) = Default::default();
+        let stream = Arc::new(Stream { from, incarnation, has_lane, over, left });
         // Random, so that a node cannot use the ticket of another one by mistake.
         let name = random();
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -45,9 +49,14 @@ impl Tickets {
         Ticket { name, stream, tickets: self.0.clone() }
     }
 
-    /// Redeems a ticket and returns its stream. Returns `None` if the ticket is unknown or already used.
+    /// Returns the stream of a valid ticket.
+    pub(crate) fn find(&self, name: u64) -> Option<Arc<Stream>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned()
+    }
+
+    /// Redeems a ticket for the lane for messages. Returns `None` if it is unknown or already used.
     pub(crate) fn take(&self, name: u64) -> Option<Arc<Stream>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&name)
+        self.find(name).filter(|stream| !stream.has_lane.swap(true, Ordering::Relaxed))
     }
 }
 

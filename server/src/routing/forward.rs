@@ -89,7 +89,7 @@ impl Router {
         let Some(peers) = &self.peers else { return Attempt::NotHere(None) };
         let effect = Effect::of(&request);
         let to = if to.is_guess && effect == Effect::Write {
-            match self.find_leader(peers, partition, cx).await {
+            match Box::pin(self.find_leader(peers, partition, cx)).await {
                 Ok(leader) => leader,
                 Err(attempt) => return attempt,
             }
@@ -183,11 +183,23 @@ impl Router {
         let why = if self.is_unreachable(leader) {
             format!("node {leader} does not answer")
         } else {
-            match peers.forward(leader, message.clone(), left).await {
+            match peers.forward(leader, &message, left).await {
                 Err(CallFailure::NotSent(why)) => why,
                 sent => return sent,
             }
         };
+        Box::pin(self.send_by_relay(peers, leader, message, deadline, why)).await
+    }
+
+    /// Sends a request through another node. `why` says why it was not sent to the leader.
+    async fn send_by_relay(
+        &self,
+        peers: &Peers,
+        leader: NodeId,
+        message: wire::ForwardRequest,
+        deadline: Instant,
+        why: String,
+    ) -> Result<wire::ForwardResponse, CallFailure> {
         let others = peers.nodes().into_iter();
         let others = others.filter(|node| *node != leader && !self.is_unreachable(*node));
         let mut others: Vec<NodeId> = others.collect();
@@ -205,7 +217,7 @@ impl Router {
                 deadline_ms: deadline_ms(left),
                 ..message.clone()
             };
-            match peers.forward(relay, message, left).await {
+            match peers.forward(relay, &message, left).await {
                 Ok(response) if has_ignored(&response, leader) => {}
                 sent => return sent,
             }
@@ -214,7 +226,7 @@ impl Router {
         // for example after this node's address changed.
         if self.is_unreachable(leader) && !left().is_zero() {
             let message = wire::ForwardRequest { deadline_ms: deadline_ms(left()), ..message };
-            peers.forward(leader, message, left()).await
+            peers.forward(leader, &message, left()).await
         } else {
             Err(CallFailure::NotSent(why))
         }
@@ -235,7 +247,7 @@ impl Router {
         let effect = Effect::of_operation(message.operation());
         let deadline_ms = deadline_ms(left);
         let message = wire::ForwardRequest { leader_node_id: 0, deadline_ms, ..message };
-        match peers.forward(leader, message, left).await {
+        match peers.forward(leader, &message, left).await {
             Ok(response) => Ok(Some(response)),
             Err(CallFailure::Lost(failed)) if effect == Effect::Write => Err(failed.error),
             Err(_) => Ok(None),

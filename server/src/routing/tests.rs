@@ -102,3 +102,30 @@ async fn reads_find_the_only_node_with_a_replica() {
     // Joining threads would block the runtime.
     run_blocking(move || drop(nodes)).await.expect("dropped");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_requests_are_forwarded_on_lanes() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let nodes = start_cluster(directory.path()).await;
+    let call = async |node: &crate::Node, request: Request| {
+        node.call(&request, "test".into(), Some(Duration::from_secs(60))).await.expect("served")
+    };
+    call(&nodes[0], new_table("songs").into()).await;
+    let count = |name| nodes.iter().map(|node| crate::testing::metric(node, name)).sum::<u64>();
+    // The number of requests that were forwarded on lanes, and by gRPC.
+    let forward = async |bytes: usize| {
+        let before = [count("stator_forwarded_total"), count("stator_forwarded_by_grpc_total")];
+        let item = Item::from([("id".into(), "a".into()), ("t".into(), "a".repeat(bytes).into())]);
+        let (table_name, item) = ("songs".to_owned(), stator_model::EncodedItem::encode(&item));
+        let put = stator_model::api::PutItem { table_name, item, ..Default::default() };
+        for node in &nodes {
+            call(node, put.clone().into()).await;
+        }
+        let by_grpc = count("stator_forwarded_by_grpc_total") - before[1];
+        ((count("stator_forwarded_total") - before[0]).saturating_sub(by_grpc), by_grpc)
+    };
+    // The lanes open in the background.
+    let opened = async { while !matches!(forward(10).await, (2.., 0)) {} };
+    tokio::time::timeout(Duration::from_secs(60), opened).await.expect("lanes are used");
+    assert!(forward(300_000).await.1 >= 2, "a long request would delay the others on a lane");
+}

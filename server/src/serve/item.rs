@@ -1,6 +1,5 @@
 //! PutItem, UpdateItem, DeleteItem and GetItem.
 
-use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use stator_model::api::{
@@ -13,7 +12,7 @@ use stator_model::schema::KeySchema;
 use stator_model::write::PreparedWrite;
 use stator_model::{EncodedItem, Error, Result};
 use stator_replicas::Replica;
-use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteAnswer, get};
+use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteAnswer};
 
 use super::local::write_outcome;
 use crate::context::{CallContext, Freshness};
@@ -95,10 +94,7 @@ impl Service {
             Ok(Located::by_hash(table, read.key.hash(), read))
         };
         let serve = move |replica: Arc<Replica>, prepared: PreparedGet| async move {
-            let engine = self.engine.as_ref();
-            // The read runs on the caller's task, even if it has to wait for the disk: another thread costs more than most reads. The
-            // hosts have threads of their own, so elections are not delayed.
-            let read = || ready(get(engine, &replica.spec, &prepared.key));
+            let read = || self.read_item(&replica, &prepared.key, cx);
             self.read_here(&replica, freshness, cx, read).await.then(|found| {
                 if cx.is_metered() {
                     let size = found.as_ref().map(stored_size).transpose()?;

@@ -16,6 +16,7 @@ use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use tokio::sync::oneshot;
 
+use super::disk_reads::written_keys;
 use crate::admission::{Limit, RETRY_AFTER, overloaded};
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, not_here};
@@ -41,6 +42,7 @@ impl Service {
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
         }
+        self.fetch(replica, || written_keys(&request), cx).await;
         let deadline_ns = cx.deadline_ns;
         let event = |token| Event::Submit { group, request, deadline_ns, token };
         let written = match self.ask_host(replica, cx, event).await {

@@ -4,6 +4,7 @@
 //! or by another node ([`routing`](crate::routing)).
 
 mod batch;
+mod disk_reads;
 mod index_reads;
 mod index_waits;
 mod item;
@@ -31,6 +32,7 @@ use stator_replicas::{Replicas, Resources};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
 
+use self::disk_reads::DiskReads;
 use self::recent_writes::RecentWrites;
 use self::records::Mirror;
 use self::remote_clocks::RemoteClocks;
@@ -39,7 +41,7 @@ use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
-use crate::context::CallContext;
+use crate::context::{CallContext, Caller};
 use crate::metrics::Metrics;
 use crate::routing::Router;
 
@@ -60,6 +62,7 @@ pub(crate) struct Service {
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     recent_writes: RecentWrites,
+    disk_reads: Arc<DiskReads>,
     router: Arc<Router>,
     admission: Arc<Admission>,
     metrics: Arc<Metrics>,
@@ -102,6 +105,7 @@ impl Service {
             remote_clocks: RemoteClocks::default(),
             feeds: context.feeds,
             recent_writes: RecentWrites::default(),
+            disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),
             router: context.router,
             admission: context.admission,
             metrics: context.metrics,
@@ -114,14 +118,14 @@ impl Service {
     /// The context of a request that this node makes itself.
     pub(crate) fn background_context(&self, timeout: Duration) -> CallContext {
         let number = self.background_requests.fetch_add(1, Ordering::Relaxed);
-        self.context(format!("node-{}-{number}", self.own).into(), timeout)
+        self.context(Caller::Background, format!("node-{}-{number}", self.own).into(), timeout)
     }
 
     /// The context of a request that starts at this moment.
-    pub(crate) fn context(&self, request_id: Arc<str>, timeout: Duration) -> CallContext {
+    pub(crate) fn context(&self, caller: Caller, request_id: Arc<str>, timeout: Duration) -> CallContext {
         let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         let now_ns = self.clock.monotonic_ns();
-        CallContext::new(request_id, now_ns, now_ns.saturating_add(timeout_ns))
+        CallContext::new(caller, request_id, now_ns, now_ns.saturating_add(timeout_ns))
     }
 
     /// Whether this node leads the catalog, as far as is known.

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 
-use super::{DATE, Denial, SKEW_MAX, TOKEN, text};
+use super::{DATE, Denial, SKEW_MAX, TOKEN};
+use crate::request_head::RequestHead;
 
 /// The parameter that only presigned URLs have.
 const IN_QUERY: &str = "X-Amz-Algorithm";
@@ -29,20 +29,20 @@ impl<'a> Authorization<'a> {
     ///
     /// # Errors
     /// The signature is incomplete.
-    pub(super) fn read(parts: &'a Parts) -> Result<Option<Self>, Denial> {
-        let header = text(&parts.headers, "authorization").map(str::trim);
-        let query = parts.uri.query().unwrap_or_default();
+    pub(super) fn read(head: &RequestHead<'a>) -> Result<Option<Self>, Denial> {
+        let header = head.text("authorization").map(str::trim);
+        let query = head.query;
         match (header, parameter(query, IN_QUERY).is_some()) {
             (None, false) => Ok(None),
             (Some(_), true) => Err(Denial::invalid(format!(
                 "Found both '{IN_QUERY}' as a query-string param and 'Authorization' as HTTP header."
             ))),
             (None, true) => Self::in_query(query).map(Some),
-            (Some(header), false) => Self::in_header(parts, header).map(Some),
+            (Some(header), false) => Self::in_header(head, header).map(Some),
         }
     }
 
-    fn in_header(parts: &'a Parts, header: &'a str) -> Result<Self, Denial> {
+    fn in_header(head: &RequestHead<'a>, header: &'a str) -> Result<Self, Denial> {
         if !header.starts_with("AWS4-") {
             return Err(Denial::missing());
         }
@@ -61,7 +61,7 @@ impl<'a> Authorization<'a> {
                 _ => {}
             }
         }
-        let time = text(&parts.headers, DATE).or_else(|| text(&parts.headers, "date"));
+        let time = head.text(DATE).or_else(|| head.text("date"));
         if let (Some(credential), Some(signature), Some(signed_headers), Some(time)) =
             (credential, signature, signed_headers, time)
         {
@@ -71,7 +71,7 @@ impl<'a> Authorization<'a> {
                 signed_headers: signed_headers.into(),
                 signature: signature.into(),
                 time: time.into(),
-                token: text(&parts.headers, TOKEN).map(Cow::Borrowed),
+                token: head.text(TOKEN).map(Cow::Borrowed),
                 valid_for: SKEW_MAX,
             });
         }

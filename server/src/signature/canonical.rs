@@ -1,8 +1,8 @@
 //! The canonical request: the text of a request that is the same for client and server, whatever proxies do to the order and the spacing of its parts.
 
-use axum::http::header::HOST;
-use axum::http::request::Parts;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
+use crate::request_head::RequestHead;
 
 /// The characters to percent-encode: all except letters, digits and `-_.~`.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -17,7 +17,7 @@ pub(super) enum Host {
 /// Builds the canonical request. Returns `None` unless the signed header names are strictly ascending, which keeps
 /// repeated names from inflating the result.
 pub(super) fn request(
-    parts: &Parts,
+    head: &RequestHead<'_>,
     signed_headers: &str,
     hash: &str,
     host: Host,
@@ -26,22 +26,19 @@ pub(super) fn request(
     if names().zip(names().skip(1)).any(|(one, next)| one >= next) {
         return None;
     }
-    let query = query(parts.uri.query().unwrap_or_default());
-    let mut text = format!("{}\n{}\n{query}\n", parts.method, parts.uri.path()).into_bytes();
+    let query = query(head.query);
+    let mut text = format!("{}\n{}\n{query}\n", head.method, head.path).into_bytes();
     for name in names() {
         text.extend(name.bytes());
         text.push(b':');
         let mut is_first = true;
-        let values = parts.headers.get_all(name);
-        let values = values.iter().map(axum::http::HeaderValue::as_bytes);
         // HTTP/2 sends the host in `:authority` instead of a `Host` header.
-        let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
-        let is_host = name == HOST.as_str() && !parts.headers.contains_key(HOST);
-        for value in values.chain(authority.filter(|_| is_host)) {
+        let authority = head.authority.filter(|_| name == "host" && head.values(name).count() == 0);
+        for value in head.values(name).chain(authority.map(str::as_bytes)) {
             if !std::mem::take(&mut is_first) {
                 text.push(b',');
             }
-            let is_cut = name == HOST.as_str() && host == Host::WithoutPort;
+            let is_cut = name == "host" && host == Host::WithoutPort;
             push_trimmed(&mut text, if is_cut { without_port(value) } else { value });
         }
         text.push(b'\n');

@@ -4,8 +4,9 @@ use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Request};
 use bytes::Bytes;
 
-use super::open;
+use super::Denial;
 use crate::config::AccessKeys;
+use crate::request_head::RequestHead;
 
 /// The key of AWS's examples.
 pub(super) const KEYS: &str = "aws_access_key_id = AKIDEXAMPLE\n\
@@ -25,6 +26,17 @@ pub fn fuzz_signature(data: &[u8]) -> Option<Bytes> {
     let accepted = open(&AccessKeys::default(), &parts, body, NOW_MS).ok();
     assert!(verified.is_none() || verified == accepted, "a signature changes nothing in a body");
     verified
+}
+
+/// Verifies a request, and returns its body without framing.
+pub(super) fn open(
+    keys: &AccessKeys,
+    parts: &Parts,
+    body: Bytes,
+    now_ms: u64,
+) -> Result<Bytes, Denial> {
+    let opened = super::open(keys, &RequestHead::of(parts), &body, now_ms)?;
+    Ok(opened.joined.unwrap_or(body))
 }
 
 /// Parses the text of an HTTP/1.1 request into its head and body.

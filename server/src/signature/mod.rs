@@ -22,9 +22,8 @@ mod fuzz;
 mod tests;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
-use axum::http::HeaderMap;
-use axum::http::request::Parts;
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
 use jiff::Timestamp;
@@ -37,6 +36,7 @@ use self::canonical::Host;
 use self::chunks::Chain;
 pub use self::fuzz::fuzz_signature;
 use crate::config::AccessKeys;
+use crate::request_head::RequestHead;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SERVICE: &str = "dynamodb";
@@ -103,8 +103,8 @@ enum Form {
 }
 
 impl Form {
-    fn of(headers: &HeaderMap) -> Self {
-        match text(headers, CONTENT_HASH) {
+    fn of(head: &RequestHead<'_>) -> Self {
+        match head.text(CONTENT_HASH) {
             Some("UNSIGNED-PAYLOAD") => Self::Unsigned,
             Some("STREAMING-UNSIGNED-PAYLOAD-TRAILER") => Self::UnsignedChunks,
             Some(
@@ -115,51 +115,61 @@ impl Form {
     }
 }
 
-/// Verifies a request's signature, and returns its body without `aws-chunked` framing. A node without access keys
-/// accepts unsigned requests, and any signature that has all its fields.
+/// A request that has passed [`open`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Opened {
+    /// The id of the access key that has signed it. `None` on a node without keys.
+    pub(crate) key: Option<Arc<str>>,
+    /// The body without its framing, if it was sent as `aws-chunked`.
+    pub(crate) joined: Option<Bytes>,
+}
+
+/// Verifies a request's signature. A node without access keys accepts unsigned requests, and any
+/// signature that has all its fields.
 ///
 /// # Errors
 /// The signature is missing, incomplete, expired or wrong, the access key is unknown, or the chunks are malformed.
 pub(crate) fn open(
     keys: &AccessKeys,
-    parts: &Parts,
-    body: Bytes,
+    head: &RequestHead<'_>,
+    body: &[u8],
     now_ms: u64,
-) -> Result<Bytes, Denial> {
-    let form = Form::of(&parts.headers);
-    let authorization = Authorization::read(parts)?;
-    let chain = match (keys.is_empty(), authorization) {
-        (true, _) => None,
+) -> Result<Opened, Denial> {
+    let form = Form::of(head);
+    let authorization = Authorization::read(head)?;
+    let (key, chain) = match (keys.is_empty(), authorization) {
+        (true, _) => (None, None),
         (false, None) => return Err(Denial::missing()),
         (false, Some(authorization)) => {
-            Some(verify(keys, parts, &authorization, form, &body, now_ms)?)
+            Some(verify(keys, head, &authorization, form, body, now_ms)?).unzip()
         }
     };
-    match form {
-        Form::Whole | Form::Unsigned => Ok(body),
-        Form::SignedChunks => chunks::join(&body, chain),
-        Form::UnsignedChunks => chunks::join(&body, None),
-    }
+    let joined = match form {
+        Form::Whole | Form::Unsigned => None,
+        Form::SignedChunks => Some(chunks::join(body, chain)?),
+        Form::UnsignedChunks => Some(chunks::join(body, None)?),
+    };
+    Ok(Opened { key, joined })
 }
 
 /// The region for which a request is signed. The signature is not verified.
-pub(crate) fn region(parts: &Parts) -> Option<Cow<'_, str>> {
+pub(crate) fn region<'a>(head: &RequestHead<'a>) -> Option<Cow<'a, str>> {
     // The credential has the form `KEY/DATE/REGION/SERVICE/aws4_request`.
-    match Authorization::read(parts).ok()??.credential {
+    match Authorization::read(head).ok()??.credential {
         Cow::Borrowed(credential) => credential.split('/').nth(2).map(Cow::Borrowed),
         Cow::Owned(credential) => credential.split('/').nth(2).map(|name| name.to_owned().into()),
     }
 }
 
-/// Verifies the signature of a request. Returns the chain for the signatures of its chunks.
+/// Verifies the signature of a request. Returns the key's id, and the chain for its chunks.
 fn verify(
     keys: &AccessKeys,
-    parts: &Parts,
+    head: &RequestHead<'_>,
     authorization: &Authorization<'_>,
     form: Form,
     body: &[u8],
     now_ms: u64,
-) -> Result<Chain, Denial> {
+) -> Result<(Arc<str>, Chain), Denial> {
     let time = &*authorization.time;
     check_time(time, authorization.valid_for, now_ms)?;
     if !authorization.signed_headers.split(';').any(|name| name.eq_ignore_ascii_case("host")) {
@@ -181,12 +191,12 @@ fn verify(
 
     let hash = match form {
         Form::Whole => hex(&Sha256::digest(body)),
-        _ => text(&parts.headers, CONTENT_HASH).unwrap_or_default().to_owned(),
+        _ => head.text(CONTENT_HASH).unwrap_or_default().to_owned(),
     };
     let signing_key = credential.signing_key(&key.secret);
     let signature = unhex(&authorization.signature).ok_or_else(Denial::mismatch)?;
     let is_signed = |host| {
-        let request = canonical::request(parts, &authorization.signed_headers, &hash, host);
+        let request = canonical::request(head, &authorization.signed_headers, &hash, host);
         request.is_some_and(|request| {
             let signed = credential.to_sign(time, &request);
             // The comparison takes constant time, so that the response time does not help to guess a signature.
@@ -207,7 +217,7 @@ fn verify(
     if !is_known {
         return Err(Denial::unrecognized());
     }
-    Ok(Chain::new(signing_key, time, credential.scope, &signature))
+    Ok((credential.id.into(), Chain::new(signing_key, time, credential.scope, &signature)))
 }
 
 fn unsigned(header: &str) -> Denial {
@@ -314,10 +324,6 @@ fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC has keys of any length");
     mac.update(message);
     mac
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
 }
 
 fn hex(bytes: &[u8]) -> String {

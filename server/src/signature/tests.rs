@@ -7,11 +7,12 @@ use hmac::Mac as _;
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};
 
-use super::fuzz::{KEYS, NOW_MS, fuzz_signature, request};
+use super::fuzz::{KEYS, NOW_MS, fuzz_signature, open, request};
 use super::{
-    Authorization, Chain, Credential, Host, canonical, chunks, hex, mac, open, region, unhex,
+    Authorization, Chain, Credential, Host, canonical, chunks, hex, mac, region, unhex,
 };
 use crate::config::AccessKeys;
+use crate::request_head::RequestHead;
 
 /// The secret key of AWS's general examples.
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
@@ -22,9 +23,10 @@ const PUT: &str = include_str!("../../../fuzz/corpus/signatures/boto3");
 /// Computes the signature of a request for the credential and the headers that it names.
 fn signature(text: &str, secret: &str, hash: &str) -> String {
     let (parts, _) = request(text.as_bytes());
-    let authorization = Authorization::read(&parts).expect("complete").expect("a signature");
+    let head = RequestHead::of(&parts);
+    let authorization = Authorization::read(&head).expect("complete").expect("a signature");
     let credential = Credential::read(&authorization.credential).expect("five parts");
-    let canonical = canonical::request(&parts, &authorization.signed_headers, hash, Host::AsSent);
+    let canonical = canonical::request(&head, &authorization.signed_headers, hash, Host::AsSent);
     let signed = credential.to_sign(&authorization.time, &canonical.expect("sorted"));
     hex(&mac(&credential.signing_key(secret), signed.as_bytes()).finalize().into_bytes())
 }
@@ -81,7 +83,7 @@ fn the_region_is_in_the_header_or_in_the_query() {
     for (text, expected) in
         [(PUT, Some("eu-central-1")), (presigned, Some("eu-west-1")), ("POST /\n", None)]
     {
-        assert_eq!(region(&request(text.as_bytes()).0).as_deref(), expected, "{text}");
+        assert_eq!(region(&RequestHead::of(&request(text.as_bytes()).0)).as_deref(), expected, "{text}");
     }
 }
 
@@ -232,6 +234,14 @@ fn presigned_urls_are_accepted_until_they_expire() {
     let problem = "AWS query-string parameters must include 'X-Amz-Algorithm'. AWS query-string parameters must include \
                    'X-Amz-Credential'. AWS query-string parameters must include 'X-Amz-Date'. Re-examine the query-string parameters.";
     assert_eq!(incomplete, ("IncompleteSignatureException", problem.to_owned()));
+}
+
+#[test]
+fn only_a_verified_key_names_the_caller() {
+    let (parts, body) = request(PUT.as_bytes());
+    let key = |keys| super::open(&keys, &RequestHead::of(&parts), &body, NOW_MS).expect("valid").key;
+    assert_eq!(key(keys()).as_deref(), Some("AKIDEXAMPLE"));
+    assert_eq!(key(AccessKeys::default()), None);
 }
 
 #[test]

@@ -59,6 +59,8 @@ const LONG_ID_BYTES: usize = 52;
 #[derive(Debug)]
 pub struct RequestIds {
     prefix: String,
+    /// A long id with the number 0.
+    long: [u8; LONG_ID_BYTES],
     next: AtomicU64,
 }
 
@@ -68,7 +70,10 @@ impl RequestIds {
     #[must_use]
     pub fn new(incarnation: u64, start: u64) -> Self {
         let prefix = format!("{:06x}-{:x}-", incarnation & 0xff_ffff, start & 0xff_ffff);
-        Self { prefix, next: AtomicU64::new(1) }
+        // `Z` is not a hex digit, so the parts stay separate and ids stay unique.
+        let mut long = [b'0'; LONG_ID_BYTES];
+        long[..prefix.len()].copy_from_slice(prefix.replace('-', "Z").to_uppercase().as_bytes());
+        Self { prefix, long, next: AtomicU64::new(1) }
     }
 
     /// Generates a new id, as in `9f03ac-2-1f`.
@@ -86,10 +91,11 @@ impl RequestIds {
     #[must_use]
     pub fn make_long(&self) -> Arc<str> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        // `Z` is not a hex digit, so the parts stay separate and ids stay unique.
-        let prefix = self.prefix.replace('-', "Z").to_uppercase();
-        let width = LONG_ID_BYTES.saturating_sub(prefix.len());
-        format!("{prefix}{number:0>width$X}").into()
+        let mut id = self.long;
+        for (digit, shift) in id.iter_mut().rev().zip((0..u64::BITS).step_by(4)) {
+            *digit = b"0123456789ABCDEF"[(number >> shift & 15) as usize];
+        }
+        std::str::from_utf8(&id).unwrap_or_default().into()
     }
 
     /// Returns the client's id if it is valid, and else a new one. An id in a log must be short, and must not look like another line.
@@ -136,9 +142,18 @@ impl SlowLog {
         outcome: Outcome,
         took: Duration,
     ) -> bool {
-        if self.threshold.is_zero() || took < self.threshold {
-            return false;
-        }
+        let (operation, table) = (RequestKind::of(request).name(), request.table_name());
+        let slow = SlowRequest { id: request_id, caller: &"unknown", operation, table, outcome, took };
+        self.is_slow(took) && self.write(&slow)
+    }
+
+    pub(crate) fn is_slow(&self, took: Duration) -> bool {
+        !self.threshold.is_zero() && took >= self.threshold
+    }
+
+    /// Logs a slow request if the rate limit allows it. Returns whether it did.
+    pub(crate) fn write(&self, slow: &SlowRequest<'_>) -> bool {
+        let SlowRequest { id: request_id, caller, operation, table, outcome, took } = *slow;
         let Some(unwritten) = self.lines.take(self.begun.elapsed().as_secs()) else {
             return false;
         };
@@ -146,8 +161,9 @@ impl SlowLog {
         tracing::warn!(
             request_id,
             node = self.node,
-            operation = RequestKind::of(request).name(),
-            table = table_of(request),
+            %caller,
+            operation,
+            table = shortened(table),
             result = outcome.name(),
             took_ms,
             unwritten,
@@ -157,9 +173,19 @@ impl SlowLog {
     }
 }
 
-/// The table name of a request, cut to the longest valid length.
-fn table_of(request: &Request) -> &str {
-    let name = request.table_name();
+/// The facts in the line about a slow request.
+#[derive(Clone, Copy)]
+pub(crate) struct SlowRequest<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) caller: &'a dyn std::fmt::Display,
+    pub(crate) operation: &'a str,
+    pub(crate) table: &'a str,
+    pub(crate) outcome: Outcome,
+    pub(crate) took: Duration,
+}
+
+/// Cuts the name of a table to the longest valid length.
+fn shortened(name: &str) -> &str {
     let mut ends = (0..=name.len().min(TABLE_NAME_BYTES_MAX)).rev();
     let end = ends.find(|end| name.is_char_boundary(*end));
     &name[..end.unwrap_or(0)]

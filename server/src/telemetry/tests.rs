@@ -1,10 +1,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use stator_model::api::Scan;
 
 use super::{
-    LONG_ID_BYTES, Rate, RequestIds, SLOW_LINES_PER_SECOND, SlowLog, is_request_id, table_of,
+    LONG_ID_BYTES, Rate, RequestIds, SLOW_LINES_PER_SECOND, SlowLog, is_request_id, shortened,
 };
 use crate::metrics::Outcome;
 
@@ -58,10 +57,7 @@ fn requests_are_slow_from_the_threshold_on() {
 
 #[test]
 fn long_table_names_are_truncated_in_the_log() {
-    let name = |name: &str| {
-        let scan = Scan { table_name: name.to_owned(), ..Scan::default() };
-        table_of(&scan.into()).to_owned()
-    };
+    let name = |name: &str| shortened(name).to_owned();
     assert_eq!([name(""), name("music")], ["", "music"]);
     let longest = "m".repeat(255);
     assert_eq!(name(&longest), longest);

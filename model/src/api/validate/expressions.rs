@@ -36,7 +36,7 @@ pub(crate) fn check_placeholders(
 pub fn refuse_useless(names: (bool, bool), values: (bool, bool)) -> Result<()> {
     let given = [("ExpressionAttributeNames", names), ("ExpressionAttributeValues", values)];
     match given.into_iter().find(|(_, (given, usable))| *given && !usable) {
-        Some((parameter, _)) => Err(Error::validation(format!(
+        Some((parameter, _)) => Err(Error::parameter(format!(
             "{parameter} can only be specified when using expressions"
         ))),
         None => Ok(()),

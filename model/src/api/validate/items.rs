@@ -10,7 +10,7 @@ fn check_return_values(return_values: ReturnValues) -> Result<()> {
     match return_values {
         ReturnValues::None | ReturnValues::AllOld => Ok(()),
         ReturnValues::UpdatedOld | ReturnValues::AllNew | ReturnValues::UpdatedNew => {
-            Err(Error::validation("ReturnValues can only be ALL_OLD or NONE"))
+            Err(Error::parameter("ReturnValues can only be ALL_OLD or NONE"))
         }
     }
 }

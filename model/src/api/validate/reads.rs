@@ -2,7 +2,7 @@
 
 use super::expressions::check_placeholders;
 use crate::api::{Query, Scan, Segment, Select};
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::shape::{Document, check};
 
 /// Refuses a `select` that contradicts the presence or absence of a projection.
@@ -13,15 +13,9 @@ fn check_select(select: Option<Select>, projection: bool, is_index: bool) -> Res
             return Ok(());
         }
         (Select::AllProjectedAttributes, false) if is_index => return Ok(()),
-        (Select::AllAttributes, true) => {
-            "Cannot specify the ProjectionExpression when choosing to get ALL_ATTRIBUTES"
-        }
-        (Select::AllProjectedAttributes, true) => {
-            "Cannot specify the ProjectionExpression when choosing to get ALL_PROJECTED_ATTRIBUTES"
-        }
-        (Select::Count, true) => {
-            "Cannot specify the ProjectionExpression when choosing to get only the Count"
-        }
+        (Select::AllAttributes, true) => return Err(with_projection("ALL_ATTRIBUTES")),
+        (Select::AllProjectedAttributes, true) => return Err(with_projection("ALL_PROJECTED_ATTRIBUTES")),
+        (Select::Count, true) => return Err(with_projection("only the Count")),
         (Select::AllProjectedAttributes, false) => {
             "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName"
         }
@@ -30,6 +24,13 @@ fn check_select(select: Option<Select>, projection: bool, is_index: bool) -> Res
         }
     };
     Err(Error::validation(format!("1 validation error detected: {reason}")))
+}
+
+fn with_projection(selected: &'static str) -> Error {
+    Error::validation(format!(
+        "1 validation error detected: Cannot specify the ProjectionExpression when choosing to get {selected}"
+    ))
+    .with_cause(Cause::ProjectionWithSelect { selected })
 }
 
 /// Refuses a segment without a total, a total without a segment, and a segment that is not below the total.

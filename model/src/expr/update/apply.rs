@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Action, Change, Operand, SetValue};
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorCode, Result};
 use crate::expr::path::{Element, Path};
 use crate::limits::{self, ITEM_BYTES_MAX};
 use crate::number::Number;
@@ -263,7 +263,7 @@ fn parent_mut<'a>(
 }
 
 fn wrong_type() -> Error {
-    Error::validation("An operand in the update expression has an incorrect data type")
+    Error::validation("An operand in the update expression has an incorrect data type").with_code(ErrorCode::OperandTypeMismatch)
 }
 
 fn invalid_path() -> Error {

@@ -1,7 +1,7 @@
 use super::*;
 
 fn asked(level: ReturnConsumedCapacity) -> CallContext {
-    CallContext::new("test".into(), 0, 1).with_capacity(level)
+    CallContext::new(crate::context::Caller::Background, "test".into(), 0, 1).with_capacity(level)
 }
 
 fn read(cx: &CallContext, table_name: &str) {

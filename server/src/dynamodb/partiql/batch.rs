@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use stator_proto::json::Encoded;
 use futures::future::join_all;
 use serde::Serialize;
 use stator_model::api::{ConsumedCapacity, Request};
@@ -12,9 +13,9 @@ use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 
 use super::Execution;
-use crate::admission::{AnswerSpace, overloaded, request_bytes};
+use crate::admission::{AnswerSpace, overloaded};
 use crate::context::CallContext;
-use crate::dynamodb::answer::{Consumed, Encoded};
+use crate::dynamodb::answer::Consumed;
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::unwritable;
 use crate::parts::NodeParts;
@@ -46,17 +47,18 @@ impl Batch {
         self.0.iter().flatten().any(Execution::is_read)
     }
 
-    /// Runs the statements concurrently and writes the answer. `bytes` is the size of the request's body.
+    /// The tables of the statements that can run.
+    pub(in crate::dynamodb) fn table_names(&self) -> Vec<&str> {
+        self.0.iter().flatten().map(Execution::table_name).collect()
+    }
+
+    /// Runs the statements concurrently and writes the answer.
     pub(in crate::dynamodb) async fn answer(
         &self,
         node: &NodeParts,
-        bytes: usize,
         cx: &CallContext,
     ) -> Result<Vec<u8>> {
-        // Hold an admission permit while planning, which may have to wait for the catalog.
-        let permit = node.admission.admit_call(bytes)?;
         let planned = self.plan(node, cx).await?;
-        drop(permit);
         let mut outcomes = join_all(planned.iter().map(|planned| run(planned, node, cx))).await;
         if self.is_read() {
             limit_items(&mut outcomes, cx.answer_bytes_max());
@@ -135,7 +137,7 @@ async fn run<'a>(
     let cx = cx.for_a_part();
     let (table_name, item) = match planned {
         Ok(Planned { table_name, plan }) => {
-            let answer = node.answer(&plan.request, request_bytes(&plan.request), &cx).await;
+            let answer = node.serve(&plan.request, &cx).await;
             let mut item = plan.answer(answer).map(|mut answer| answer.items.pop());
             let bytes = item.iter().flatten().map(|item| item.as_bytes().len()).sum();
             // If the item does not fit into memory, fail only a read. A write has already been applied, so its result must be returned.

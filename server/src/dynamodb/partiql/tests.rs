@@ -89,7 +89,7 @@ async fn call(node: &Node, operation: &str, body: &Value, cx: &CallContext) -> V
     let target = format!("DynamoDB_20120810.{operation}");
     let call = Call::read(Some(&target), body.to_string().as_bytes()).expect("a request");
     let client = ClientInfo { host: "localhost", region: Region::new(None) };
-    let answer = call.answer(&node.inner, client, 0, cx).await.expect("an answer");
+    let answer = call.answer(&node.entry, client, 0, cx).await.expect("an answer");
     serde_json::from_slice(&answer).expect("JSON")
 }
 

@@ -31,7 +31,7 @@ pub(super) async fn send_from(
         Ok(call) => {
             let client = ClientInfo { host: "localhost", region: Region::new(region) };
             let cx = node.inner.service.background_context(LONG).with_capacity(call.capacity);
-            call.answer(&node.inner, client, 0, &cx).await
+            call.answer(&node.entry, client, 0, &cx).await
         }
         Err(refusal) => Err(refusal),
     };

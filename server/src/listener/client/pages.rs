@@ -15,12 +15,12 @@ use tokio::task::JoinSet;
 use tokio_stream::Stream;
 use tonic::{Response, Status};
 
-use super::{ClientService, add_request_id, call, refusal, timeout};
+use super::{CLIENT, ClientService, add_request_id, call, refusal, timeout};
 use crate::admission::{Limit, overloaded};
 use crate::context::CallContext;
 use crate::listener::answers::{Outgoing, Reservation};
 use crate::listener::connections::ConnectionState;
-use crate::parts::NodeParts;
+use crate::entry::Entry;
 
 /// The space that is reserved before a page is read. Few pages are larger.
 pub(super) const PAGE_SPACE: usize = PAGE_BYTES_MAX + ITEM_BYTES_MAX;
@@ -66,7 +66,7 @@ impl ClientService {
         let (metadata, extensions, message) = request.into_parts();
         let conn = extensions.get::<Arc<ConnectionState>>().cloned();
         let timeout = timeout(&metadata);
-        let cx = self.context(&metadata);
+        let cx = self.context(CLIENT, &metadata);
         let bytes = O::request_bytes(&message);
         let level = message.capacity_level();
         let level = level.map_err(|error| refusal(&error, &cx, &metadata))?;
@@ -74,19 +74,19 @@ impl ClientService {
         let all_streams = [Some(&self.page_streams), conn.as_ref().map(|conn| &conn.page_streams)];
         let permits = all_streams.into_iter().flatten().map(|all| all.clone().try_acquire_owned());
         let Ok(permits) = permits.collect::<Result<Vec<_>, _>>() else {
-            return Err(refusal(&Limit::PageStreams.refuse(&self.node.metrics), &cx, &metadata));
+            return Err(refusal(&Limit::PageStreams.refuse(self.entry.metrics()), &cx, &metadata));
         };
         let kept = conn.as_ref().map(|conn| conn.answers.take_request(bytes));
         if let Some(None) = kept {
-            return Err(refusal(&Limit::UnreadAnswers.refuse(&self.node.metrics), &cx, &metadata));
+            return Err(refusal(&Limit::UnreadAnswers.refuse(self.entry.metrics()), &cx, &metadata));
         }
         // Pages are read when the client asks for them, so nothing is read for a client that is gone or does not read.
-        let (node, page_reads) = (self.node.clone(), self.page_reads.clone());
+        let (entry, page_reads) = (self.entry.clone(), self.page_reads.clone());
         let (metadata, request_id) = (Arc::new(metadata), cx.request_id.clone());
         let outgoing = Arc::new(Outgoing::stream(permits, kept.flatten()));
         let pages = outgoing.clone();
         let stream = futures::stream::unfold(Some(request), move |left| {
-            let (node, page_reads) = (node.clone(), page_reads.clone());
+            let (entry, page_reads) = (entry.clone(), page_reads.clone());
             let (next, request_id) = (next.clone(), request_id.clone());
             let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
             let progress = pages.clone();
@@ -100,12 +100,12 @@ impl ClientService {
                     let conn = conn.as_deref();
                     let mut pause = WATCH_PAUSE;
                     let page = loop {
-                        let cx = node.context(request_id.clone(), timeout);
+                        let cx = entry.context(CLIENT, request_id.clone(), timeout);
                         let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
                         let cx = cx.with_capacity(level);
-                        match page(&node, &page_reads, conn, &mut request, &next, bytes, &cx).await
+                        match page(&entry, &page_reads, conn, &mut request, &next, bytes, &cx).await
                         {
-                            Ok((_, _, Next::Later)) if !node.state.is_stopping() => {}
+                            Ok((_, _, Next::Later)) if !entry.state().is_stopping() => {}
                             page => break page.map_err(|error| refusal(&error, &cx, &metadata)),
                         }
                         tokio::time::sleep(pause).await;
@@ -143,7 +143,7 @@ impl ClientService {
 /// # Errors
 /// The read fails permanently, or retrying ends because the time is up, the node is stopping, or the client has stopped reading.
 async fn page<O: WireOperation + Clone>(
-    node: &NodeParts,
+    entry: &Entry,
     page_reads: &Semaphore,
     conn: Option<&ConnectionState>,
     request: &mut O,
@@ -151,7 +151,7 @@ async fn page<O: WireOperation + Clone>(
     bytes: usize,
     cx: &CallContext,
 ) -> Result<(O::ResponseMessage, Option<Reservation>, Next)> {
-    let now = || node.clock.monotonic_ns();
+    let now = || entry.clock().monotonic_ns();
     let left = || cx.left(now());
     let (mut space, mut pause_if_busy, mut time) = (PAGE_SPACE, PAGE_PAUSE, ATTEMPT_TIME);
     loop {
@@ -165,7 +165,8 @@ async fn page<O: WireOperation + Clone>(
                 break 'attempt (Limit::UnreadAnswers, overloaded());
             }
             let began = now();
-            match call(node, request.clone(), bytes, &cx.for_an_attempt(time, began)).await {
+            let (typed, attempt) = (request.clone().into(), cx.for_an_attempt(time, began));
+            match call::<O>(entry, &typed, bytes, &attempt).await {
                 Ok(answer) => {
                     let mut next_request = request.clone();
                     let more = next(&mut next_request, &answer);
@@ -196,9 +197,9 @@ async fn page<O: WireOperation + Clone>(
             }
         };
         let is_stuck = conn.is_some_and(|conn| conn.answers.is_stuck());
-        if left() <= pause || node.state.is_stopping() || is_stuck {
+        if left() <= pause || entry.state().is_stopping() || is_stuck {
             if refused.kind() == ErrorKind::Throttling {
-                limit.count(&node.metrics);
+                limit.count(entry.metrics());
             }
             return Err(refused);
         }

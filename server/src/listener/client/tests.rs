@@ -45,14 +45,14 @@ fn grpc_timeouts_are_parsed() {
 #[tokio::test]
 async fn a_call_ends_shortly_before_its_timeout() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     let left = |text: Option<&str>| {
         let mut metadata = MetadataMap::new();
         if let Some(text) = text {
             metadata.insert("grpc-timeout", text.parse().expect("text"));
         }
         let now = node.inner.clock.monotonic_ns();
-        let cx = service.context(&metadata);
+        let cx = service.context(CLIENT, &metadata);
         // Also return the elapsed time, as a tolerance.
         (cx.deadline_ns - now, node.inner.clock.monotonic_ns() - now)
     };
@@ -79,7 +79,7 @@ async fn the_request_timeout_setting_can_exceed_a_minute() {
     let node = Node::embedded(config, true).await.expect("a node in memory");
     for timeout in [None, Some(LONG), Some(2 * LONG)] {
         let now = node.inner.clock.monotonic_ns();
-        let left = node.inner.context("mine".into(), timeout).left(now);
+        let left = node.entry.context(CLIENT, "mine".into(), timeout).left(now);
         assert!(left >= LONG && left < 2 * LONG, "{timeout:?}: {left:?}");
     }
 }
@@ -88,7 +88,7 @@ async fn the_request_timeout_setting_can_exceed_a_minute() {
 async fn concurrent_cluster_descriptions_are_limited() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     let inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     let describe = || service.describe_cluster(tonic::Request::new(v1::DescribeClusterRequest {}));
     // The catalog does not answer, so all admitted calls are in flight at the same time.
     let received = futures::future::join_all((0..20).map(|_| describe())).await;
@@ -131,7 +131,7 @@ async fn a_call_to_a_silent_leader_gets_a_deadline_error() {
     let config = NodeConfig { request_timeout: LONG, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");
     let _inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     let mut request = tonic::Request::new(v1::ListTablesRequest::default());
     request.metadata_mut().insert("grpc-timeout", "100m".parse().expect("text"));
     request.metadata_mut().insert(REQUEST_ID, "mine".parse().expect("text"));
@@ -212,7 +212,7 @@ fn count(node: &Node, name: &str) -> u64 {
 #[tokio::test]
 async fn streams_leave_space_for_other_answers_and_all_progress() {
     let node = songs().await;
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     let metrics = &node.inner.metrics;
     let limits =
         ConnectionLimits::new(9, metrics.clone(), answers::AnswerBudget::new(0, metrics.clone()));
@@ -260,11 +260,11 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
 #[tokio::test]
 async fn a_refused_page_is_retried_with_growing_pauses() {
     let node = songs().await;
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     let refused = || count(&node, "stator_throttled_total");
     let all = Request::from(Query::default());
     let mut permits: Vec<_> =
-        std::iter::from_fn(|| node.inner.admission.admit(&all, 0).ok()).collect();
+        std::iter::from_fn(|| node.inner.admission.admit(all.kind().memory(), 0).ok()).collect();
     let before = refused();
     let mut request = query(None);
     request.metadata_mut().insert("grpc-timeout", "1S".parse().expect("text"));
@@ -287,7 +287,7 @@ async fn a_refused_page_is_retried_with_growing_pauses() {
 #[tokio::test]
 async fn pages_that_wait_for_a_leader_do_not_block_others() {
     let node = songs().await;
-    let service = ClientService::new(node.inner.clone());
+    let service = ClientService::new(node.entry.clone());
     fill(&node, "silent").await;
     let replicas = node.inner.resources.replicas.all();
     let replica = replicas.iter().find(|replica| replica.spec.table_name == "silent");

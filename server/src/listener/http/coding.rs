@@ -2,7 +2,6 @@
 
 use std::io::{self, Read, Write as _};
 
-use axum::http::{HeaderMap, HeaderName, header};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::{MultiGzDecoder, ZlibDecoder};
@@ -12,6 +11,7 @@ use stator_model::limits::BATCH_BYTES_MAX;
 use tokio::sync::Semaphore;
 
 use crate::dynamodb::Refusal;
+use crate::request_head::RequestHead;
 use crate::runtime::run_blocking;
 
 /// The minimum size of an answer to compress. For smaller ones, compression takes more time than it saves.
@@ -46,16 +46,17 @@ impl Coding {
         Self::ALL.into_iter().find(|coding| name.eq_ignore_ascii_case(coding.name()))
     }
 
-    /// Compresses an answer, if it is long enough.
+    /// Chooses the coding of an answer of `bytes`. `None` if it is not to be compressed.
+    pub(super) fn for_answer(head: &RequestHead<'_>, bytes: usize) -> Option<Self> {
+        (bytes >= COMPRESSED_MIN).then(|| accepted(head)).flatten()
+    }
+
     pub(super) async fn compress(self, body: &Bytes) -> Option<Bytes> {
-        match body.len() {
-            length if length < COMPRESSED_MIN => None,
-            length if length <= QUICK_MAX => self.encode(body).ok(),
-            _ => {
-                let body = body.clone();
-                run_blocking(move || self.encode(&body).ok()).await.ok().flatten()
-            }
+        if body.len() <= QUICK_MAX {
+            return self.encode(body).ok();
         }
+        let body = body.clone();
+        run_blocking(move || self.encode(&body).ok()).await.ok().flatten()
     }
 
     fn encode(self, body: &[u8]) -> io::Result<Bytes> {
@@ -96,12 +97,12 @@ impl Coding {
 ///
 /// # Errors
 /// The body is too long or invalid, or has an unknown coding or several.
-pub(super) async fn decompress(headers: &HeaderMap, body: Bytes) -> Result<Bytes, Refusal> {
+pub(super) async fn decompress(head: &RequestHead<'_>, body: Bytes) -> Result<Bytes, Refusal> {
     // `signature::open` has already decoded `aws-chunked`.
     let is_plain =
         |name: &str| ["", "identity", "aws-chunked"].iter().any(|it| name.eq_ignore_ascii_case(it));
     let coding = {
-        let names = elements(headers, header::CONTENT_ENCODING).filter(|name| !is_plain(name));
+        let names = head.elements("content-encoding").filter(|name| !is_plain(name));
         let mut codings = names.map(Coding::from_name);
         match (codings.next(), codings.next()) {
             (None, _) => return Ok(body),
@@ -120,9 +121,9 @@ pub(super) async fn decompress(headers: &HeaderMap, body: Bytes) -> Result<Bytes
 
 /// Chooses the coding of an answer by `Accept-Encoding`: the first one with the highest weight.
 /// `None` if the answer must not be compressed.
-pub(super) fn accepted(headers: &HeaderMap) -> Option<Coding> {
+fn accepted(head: &RequestHead<'_>) -> Option<Coding> {
     let weighted = || {
-        elements(headers, header::ACCEPT_ENCODING).map(|element| {
+        head.elements("accept-encoding").map(|element| {
             let (name, weight) = element.split_once(';').unwrap_or((element, "q=1"));
             let weight = weight.trim().strip_prefix(['q', 'Q']).and_then(|it| it.strip_prefix('='));
             (name.trim(), weight.and_then(|weight| weight.parse::<f32>().ok()).unwrap_or(0.0))
@@ -146,27 +147,22 @@ pub(super) fn accepted(headers: &HeaderMap) -> Option<Coding> {
     best.0
 }
 
-/// The elements of a header whose value is a list.
-fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
-    let values = headers.get_all(name).into_iter();
-    values.flat_map(|value| value.to_str().unwrap_or("?").split(',')).map(str::trim)
-}
-
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
+    use axum::http::request::Parts;
+    use axum::http::{HeaderName, Request, header};
 
     use super::*;
 
-    fn headers(name: HeaderName, value: &'static str) -> HeaderMap {
-        HeaderMap::from_iter([(name, HeaderValue::from_static(value))])
+    fn headers(name: HeaderName, value: &'static str) -> Parts {
+        Request::builder().header(name, value).body(()).expect("valid").into_parts().0
     }
 
     #[tokio::test]
     async fn requests_are_decompressed_up_to_a_limit() {
         for (coding, names) in [(Coding::Gzip, "aws-chunked, gzip"), (Coding::Deflate, "Deflate")] {
             let headers = headers(header::CONTENT_ENCODING, names);
-            let open = async |body: &[u8]| decompress(&headers, Bytes::copy_from_slice(body)).await;
+            let open = async |body: &[u8]| decompress(&RequestHead::of(&headers), Bytes::copy_from_slice(body)).await;
             let packed = |body: &[u8]| coding.encode(body).expect("compressed");
             let short = packed(b"{}");
             assert_eq!(open(&short).await.expect("valid"), "{}");
@@ -182,7 +178,7 @@ mod tests {
         }
         for coding in ["br", "gzip, gzip", "gzip, deflate"] {
             let headers = headers(header::CONTENT_ENCODING, coding);
-            let refusal = decompress(&headers, Bytes::new()).await;
+            let refusal = decompress(&RequestHead::of(&headers), Bytes::new()).await;
             assert!(matches!(refusal, Err(Refusal::Serialization(_))), "{coding}");
         }
     }
@@ -196,9 +192,11 @@ mod tests {
                 let compressed = coding.compress(&answer).await.expect("long");
                 assert!(compressed.len() < length / 10);
                 let headers = headers(header::CONTENT_ENCODING, coding.name());
-                assert_eq!(decompress(&headers, compressed).await.expect("valid"), answer);
+                assert_eq!(decompress(&RequestHead::of(&headers), compressed).await.expect("valid"), answer);
             }
-            assert_eq!(coding.compress(&long.slice(..COMPRESSED_MIN - 1)).await, None);
+            let headers = headers(header::ACCEPT_ENCODING, coding.name());
+            let chosen = |bytes| Coding::for_answer(&RequestHead::of(&headers), bytes);
+            assert_eq!([chosen(COMPRESSED_MIN - 1), chosen(COMPRESSED_MIN)], [None, Some(coding)]);
         }
     }
 
@@ -213,7 +211,8 @@ mod tests {
             (&none[..], None),
         ] {
             for value in values {
-                assert_eq!(accepted(&headers(header::ACCEPT_ENCODING, value)), expected, "{value}");
+                let headers = headers(header::ACCEPT_ENCODING, value);
+assert_eq!(accepted(&RequestHead::of(&headers)), expected, "{value}");
             }
         }
     }

@@ -1,7 +1,9 @@
 //! Connections of HTTP/1.1, which SDKs keep open between requests.
 //!
-//! An idle connection uses little more memory than its socket. A second after the last answer, hyper's buffers of 16 KiB are freed. They are created
+//! An idle connection uses little more memory than its socket. Soon after the last answer, its buffers are freed. They are created
 //! again for the next request.
+//!
+//! After each idle time, [`plain`] reads the requests, until one needs hyper.
 //!
 //! A connection is closed when it has been idle for ten minutes, or when a request's headers are too long or arrive too slowly.
 
@@ -21,14 +23,15 @@ use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Version, header};
 
+use super::plain::{self, Stop};
 use super::respond;
 use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::listener::{HEADERS_MAX, HttpOptions};
-use crate::parts::NodeParts;
+use crate::entry::Entry;
 
 /// The interval between idle checks. A connection is idle if it had no request during a whole interval.
-const IDLE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);
 const IDLE_MAX: Duration = Duration::from_secs(600);
 /// How long the headers of a request may take to arrive.
 const HEADERS_TIME: Duration = Duration::from_secs(10);
@@ -41,17 +44,22 @@ const REST_TIME: Duration = Duration::from_secs(2);
 
 /// Serves a connection until the client or the node ends it.
 pub(in crate::listener) async fn serve(
-    node: Arc<NodeParts>,
+    entry: Arc<Entry>,
     mut connection: Connection,
     options: HttpOptions,
 ) {
-    while has_request(&node, &mut connection).await {
-        // Box the future, so that its memory is freed while the connection is idle.
-        match Box::pin(serve_requests(&node, connection, options)).await {
+    while has_request(&entry, &mut connection).await {
+        // Box the futures, so that their memory is freed while the connection is idle.
+        let served = match Box::pin(serve_plain(&entry, &mut connection)).await {
+            Stop::Idle => Served::Idle(connection),
+            Stop::Ended => Served::Ended(connection),
+            Stop::NotPlain => Box::pin(serve_requests(&entry, connection, options)).await,
+        };
+        match served {
             Served::Idle(idle) => connection = idle,
-            Served::Ended(_) if node.state.is_stopping() => return,
+            Served::Ended(_) if entry.state().is_stopping() => return,
             Served::Ended(ended) => {
-                drop(node);
+                drop(entry);
                 return hang_up(ended).await;
             }
         }
@@ -59,12 +67,25 @@ pub(in crate::listener) async fn serve(
 }
 
 /// Waits for the next request. Returns false if the connection has ended.
-async fn has_request(node: &NodeParts, connection: &mut Connection) -> bool {
+async fn has_request(entry: &Entry, connection: &mut Connection) -> bool {
     tokio::select! {
         biased;
         has_bytes = connection.has_bytes() => has_bytes,
-        () = node.state.stopping() => false,
+        () = entry.state().stopping() => false,
         () = sleep(IDLE_MAX) => false,
+    }
+}
+
+/// Serves plain requests, but at most for `STOPPING_MAX` after the node began to stop.
+async fn serve_plain(entry: &Entry, connection: &mut Connection) -> Stop {
+    let stopped = async {
+        entry.state().stopping().await;
+        sleep(STOPPING_MAX).await;
+    };
+    tokio::select! {
+        biased;
+        () = unconstrained(stopped) => Stop::Ended,
+        stop = plain::serve(entry, connection) => stop,
     }
 }
 
@@ -94,14 +115,14 @@ fn is_last<B>(request: &Request<B>) -> bool {
     if request.version() < Version::HTTP_11 { !has("keep-alive") } else { has("close") }
 }
 
-/// Serves requests until the connection is idle or ends.
+/// Serves requests with hyper, until the connection is idle or ends.
 async fn serve_requests(
-    node: &Arc<NodeParts>,
+    entry: &Arc<Entry>,
     connection: Connection,
     options: HttpOptions,
 ) -> Served {
     let requests = Arc::new(Requests::default());
-    let (clients, conn) = (ClientAdmission { node: node.clone() }, connection.conn());
+    let (clients, conn) = (ClientAdmission { entry: entry.clone() }, connection.conn());
     let counted = requests.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         let (clients, conn, counted) = (clients.clone(), conn.clone(), counted.clone());
@@ -150,7 +171,7 @@ async fn serve_requests(
             }
             // Check for shutdown after serving, so that a request that has arrived is still read. Use `unconstrained`,
             // because a busy client can use up tokio's cooperative budget.
-            () = unconstrained(node.state.stopping()), if !is_stopping => {
+            () = unconstrained(entry.state().stopping()), if !is_stopping => {
                 (is_stopping, is_idle) = (true, false);
                 std::pin::Pin::new(&mut served).graceful_shutdown();
             }

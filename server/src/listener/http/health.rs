@@ -5,7 +5,8 @@
 
 use tonic::codegen::http::StatusCode;
 
-use super::{Answer, JSON, TEXT};
+use super::TEXT;
+use super::call::{Answer, JSON};
 use crate::listener::HttpOptions;
 use crate::state::NodeState;
 
@@ -61,7 +62,7 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let options = HttpOptions { answers_as_dynamodb_local: true };
         let served =
-            tokio::spawn(crate::listener::serve(node.inner.clone(), listener, None, options));
+            tokio::spawn(crate::listener::serve(node.inner.clone(), node.entry.clone(), listener, None, options));
         let ask = async |request: &str| {
             let mut stream = TcpStream::connect(address).await.expect("connected");
             let request = format!("{request} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n");

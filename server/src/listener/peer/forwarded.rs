@@ -1,85 +1,93 @@
-//! Serves or relays the requests that other nodes forward to this one.
+//! Serves or relays the requests that other nodes forward to this one, by gRPC or on a lane.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use stator_consensus::GroupId;
+use bytes::BytesMut;
+use prost::Message as _;
+use stator_consensus::{GroupId, NodeId};
+use stator_machine::net::TcpStream;
 use stator_model::api::ReturnConsumedCapacity;
 use stator_model::error::Retry;
-use stator_model::{Error, ErrorKind, Request};
+use stator_model::{Error, ErrorKind};
 use stator_proto::error::to_detail;
+use stator_proto::lane::{Call, FORWARD_HELLO, FORWARDS_MAX, put_forward_reply};
 use stator_proto::operation::{decode_request, encode_answer};
 use stator_proto::peer::v1 as wire;
-use tokio::time::Instant;
+use stator_proto::peer::v1::forward_response::Result as Answered;
 
 use super::PeerService;
-use crate::context::{CallContext, Target};
-use crate::metrics::Outcome;
+use crate::context::{CallContext, Caller, Target};
+use crate::entry::Entry;
+use crate::listener::connections::ConnectionState;
+use crate::listener::lane::{self, LaneService};
+use crate::listener::messages::read_ticket;
+use crate::peers::Peers;
+use crate::peers::tickets::Stream;
 
 impl PeerService {
-    /// Forwards a request for a node that cannot reach the leader.
-    pub(super) async fn relay(&self, message: wire::ForwardRequest) -> wire::ForwardResponse {
-        use wire::forward_response::Result as Answered;
-        let relayed = async {
-            let _permit = self.node.admission.admit_call(message.request.len())?;
-            self.node.router.relay(message).await
-        };
-        let result = match relayed.await {
-            Ok(Some(response)) => return wire::ForwardResponse { forwards: true, ..response },
-            Ok(None) => Answered::NotHere(wire::NotHere::default()),
-            Err(error) => Answered::Error(to_detail(&error, None)),
-        };
-        wire::ForwardResponse { result: Some(result), forwards: true, ..Default::default() }
+    /// Serves a lane, which must start with the ticket of a stream that this node has accepted.
+    pub(in crate::listener) async fn serve_lane(self, mut stream: TcpStream, conn: Arc<ConnectionState>) {
+        let Some(peers) = self.node.peers.clone() else { return };
+        let ticket = read_ticket(&self.node.state, &mut stream).await;
+        let sender = ticket.and_then(|ticket| peers.tickets.find(ticket));
+        if let Some(sender) = sender.filter(|_| conn.admit_as_peer()) {
+            lane::serve(ForwardLane { service: self, peers, sender }, stream, conn).await;
+        }
     }
 
-    pub(super) async fn serve_forwarded(
+    pub(super) async fn answer_forwarded(
         &self,
+        from: NodeId,
         message: wire::ForwardRequest,
     ) -> wire::ForwardResponse {
+        if ![0, self.node.id().0].contains(&message.leader_node_id) {
+            return Box::pin(self.relay(message)).await;
+        }
         let request_id = self.node.request_ids.given_or_made(Some(&message.request_id));
         let timeout = Duration::from_millis(message.deadline_ms.into());
-        let cx = self.node.context(request_id, Some(timeout));
-        let level = match message.returns_usage {
-            true => ReturnConsumedCapacity::Indexes,
-            false => ReturnConsumedCapacity::None,
-        };
-        let cx = cx.with_a_page(message.page_bytes_max).with_capacity(level);
-        let (room, left) = (cx.page_room(), cx.clone());
-        let result = self.serve_here(message, cx).await;
-        let scanned_bytes = room.saturating_sub(left.page_room());
-        let usage = left.usage_to_wire();
-        wire::ForwardResponse { result: Some(result), scanned_bytes, forwards: true, usage }
+        let mut cx = self.entry.context(Caller::Node(from), request_id, Some(timeout));
+        if message.operation() == wire::Operation::Scan {
+            cx = cx.with_a_page(message.page_bytes_max);
+        }
+        if message.returns_usage {
+            cx = cx.with_capacity(ReturnConsumedCapacity::Indexes);
+        }
+        cx.target = message.target.map(|target| Target { group: GroupId(target.group) });
+        let room = cx.page_room();
+        let result = self.serve_here(&message, &cx).await;
+        let scanned_bytes = room.saturating_sub(cx.page_room());
+        wire::ForwardResponse { scanned_bytes, usage: cx.usage_to_wire(), ..response(result) }
     }
 
-    async fn serve_here(
-        &self,
-        message: wire::ForwardRequest,
-        mut cx: CallContext,
-    ) -> wire::forward_response::Result {
-        use wire::forward_response::Result as Answered;
-        let Some(target) = message.target else {
-            return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
+    /// Forwards a request for a node that cannot reach the leader.
+    async fn relay(&self, message: wire::ForwardRequest) -> wire::ForwardResponse {
+        let relayed = async {
+            let _permit = self.entry.admit_decoding(message.request.len())?;
+            self.node.router.relay(message).await
         };
-        let group = GroupId(target.group);
-        let Some(replica) = self.node.resources.replicas.get(group) else {
-            return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
-        };
-        if replica.spec.generation != target.generation {
-            return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
+        match relayed.await {
+            Ok(Some(response)) => wire::ForwardResponse { forwards: true, ..response },
+            Ok(None) => response(Answered::NotHere(wire::NotHere::default())),
+            Err(error) => response(Answered::Error(to_detail(&error, None))),
         }
-        cx.target = Some(Target { group });
+    }
+
+    async fn serve_here(&self, message: &wire::ForwardRequest, cx: &CallContext) -> Answered {
+        let replica = message.target.and_then(|target| {
+            let replica = self.node.resources.replicas.get(GroupId(target.group))?;
+            (replica.spec.generation == target.generation).then_some(replica)
+        });
+        let Some(replica) = replica else {
+            return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
+        };
         let answer = async {
             let request = decode_request(message.operation(), message.request.clone())?;
-            if !is_forwardable(&request) {
+            if !request.kind().is_forwarded() {
                 let what = format!("{} cannot be forwarded", request.operation());
                 return Err(Error::new(ErrorKind::UnknownOperation, what));
             }
-            let _permit = self.node.admission.admit(&request, message.request.len())?;
-            let begun = Instant::now();
-            let answer = self.node.call(&request, &cx).await;
-            // Only the node that the client called counts the request in its metrics, but both nodes log a slow request.
-            let (outcome, took) = (Outcome::of(&answer), begun.elapsed());
-            self.node.slow_log.ended(&cx.request_id, &request, outcome, took);
-            encode_answer(answer?)
+            encode_answer(self.entry.answer(&request, message.request.len(), cx).await?)
         };
         match answer.await {
             Ok(answer) => Answered::Answer(answer),
@@ -97,21 +105,42 @@ impl PeerService {
     }
 }
 
-/// Whether a request may be forwarded, which holds for those that access a partition's data. A node serves other
-/// requests, such as `CreateTable`, itself.
-const fn is_forwardable(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::PutItem(_)
-            | Request::GetItem(_)
-            | Request::UpdateItem(_)
-            | Request::DeleteItem(_)
-            | Request::Query(_)
-            | Request::Scan(_)
-            | Request::MergeItems(_)
-            | Request::BatchGetItem(_)
-            | Request::BatchWriteItem(_)
-            | Request::GetShardIterator(_)
-            | Request::GetRecords(_)
-    )
+fn response(result: Answered) -> wire::ForwardResponse {
+    wire::ForwardResponse { result: Some(result), forwards: true, ..Default::default() }
+}
+
+/// The lane on which one node forwards requests to this one.
+struct ForwardLane {
+    service: PeerService,
+    peers: Arc<Peers>,
+    sender: Arc<Stream>,
+}
+
+impl LaneService for ForwardLane {
+    const HELLO: [u8; 8] = FORWARD_HELLO;
+    const CALLS_MAX: usize = FORWARDS_MAX;
+    type Answer = wire::ForwardResponse;
+
+    fn entry(&self) -> &Entry {
+        &self.service.entry
+    }
+
+    async fn answer(&self, call: Call) -> wire::ForwardResponse {
+        // The sender may have been removed, or replaced by another data directory, since it connected (R8).
+        let (from, incarnation) = (self.sender.from, self.sender.incarnation);
+        if self.peers.is_removed(from) || self.peers.incarnation(from) != Some(incarnation) {
+            return response(Answered::NotHere(wire::NotHere::default()));
+        }
+        match wire::ForwardRequest::decode(call.request) {
+            Ok(message) => self.service.answer_forwarded(from, message).await,
+            Err(error) => {
+                let error = Error::validation(format!("The request is not valid protobuf: {error}"));
+                response(Answered::Error(to_detail(&error, None)))
+            }
+        }
+    }
+
+    fn put(out: &mut BytesMut, number: u32, answer: wire::ForwardResponse) -> usize {
+        put_forward_reply(out, number, &answer)
+    }
 }

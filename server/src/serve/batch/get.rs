@@ -153,6 +153,7 @@ impl Service {
         let hidden = table.hidden(self.time.agreed_ms());
         let prepared = Arc::new(PreparedGets { hidden, ..part.prepare(table.schema())? });
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedGets>| async move {
+            self.fetch(&replica, || prepared.keys.iter().collect(), cx).await;
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (prepared, space) = (prepared.clone(), self.admission.answer_space());

@@ -314,6 +314,6 @@ async fn the_future_of_a_single_item_request_is_small() {
     let node = node().await;
     let cx = node.inner.service.background_context(LONG);
     let request = stator_model::api::GetItem::default().into();
-    let bytes = size_of_val(&node.inner.answer(&request, 0, &cx));
+    let bytes = size_of_val(&node.entry.answer(&request, 0, &cx));
     assert!(bytes <= 1024, "{bytes} bytes");
 }

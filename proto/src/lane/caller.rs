@@ -1,4 +1,4 @@
-//! The client side of a lane. [`stator_proto::lane`] describes the protocol.
+//! The calling side of a [lane](super), for clients and for nodes that forward requests.
 //!
 //! Callers append their calls to a shared buffer and wait. One task owns the connection: it writes the whole buffer
 //! at once, and distributes the answers. Before each write, it yields to callers that have just received an answer,
@@ -15,13 +15,15 @@ use std::time::Duration;
 use bytes::BytesMut;
 use stator_machine::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
 use stator_model::Request;
-use stator_model::error::Result;
-use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, HELLO, Kind, Next, Reply};
-use stator_proto::operation::Effect;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
+
+use crate::lane::{self, ALIVE_EVERY, CALLS_MAX, FORWARD_HELLO, FORWARDS_MAX, HELLO, Kind, Next, Reply};
+use crate::metadata::MESSAGE_BYTES_MAX;
+use crate::operation::Effect;
+use crate::peer::v1::ForwardRequest;
 
 /// If calls are pending and the node sends nothing for this long, the client pings it. After twice this time, reads and
 /// new calls go to other nodes until it answers. A slow handshake extends the time.
@@ -38,13 +40,13 @@ const READ_BYTES: usize = 16 << 10;
 
 /// A connection to a node, for small requests for single items.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub struct Lane {
     shared: Arc<Shared>,
 }
 
 /// Why a call has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CallFailure {
+pub enum CallFailure {
     /// The node has certainly not processed the call.
     Unsent,
     /// The node did not answer a ping in time. The call is safe to retry elsewhere, because it is a read or was never sent.
@@ -66,8 +68,12 @@ impl PendingCall {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Shared {
+    /// The maximum number of pending calls.
+    calls_max: usize,
+    /// The longest frame that the node may send.
+    reply_bytes_max: usize,
     state: Mutex<LaneState>,
     /// Notified when the buffer has calls to write.
     write_ready: Notify,
@@ -96,15 +102,13 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a call and returns its number. `None` if the call is too large, or if too many are pending.
+    /// Adds a call and returns its number. `put` encodes the call with that number, or returns false
+    /// if it is too large. `None` in that case, and if too many calls are pending.
     fn enqueue(
         &self,
-        request: Request,
-        left: Duration,
-        name: &str,
         call: PendingCall,
+        put: impl FnOnce(&mut BytesMut, u32) -> bool,
     ) -> Result<Option<u32>, CallFailure> {
-        let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
         let mut state = self.lock();
         // Close the lane before call numbers wrap around: `close` relies on their order to find the calls that were never sent.
         state.is_closed |= state.next == u32::MAX;
@@ -115,12 +119,11 @@ impl Shared {
             return Err(CallFailure::Silent);
         }
         // Limit the buffer size as well as the number of calls: a cancelled call leaves `pending`, but its bytes stay in `unsent`.
-        if state.pending.len() >= CALLS_MAX || state.unsent.len() > UNSENT_MAX {
+        if state.pending.len() >= self.calls_max || state.unsent.len() > UNSENT_MAX {
             return Ok(None);
         }
         let number = state.next;
-        // If the request is too large or cannot be encoded, return `None`. The caller falls back to gRPC, which reports any error.
-        if !matches!(lane::put_call(&mut state.unsent, number, left_ms, name, request), Ok(true)) {
+        if !put(&mut state.unsent, number) {
             return Ok(None);
         }
         state.next = number + 1;
@@ -144,7 +147,7 @@ impl Shared {
         let mut state = self.lock();
         state.is_silent = false;
         loop {
-            let frame = match lane::next(input) {
+            let frame = match lane::next_within(input, self.reply_bytes_max) {
                 Next::Frame(frame) => frame,
                 Next::Part(_) => return Ok(false),
                 Next::Broken => return Err(io::ErrorKind::InvalidData.into()),
@@ -221,19 +224,40 @@ impl Lane {
     ///
     /// # Errors
     /// The connection attempt fails, or the server does not support lanes.
-    pub(super) async fn open(host: &str, port: u16) -> io::Result<Self> {
-        let mut stream = TcpStream::connect(host, port).await?;
+    pub async fn open(host: &str, port: u16) -> io::Result<Self> {
+        let stream = TcpStream::connect(host, port).await?;
+        Self::start(stream, &HELLO, CALLS_MAX, lane::FRAME_BYTES_MAX).await
+    }
+
+    /// Opens a lane for forwarded requests, with the ticket that the other node has issued.
+    ///
+    /// # Errors
+    /// The connection attempt fails, or the node refuses the ticket.
+    pub async fn open_for_node(address: &str, ticket: u64) -> io::Result<Self> {
+        let stream = TcpStream::connect_to(address).await?;
+        let greeting = [FORWARD_HELLO, ticket.to_le_bytes()].concat();
+        Self::start(stream, &greeting, FORWARDS_MAX, MESSAGE_BYTES_MAX).await
+    }
+
+    /// Sends `greeting`, whose start the node repeats, and starts the lane's task.
+    async fn start(
+        mut stream: TcpStream,
+        greeting: &[u8],
+        calls_max: usize,
+        reply_bytes_max: usize,
+    ) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let started = Instant::now();
-        stream.write_all(&HELLO).await?;
+        stream.write_all(greeting).await?;
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
         // Wait for at least three handshake round trips before pinging, so that a distant node does not count as unresponsive.
         let silence = PING_AFTER.max(started.elapsed() * 3);
-        if hello != HELLO {
+        if !greeting.starts_with(&hello) {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let shared = Arc::new(Shared::default());
+        let (state, write_ready, call_pending) = Default::default();
+        let shared = Arc::new(Shared { calls_max, reply_bytes_max, state, write_ready, call_pending });
         let close_on_drop = CloseOnDrop(shared.clone());
         let (read, write) = stream.into_split();
         tokio::spawn(async move {
@@ -252,29 +276,60 @@ impl Lane {
     }
 
     /// Whether the node has missed a ping and sent nothing since. A closed lane keeps the last value.
-    pub(super) fn is_silent(&self) -> bool {
+    #[must_use]
+    pub fn is_silent(&self) -> bool {
         self.shared.lock().is_silent
     }
 
     /// The number of pending calls. `None` if the lane is closed.
-    pub(super) fn pending_calls(&self) -> Option<usize> {
+    #[must_use]
+    pub fn pending_calls(&self) -> Option<usize> {
         let state = self.shared.lock();
         (!state.is_closed).then_some(state.pending.len())
     }
 
     /// Sends a request and waits for the answer. `None` if the request is too large, or if too many are pending.
-    pub(super) async fn call(
+    ///
+    /// # Errors
+    /// The call has no answer.
+    pub async fn call(
         &self,
         request: Request,
         left: Duration,
         name: &str,
     ) -> Result<Option<Reply>, CallFailure> {
+        let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
+        let effect = Effect::of(&request);
+        // If the request cannot be encoded, the caller falls back to gRPC, which reports the error.
+        let put = |out: &mut BytesMut, number| {
+            lane::put_call(out, number, left_ms, name, request).unwrap_or(false)
+        };
+        self.exchange(effect, put).await
+    }
+
+    /// Like [`Lane::call`], for a forwarded request. The reply contains a `ForwardResponse`.
+    ///
+    /// # Errors
+    /// The call has no answer.
+    pub async fn forward(&self, request: &ForwardRequest) -> Result<Option<Reply>, CallFailure> {
+        let effect = Effect::of_operation(request.operation());
+        self.exchange(effect, |out, number| lane::put_forward(out, number, request)).await
+    }
+
+    async fn exchange(
+        &self,
+        effect: Effect,
+        put: impl FnOnce(&mut BytesMut, u32) -> bool,
+    ) -> Result<Option<Reply>, CallFailure> {
         let (answer, answered) = oneshot::channel();
-        let call = PendingCall { answer, reads: Effect::of(&request) == Effect::Read };
-        let Some(number) = self.shared.enqueue(request, left, name, call)? else { return Ok(None) };
-        let _guard = PendingCallGuard { shared: &self.shared, number };
+        let call = PendingCall { answer, reads: effect == Effect::Read };
+        let Some(number) = self.shared.enqueue(call, put)? else { return Ok(None) };
+        let guard = PendingCallGuard { shared: &self.shared, number };
         self.shared.write_ready.notify_one();
-        answered.await.unwrap_or(Err(CallFailure::Broken)).map(Some)
+        let answer = answered.await;
+        // The call has left `pending`, so the lock need not be taken again.
+        std::mem::forget(guard);
+        answer.unwrap_or(Err(CallFailure::Broken)).map(Some)
     }
 }
 

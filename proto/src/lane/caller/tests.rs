@@ -2,10 +2,10 @@
 
 use stator_model::Answer;
 use stator_model::api::{GetItem, GetItemAnswer, PutItem};
-use stator_proto::lane::Call;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::lane::Call;
 
 const LONG: Duration = Duration::from_secs(5);
 

@@ -1,0 +1,37 @@
+//! The causes of errors, with their values.
+//!
+//! DynamoDB words some errors differently for each way to send a request: expressions, legacy
+//! parameters or PartiQL. Code that chooses the words matches on the cause, never on the text. A
+//! cause stays in its process: an error that another node raises needs an
+//! [`ErrorCode`](super::ErrorCode).
+
+use crate::expr::ExpressionKind;
+
+/// Why a request was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant explains its fields")]
+pub enum Cause {
+    /// An expression is invalid.
+    Expression { kind: ExpressionKind, problem: String },
+    /// A placeholder, the name of an attribute or an option is invalid, whatever the table is.
+    Parameter,
+    /// Something is not an attribute value at all.
+    NotAValue,
+    /// The text of a number is empty.
+    EmptyNumber,
+    /// The value of a key attribute is empty. `kind` is `string` or `binary`.
+    EmptyKey { attribute: String, kind: &'static str },
+    /// The value of a key is too long.
+    KeyTooLong,
+    /// A key attribute of an index has another type than the index.
+    IndexKeyType { attribute: String },
+    /// An update changes a key attribute.
+    KeyUpdated { attribute: String },
+    /// The filter of a query uses a key attribute.
+    FilterOnKey { attribute: String },
+    /// A request has a projection, and also selects something else.
+    ProjectionWithSelect { selected: &'static str },
+    /// A client has reached no node.
+    NoNodeReached,
+}

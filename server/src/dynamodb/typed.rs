@@ -1,0 +1,87 @@
+//! The operations that are one request of the typed API: how each is read, and how it is answered.
+
+use serde_json::json;
+use stator_model::Result;
+use stator_model::api::{Answer, ConsumedCapacity, DescribeTimeToLive, OperationKind, Request};
+
+use super::answer::{write_batch_get, write_batch_write, write_got, write_item, write_page};
+use super::fields::Fields;
+use super::{items, operations, streams, tables};
+
+/// Converts the fields of a request.
+pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Request> {
+    use OperationKind as Kind;
+    Ok(match kind {
+        Kind::PutItem => items::put_item(fields)?.into(),
+        Kind::GetItem => items::get_item(fields)?.into(),
+        Kind::UpdateItem => items::update_item(fields)?.into(),
+        Kind::DeleteItem => items::delete_item(fields)?.into(),
+        Kind::Query => items::query(fields)?.into(),
+        Kind::Scan => items::scan(fields)?.into(),
+        Kind::BatchGetItem => items::batch_get_item(fields)?.into(),
+        Kind::BatchWriteItem => items::batch_write_item(fields)?.into(),
+        Kind::ListTables => tables::list_tables(fields).into(),
+        Kind::UpdateTimeToLive => tables::update_time_to_live(fields).into(),
+        Kind::DescribeTimeToLive => DescribeTimeToLive { table_name: fields.table_name() }.into(),
+        Kind::ListStreams => streams::list_streams(fields).into(),
+        Kind::DescribeStream => streams::describe_stream(fields)?.into(),
+        Kind::GetShardIterator => streams::get_shard_iterator(fields)?.into(),
+        Kind::GetRecords => streams::get_records(fields).into(),
+        _ => return Err(operations::refused(kind.name())),
+    })
+}
+
+/// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's view.
+pub(super) fn write(
+    request: &Request,
+    answer: &Answer,
+    consumed: &[ConsumedCapacity],
+) -> serde_json::Result<Vec<u8>> {
+    let body = match answer {
+        Answer::GetItem(it) => return write_got(it, consumed),
+        Answer::PutItem(it) => {
+            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+        }
+        Answer::UpdateItem(it) => {
+            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+        }
+        Answer::DeleteItem(it) => {
+            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+        }
+        Answer::Query(it) => {
+            let (counts, last) = ([it.count, it.scanned_count], it.last_evaluated_key.as_ref());
+            return write_page(request, &it.items, counts, last, consumed);
+        }
+        Answer::Scan(it) => {
+            let (counts, last) = ([it.count, it.scanned_count], it.last_evaluated_key.as_ref());
+            return write_page(request, &it.items, counts, last, consumed);
+        }
+        Answer::BatchGetItem(it) => return write_batch_get(it, consumed),
+        Answer::BatchWriteItem(it) => return write_batch_write(it, consumed),
+        Answer::ListStreams(it) => return serde_json::to_vec(&streams::write_list(it)),
+        Answer::DescribeStream(it) => return serde_json::to_vec(&streams::write_description(&it.stream)),
+        Answer::GetShardIterator(it) => json!({"ShardIterator": it.shard_iterator}),
+        Answer::ListTables(it) => {
+            let mut body = json!({"TableNames": it.table_names});
+            if let Some(name) = &it.last_evaluated_table_name {
+                body["LastEvaluatedTableName"] = name.as_str().into();
+            }
+            body
+        }
+        Answer::UpdateTimeToLive(it) => json!({
+            "TimeToLiveSpecification": {"AttributeName": it.attribute_name, "Enabled": it.enabled},
+        }),
+        Answer::DescribeTimeToLive(it) => {
+            let mut description = json!({"TimeToLiveStatus": it.status.name()});
+            if let Some(name) = &it.attribute_name {
+                description["AttributeName"] = name.as_str().into();
+            }
+            json!({"TimeToLiveDescription": description})
+        }
+        _ => {
+            let operation = request.operation();
+            return Err(serde::ser::Error::custom(format_args!("{operation} has no answer here")));
+        }
+    };
+    serde_json::to_vec(&body)
+}

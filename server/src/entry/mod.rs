@@ -1,0 +1,216 @@
+//! The one way into a node, for every operation of every protocol.
+//!
+//! ```text
+//! listener decodes ──▶ Entry::enter: authorize ─▶ admit ─▶ run ─▶ record ──▶ listener encodes
+//! ```
+//! The listeners for clients have only an [`Entry`], which gives them the node's parts inside
+//! [`Entry::enter`] and nowhere else. So they cannot look up a table before the request is allowed.
+//! The service for other nodes checks their identity, and enters here for forwarded requests.
+
+mod dispatch;
+#[cfg(all(test, feature = "server"))]
+mod tests;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use stator_consensus::NodeId;
+use stator_model::api::{Access, Memory, OperationKind};
+use stator_model::{Answer, Error, Request, Result};
+
+use crate::admission::Permit;
+use crate::clock::Clock;
+use crate::config::NodeConfig;
+use crate::context::{CallContext, Caller, REQUEST_TIME_MAX};
+use crate::metrics::{Metrics, Outcome};
+use crate::parts::NodeParts;
+use crate::state::NodeState;
+use crate::telemetry::{RequestIds, SlowRequest};
+
+/// What a request is about to do.
+pub(crate) struct Action<'a> {
+    /// The operation that the caller has named.
+    pub(crate) kind: OperationKind,
+    /// What this request reads or writes. A statement may do less than its operation can.
+    #[cfg_attr(not(test), expect(dead_code, reason = "no authorizer reads it yet"))]
+    pub(crate) access: Access,
+    pub(crate) memory: Memory,
+    /// The size of the request's message.
+    pub(crate) bytes: usize,
+    pub(crate) tables: Tables<'a>,
+}
+
+/// The tables of a request.
+pub(crate) enum Tables<'a> {
+    Of(&'a Request),
+    Named(Vec<&'a str>),
+}
+
+impl<'a> Action<'a> {
+    /// The action of a typed request.
+    pub(crate) const fn of(request: &'a Request, bytes: usize) -> Self {
+        Self::with(request.kind(), Tables::Of(request), bytes)
+    }
+
+    /// The action of an operation that has no typed request.
+    pub(crate) const fn new(kind: OperationKind, tables: Vec<&'a str>, bytes: usize) -> Self {
+        Self::with(kind, Tables::Named(tables), bytes)
+    }
+
+    const fn with(kind: OperationKind, tables: Tables<'a>, bytes: usize) -> Self {
+        Self { kind, access: kind.access(), memory: kind.memory(), bytes, tables }
+    }
+
+    /// The names of all tables that the request uses.
+    pub(crate) fn table_names(&self) -> Vec<&'a str> {
+        match &self.tables {
+            Tables::Of(request) => request.table_names(),
+            Tables::Named(names) => names.clone(),
+        }
+    }
+}
+
+/// Decides whether a caller may do something. It returns the error for the caller.
+pub(crate) type Authorizer = Box<dyn Fn(&Caller, &Action<'_>) -> Result<()> + Send + Sync>;
+
+/// The error of a request, in the form of its protocol.
+pub(crate) trait Failure: From<Error> {
+    /// How the request counts in the metrics.
+    fn outcome(&self) -> Outcome;
+}
+
+impl Failure for Error {
+    fn outcome(&self) -> Outcome {
+        Outcome::of_kind(self.kind())
+    }
+}
+
+/// A node, as its listeners see it.
+pub(crate) struct Entry {
+    node: Arc<NodeParts>,
+    /// Without an authorizer, every caller may do everything.
+    authorizer: OnceLock<Authorizer>,
+}
+
+impl Entry {
+    pub(crate) fn new(node: Arc<NodeParts>) -> Arc<Self> {
+        Arc::new(Self { node, authorizer: OnceLock::new() })
+    }
+
+    /// Authorizes and admits a request, runs `work`, and records the result.
+    ///
+    /// # Errors
+    /// The caller is not allowed, the node has no capacity, or `work` fails.
+    #[expect(clippy::manual_async_fn, reason = "the future of an `async fn` has its arguments twice")]
+    pub(crate) fn enter<'a, T, E: Failure, F: Future<Output = Result<T, E>>>(
+        &'a self,
+        action: Action<'a>,
+        cx: &'a CallContext,
+        work: impl FnOnce(&'a NodeParts) -> F,
+    ) -> impl Future<Output = Result<T, E>> {
+        async move {
+            let node = &*self.node;
+            // A forwarded request counts on the node that the client has called.
+            let is_counted = !matches!(cx.caller, Caller::Node(_));
+            let counted = is_counted.then(|| node.metrics.operation(action.kind));
+            let result = match self.admit(&action, cx) {
+                Ok(_permit) => work(node).await,
+                Err(error) => Err(error.into()),
+            };
+            let outcome = result.as_ref().map_or_else(E::outcome, |_| Outcome::Ok);
+            let took = Duration::from_nanos(node.clock.monotonic_ns().saturating_sub(cx.came_ns));
+            if let Some(counted) = counted {
+                counted.end(outcome, took);
+            }
+            if node.slow_log.is_slow(took) {
+                self.log_slow(&action, cx, outcome, took);
+            }
+            result
+        }
+    }
+
+    /// Enters with a typed request, and serves it. `bytes` is the size of its message.
+    pub(crate) fn answer<'a>(
+        &'a self,
+        request: &'a Request,
+        bytes: usize,
+        cx: &'a CallContext,
+    ) -> impl Future<Output = Result<Answer>> {
+        self.enter(Action::of(request, bytes), cx, move |node| node.serve(request, cx))
+    }
+
+    fn admit(&self, action: &Action<'_>, cx: &CallContext) -> Result<Permit> {
+        if let Some(authorize) = self.authorizer.get() {
+            authorize(&cx.caller, action)?;
+        }
+        self.node.admission.admit(action.memory, action.bytes)
+    }
+
+    #[cold]
+    fn log_slow(&self, action: &Action<'_>, cx: &CallContext, outcome: Outcome, took: Duration) {
+        self.node.slow_log.write(&SlowRequest {
+            id: &cx.request_id,
+            caller: &cx.caller,
+            operation: action.kind.name(),
+            table: action.table_names().first().copied().unwrap_or_default(),
+            outcome,
+            took,
+        });
+    }
+
+    /// Creates the context of a request. `timeout` defaults to `request_timeout`, and is capped at
+    /// that setting or `REQUEST_TIME_MAX`, whichever is longer.
+    pub(crate) fn context(
+        &self,
+        caller: Caller,
+        request_id: Arc<str>,
+        timeout: Option<Duration>,
+    ) -> CallContext {
+        let default = self.config().request_timeout;
+        let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
+        self.long_context(caller, request_id, timeout)
+    }
+
+    /// Like [`Entry::context`], for an operation that has its own limit of time.
+    pub(crate) fn long_context(
+        &self,
+        caller: Caller,
+        request_id: Arc<str>,
+        timeout: Duration,
+    ) -> CallContext {
+        self.node.service.context(caller, request_id, timeout)
+    }
+
+    /// Reserves capacity for decoding a message of `bytes`, which can take time.
+    ///
+    /// # Errors
+    /// The node has no capacity, or has failed.
+    pub(crate) fn admit_decoding(&self, bytes: usize) -> Result<Permit> {
+        self.node.admission.admit(Memory::Message, bytes)
+    }
+
+    /// The address at which clients reach another node.
+    pub(crate) fn endpoint_of(&self, node: NodeId) -> Option<String> {
+        self.node.membership.endpoint_of(node)
+    }
+
+    pub(crate) fn config(&self) -> &NodeConfig {
+        &self.node.config
+    }
+
+    pub(crate) fn clock(&self) -> &dyn Clock {
+        &*self.node.clock
+    }
+
+    pub(crate) fn state(&self) -> &Arc<NodeState> {
+        &self.node.state
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.node.metrics
+    }
+
+    pub(crate) fn request_ids(&self) -> &RequestIds {
+        &self.node.request_ids
+    }
+}

@@ -1,0 +1,203 @@
+//! Every operation of every protocol meets the authorizer, with its own name and all its tables.
+
+mod samples;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+use stator_model::ErrorKind;
+use stator_model::api::{GetItem, ListTables, PutItem};
+use stator_model::shape::{OPERATIONS, STREAMS_OPERATIONS, Shape};
+use stator_proto::lane::caller::Lane;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+use super::*;
+use crate::node::{Node, Sockets};
+use crate::testing::new_table;
+
+const DENIED: &str = "denied";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What the authorizer was asked.
+#[derive(Debug)]
+struct Asked {
+    caller: String,
+    kind: OperationKind,
+    access: Access,
+    tables: Vec<String>,
+}
+
+/// A node with one item, whose authorizer denies everything.
+struct Guarded {
+    node: Node,
+    address: SocketAddr,
+    asked: Arc<Mutex<Vec<Asked>>>,
+    denies: Arc<AtomicBool>,
+    before: Vec<Answer>,
+    _directory: tempfile::TempDir,
+}
+
+impl Guarded {
+    async fn start() -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (port, data_dir) = (([127, 0, 0, 1], 0).into(), directory.path().join("node"));
+        let config =
+            NodeConfig { listen: port, admin_listen: Some(port), data_dir, ..NodeConfig::default() };
+        let sockets = Sockets::bind(&config).await.expect("ports");
+        let address = sockets.address().expect("an address");
+        let node = Node::serve(config, sockets).await.expect("starts");
+        node.wait_ready(PATIENCE).await.expect("ready");
+        let item = stator_model::EncodedItem::encode(&samples::item("kept"));
+        let put = PutItem { table_name: "songs".into(), item, ..PutItem::default() };
+        for request in [Request::from(new_table("songs")), put.into()] {
+            node.call(&request, "test".into(), Some(PATIENCE)).await.expect("done");
+        }
+        let before = contents(&node).await;
+        let (asked, denies) = (Arc::<Mutex<Vec<_>>>::default(), Arc::new(AtomicBool::new(true)));
+        let (list, is_on) = (asked.clone(), denies.clone());
+        let authorizer: Authorizer = Box::new(move |caller, action| {
+            if !is_on.load(Ordering::SeqCst) {
+                return Ok(());
+            }
+            let tables = action.table_names().into_iter().map(str::to_owned).collect();
+            let (caller, Action { kind, access, .. }) = (caller.to_string(), action);
+            list.lock().expect("no panic").push(Asked { caller, kind: *kind, access: *access, tables });
+            Err(Error::new(ErrorKind::Validation, DENIED))
+        });
+        assert!(node.entry.authorizer.set(authorizer).is_ok());
+        Self { node, address, asked, denies, before, _directory: directory }
+    }
+
+    /// Checks that the authorizer was asked exactly once since the last call.
+    #[track_caller]
+    fn was_asked(&self, caller: &str, operation: &str) -> Access {
+        let asked = std::mem::take(&mut *self.asked.lock().expect("no panic"));
+        let [asked] = &asked[..] else { panic!("{operation}: {asked:?}") };
+        assert_eq!((&*asked.caller, asked.kind.name()), (caller, operation));
+        assert_eq!(asked.tables, samples::tables_of(asked.kind), "{operation}");
+        asked.access
+    }
+
+    async fn assert_unchanged(self) {
+        self.denies.store(false, Ordering::SeqCst);
+        assert_eq!(contents(&self.node).await, self.before);
+        self.node.shutdown().await;
+    }
+
+    /// Sends a request of DynamoDB's API, and returns all of the answer.
+    async fn http(&self, operation: &str, body: &str, is_plain: bool) -> String {
+        let api = if STREAMS_OPERATIONS.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
+        let request = format!(
+            "POST / HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\n\
+             x-amz-target: {api}_20120810.{operation}\r\nconnection: {}\r\n\
+             content-length: {}\r\n\r\n{body}",
+            if is_plain { "keep-alive" } else { "close" },
+            body.len(),
+        );
+        let mut stream = TcpStream::connect(self.address).await.expect("connected");
+        stream.write_all(request.as_bytes()).await.expect("written");
+        stream.shutdown().await.expect("closed for writing");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.expect("read");
+        answer
+    }
+
+    /// Calls a gRPC method that must send no message, and returns the text of its status.
+    async fn grpc(&self, path: &str, message: &[u8]) -> String {
+        let stream = TcpStream::connect(self.address).await.expect("connected");
+        let (mut client, connection) = h2::client::handshake(stream).await.expect("HTTP/2");
+        tokio::spawn(connection);
+        let request = axum::http::Request::post(format!("http://node{path}"));
+        let request = request.header("content-type", "application/grpc").body(()).expect("valid");
+        let (response, mut body) = client.send_request(request, false).expect("sent");
+        let length = u32::try_from(message.len()).expect("short").to_be_bytes();
+        body.send_data(Bytes::from([&[0][..], &length, message].concat()), true).expect("sent");
+        let (head, mut body) = response.await.expect("a response").into_parts();
+        while let Some(data) = body.data().await {
+            assert!(data.expect("read").is_empty(), "{path}");
+        }
+        let headers = body.trailers().await.expect("read").unwrap_or(head.headers);
+        headers["grpc-message"].to_str().expect("a text").to_owned()
+    }
+}
+
+async fn contents(node: &Node) -> Vec<Answer> {
+    let get = GetItem { table_name: "songs".into(), key: samples::key(), ..GetItem::default() };
+    let mut answers = Vec::new();
+    for request in [Request::from(ListTables::default()), get.into()] {
+        answers.push(node.call(&request, "test".into(), Some(PATIENCE)).await.expect("read"));
+    }
+    answers
+}
+
+#[tokio::test]
+async fn every_operation_over_http_is_denied() {
+    let guarded = Guarded::start().await;
+    let mut denied = BTreeSet::new();
+    for (operation, is_plain) in OPERATIONS.iter().flat_map(|name| [(*name, true), (*name, false)]) {
+        let answer = guarded.http(operation, &samples::json(operation), is_plain).await;
+        if OperationKind::from_name(operation).is_some() {
+            assert!(answer.ends_with(r#""message":"denied"}"#), "{operation}: {answer}");
+            guarded.was_asked("client", operation);
+            denied.insert(operation);
+        } else {
+            assert!(Shape::of_request(operation).is_none(), "{operation} is not in the table");
+            assert!(answer.contains("UnknownOperationException"), "{operation}: {answer}");
+        }
+    }
+    assert!(denied.contains("TagResource") && denied.contains("GetRecords"));
+    for (statement, access) in
+        [("SELECT * FROM songs", Access::ReadItems), (samples::DELETE, Access::WriteItems)]
+    {
+        let body = serde_json::json!({"Statement": statement}).to_string();
+        guarded.http("ExecuteStatement", &body, true).await;
+        assert_eq!(guarded.was_asked("client", "ExecuteStatement"), access);
+    }
+    guarded.assert_unchanged().await;
+}
+
+#[tokio::test]
+async fn every_method_of_grpc_is_denied() {
+    let guarded = Guarded::start().await;
+    let files = FileDescriptorSet::decode(stator_proto::FILE_DESCRIPTOR_SET).expect("valid").file;
+    let files = files.iter().filter(|file| file.package() == "stator.v1");
+    let mut called = 0;
+    for service in files.flat_map(|file| &file.service) {
+        let caller = if service.name() == "Region" { "region" } else { "client" };
+        for method in service.method.iter().map(|method| method.name()) {
+            let operation = method.trim_end_matches("Pages").trim_end_matches("Once");
+            let path = format!("/stator.v1.{}/{method}", service.name());
+            assert_eq!(guarded.grpc(&path, &samples::message(operation)).await, DENIED, "{path}");
+            guarded.was_asked(caller, operation);
+            called += 1;
+        }
+    }
+    assert!(called >= 37, "{called}");
+    guarded.assert_unchanged().await;
+}
+
+#[tokio::test]
+async fn every_request_on_a_lane_or_in_the_process_is_denied() {
+    let guarded = Guarded::start().await;
+    let lane = Lane::open("127.0.0.1", guarded.address.port()).await.expect("a lane");
+    let mut on_lane = 0;
+    for request in samples::typed() {
+        let operation = request.kind().name();
+        let error = guarded.node.call(&request, "test".into(), None).await.expect_err(operation);
+        assert_eq!(error.message(), DENIED);
+        guarded.was_asked("embedder", operation);
+        if let Some(reply) = lane.call(request, PATIENCE, "test").await.expect("an answer") {
+            assert!(String::from_utf8_lossy(&reply.message).contains(DENIED), "{reply:?}");
+            guarded.was_asked("client", operation);
+            on_lane += 1;
+        }
+    }
+    assert!(on_lane >= 4, "{on_lane}");
+    guarded.assert_unchanged().await;
+}

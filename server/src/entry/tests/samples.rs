@@ -1,0 +1,150 @@
+//! A request for each operation. If it ran, it would read or change the table `songs`.
+
+use prost::Message as _;
+use serde_json::json;
+use stator_model::api::*;
+use stator_model::{EncodedItem, Item, Request};
+use stator_proto::operation::encode_request;
+use stator_proto::v1;
+
+use crate::testing::new_table;
+
+pub(super) const DELETE: &str = "DELETE FROM songs WHERE id = 'a'";
+const TABLE_ARN: &str = "arn:aws:dynamodb:local:000000000000:table/songs";
+const STREAM_ARN: &str =
+    "arn:aws:dynamodb:local:000000000000:table/songs/stream/2026-01-01T00:00:00.000";
+const SHARD: &str = "shardId-00000000000000000001-00000001";
+
+/// The tables that the sample of an operation uses.
+pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
+    use OperationKind as Kind;
+    match kind {
+        Kind::CreateTable | Kind::CreateTableWithCopies => &["new"],
+        Kind::BatchGetItem | Kind::BatchWriteItem | Kind::BatchExecuteStatement => &["more", "songs"],
+        Kind::ListStreams | Kind::ListTagsOfResource => &["songs"],
+        _ if kind.name().starts_with("List") => &[],
+        _ if matches!(kind.access(), Access::ReadCluster | Access::ChangeCluster) => &[],
+        _ => &["songs"],
+    }
+}
+
+pub(super) fn key() -> Item {
+    Item::from([("id".to_owned(), "a".into())])
+}
+
+pub(super) fn item(text: &str) -> Item {
+    Item::from([("id".to_owned(), "a".into()), ("text".to_owned(), text.into())])
+}
+
+fn iterator() -> String {
+    format!("{STREAM_ARN}|1")
+}
+
+macro_rules! typed_names {
+    (typed { $($(#[$doc:meta])* $name:ident -> $answer:ident $facts:tt $wiring:tt)* } others $others:tt) => {
+        const TYPED: &[&str] = &[$(stringify!($name)),*];
+    };
+}
+
+stator_model::with_operations!(typed_names);
+
+/// A typed request for each row of the table of operations.
+pub(super) fn typed() -> Vec<Request> {
+    macro_rules! of_songs {
+        ($name:ident $(, $field:ident: $value:expr)*) => {
+            $name { table_name: "songs".into(), $($field: $value,)* ..Default::default() }.into()
+        };
+    }
+    let songs = || "songs".to_owned();
+    let both = ["more".to_owned(), songs()];
+    let changed = EncodedItem::encode(&item("changed"));
+    let keys = KeysAndAttributes { keys: vec![key()], ..Default::default() };
+    let deletes = both.clone().map(|name| (name, vec![WriteRequest::Delete(key())]));
+    let stream_arn = STREAM_ARN.to_owned();
+    let requests: Vec<Request> = vec![
+        new_table("new").into(),
+        CreateTableWithCopies { table: new_table("new"), copies: 1 }.into(),
+        DescribeTable { table_name: songs() }.into(),
+        DeleteTable { table_name: songs() }.into(),
+        DescribeTimeToLive { table_name: songs() }.into(),
+        ListTables::default().into(),
+        of_songs!(UpdateTable, deletion_protection: Some(true)),
+        of_songs!(UpdateTimeToLive, attribute_name: "ends".into(), enabled: true),
+        of_songs!(PutItem, item: changed),
+        of_songs!(GetItem, key: key()),
+        of_songs!(UpdateItem, key: key(), update_expression: Some("SET a = id".into())),
+        of_songs!(DeleteItem, key: key()),
+        of_songs!(Query),
+        of_songs!(Scan),
+        of_songs!(Watch),
+        BatchGetItem { request_items: both.map(|name| (name, keys.clone())).into() }.into(),
+        BatchWriteItem { request_items: deletes.into(), ..Default::default() }.into(),
+        ListStreams { table_name: Some(songs()), ..Default::default() }.into(),
+        DescribeStream { stream_arn: stream_arn.clone(), ..Default::default() }.into(),
+        GetShardIterator { stream_arn, shard_id: SHARD.into(), ..Default::default() }.into(),
+        GetRecords { shard_iterator: iterator(), limit: None }.into(),
+        MergeItems {
+            table_name: songs(),
+            partition: 1,
+            region_name: "other".into(),
+            source_partition: 1,
+            source: Default::default(),
+            versions: Vec::new(),
+            wall_ms: 0,
+        }
+        .into(),
+    ];
+    for name in TYPED {
+        assert!(requests.iter().any(|it| it.kind().name() == *name), "{name} needs a sample");
+    }
+    requests
+}
+
+/// The encoded message of a gRPC call.
+pub(super) fn message(operation: &str) -> Vec<u8> {
+    let table_name = "songs".to_owned();
+    match (typed().into_iter().find(|it| it.kind().name() == operation), operation) {
+        (Some(Request::CreateTableWithCopies(it)), _) => {
+            v1::CreateTableWithCopiesRequest::from(it).encode_to_vec()
+        }
+        (Some(request), _) => encode_request(request).expect("an id").1.into(),
+        (None, "DescribeRoutes") => v1::DescribeRoutesRequest { table_name }.encode_to_vec(),
+        (None, "SetTableCopies") => {
+            v1::SetTableCopiesRequest { table_name, ..Default::default() }.encode_to_vec()
+        }
+        (None, "ShareTable") => {
+            v1::ShareTableRequest { table_name, ..Default::default() }.encode_to_vec()
+        }
+        (None, _) => Vec::new(),
+    }
+}
+
+/// The body of a request over HTTP. An operation ignores the members that it does not have.
+pub(super) fn json(operation: &str) -> String {
+    let key = json!({"id": {"S": "a"}});
+    let share = match operation {
+        "BatchGetItem" => json!({"Keys": [key]}),
+        _ => json!([{"DeleteRequest": {"Key": key}}]),
+    };
+    let body = json!({
+        "TableName": if operation == "CreateTable" { "new" } else { "songs" },
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "BillingMode": "PAY_PER_REQUEST",
+        "TimeToLiveSpecification": {"AttributeName": "ends", "Enabled": true},
+        "Key": key,
+        "Item": key,
+        "KeyConditionExpression": "id = id",
+        "RequestItems": {"more": share, "songs": share},
+        "Statement": DELETE,
+        "Statements": [{"Statement": DELETE.replace("songs", "more")}, {"Statement": DELETE}],
+        "ResourceArn": TABLE_ARN,
+        "Tags": [{"Key": "a", "Value": "b"}],
+        "TagKeys": ["a"],
+        "StreamArn": STREAM_ARN,
+        "ShardId": SHARD,
+        "ShardIteratorType": "LATEST",
+        "ShardIterator": iterator(),
+    });
+    body.to_string()
+}

@@ -1,0 +1,108 @@
+//! Runs a decoded request of DynamoDB's API. Both ways to read HTTP end here.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use bytes::Bytes;
+use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
+use stator_proto::operation::Effect;
+
+use super::coding::Coding;
+use crate::context::Caller;
+use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
+use crate::entry::Entry;
+use crate::listener::answers::Reservation;
+use crate::listener::client::reserve_answer;
+use crate::listener::connections::ConnectionState;
+use crate::request_head::RequestHead;
+use crate::signature;
+
+pub(super) const JSON: &str = "application/x-amz-json-1.0";
+/// The content type that some clients use. Their answers get the same type.
+const PLAIN_JSON: &str = "application/json";
+
+/// An answer over HTTP.
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) content_type: &'static str,
+    pub(super) coding: Option<Coding>,
+    pub(super) body: Bytes,
+    pub(super) held: Option<Reservation>,
+}
+
+impl Answer {
+    pub(super) fn ok(content_type: &'static str, body: impl Into<Bytes>) -> Self {
+        Self { status: StatusCode::OK, content_type, coding: None, body: body.into(), held: None }
+    }
+
+    /// Compresses the body, if the client accepts that and the body is long enough.
+    pub(super) async fn compress_for(&mut self, head: &RequestHead<'_>) {
+        if let Some(coding) = Coding::for_answer(head, self.body.len())
+            && let Some(compressed) = Box::pin(coding.compress(&self.body)).await
+        {
+            (self.coding, self.body) = (Some(coding), compressed);
+        }
+    }
+}
+
+/// A request whose head has arrived.
+pub(super) struct Exchange<'a> {
+    pub(super) entry: &'a Entry,
+    pub(super) conn: Option<&'a Arc<ConnectionState>>,
+    pub(super) head: &'a RequestHead<'a>,
+    pub(super) id: &'a Arc<str>,
+    /// The result of [`json_type`].
+    pub(super) json: Option<&'static str>,
+}
+
+/// A request whose signature is verified and whose body is read.
+pub(super) struct Decoded {
+    call: Call,
+    key: Option<Arc<str>>,
+    body_bytes: usize,
+}
+
+impl Exchange<'_> {
+    /// Reads a body that is not compressed. `key` is the access key that has signed it.
+    pub(super) fn decode(&self, key: Option<Arc<str>>, body: &[u8]) -> Result<Decoded, Refusal> {
+        let call = Call::read(self.head.text("x-amz-target"), body)?;
+        Ok(Decoded { call, key, body_bytes: body.len() })
+    }
+
+    pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
+        let Decoded { call, key, body_bytes } = decoded;
+        let cx = self.entry.context(Caller::Client(key.clone()), self.id.clone(), None);
+        // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
+        let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);
+        let signed_for = call.has_arns().then(|| signature::region(self.head)).flatten();
+        let region = Region::new(signed_for.as_deref());
+        let client = ClientInfo { host: self.head.host(), region };
+        let body = call.answer(self.entry, client, *body_bytes, &cx).await?;
+        let held = reserve_answer(self.entry, self.conn, call.effect(), body.len())?;
+        Ok(Answer { held, ..self.json_answer(body) })
+    }
+
+    /// The answer for an error. That can contain an item, so it needs space like any other answer.
+    /// If there is none, the client gets a short throttling error instead.
+    pub(super) fn refused(&self, refusal: &Refusal) -> Answer {
+        let answer = |refusal: &Refusal| Answer {
+            status: StatusCode::from_u16(refusal.status()).unwrap_or_default(),
+            ..self.json_answer(refusal.body())
+        };
+        let first = answer(refusal);
+        match reserve_answer(self.entry, self.conn, Effect::Read, first.body.len()) {
+            Ok(held) => Answer { held, ..first },
+            Err(error) => answer(&error.into()),
+        }
+    }
+
+    fn json_answer(&self, body: Vec<u8>) -> Answer {
+        Answer::ok(self.json.unwrap_or(PLAIN_JSON), body)
+    }
+}
+
+/// The request's content type, which the answer uses too. `None` if DynamoDB does not accept it.
+pub(super) fn json_type(head: &RequestHead<'_>) -> Option<&'static str> {
+    let given = head.text("content-type")?.split(';').next().unwrap_or_default().trim();
+    [JSON, PLAIN_JSON].into_iter().find(|known| given.eq_ignore_ascii_case(known))
+}

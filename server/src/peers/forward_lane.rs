@@ -1,0 +1,88 @@
+//! The lane on which this node forwards requests for single items to another node.
+//!
+//! Requests that arrive together share one write, and need no task of their own. A request uses
+//! gRPC if the other node has no such lanes, or if the lane cannot take it.
+//!
+//! *Invariant:* a write falls back to gRPC only if the other node has certainly not received it.
+
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use prost::Message as _;
+use stator_proto::lane::caller::{CallFailure, Lane};
+use stator_proto::lane::{self, Kind, Reply};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1 as wire;
+use stator_proto::v1::ErrorDetail;
+use tokio::time::{sleep, timeout};
+
+use super::{CONNECT_TIMEOUT, Failed};
+
+/// How often to check whether the lane has closed, and to open it again.
+const REOPEN_EVERY: Duration = Duration::from_secs(1);
+
+/// The lane to a node, while there is one.
+#[derive(Default)]
+pub(super) struct ForwardLane(RwLock<Option<Arc<Lane>>>);
+
+impl ForwardLane {
+    /// Keeps a lane open until this future is dropped. Pending calls then still get their answers.
+    pub(super) async fn keep_open(&self, address: &str, ticket: u64) {
+        struct Close<'a>(&'a ForwardLane);
+        impl Drop for Close<'_> {
+            fn drop(&mut self) {
+                self.0.set(None);
+            }
+        }
+        let _close = Close(self);
+        loop {
+            if self.get().is_none_or(|lane| lane.pending_calls().is_none()) {
+                let opened = timeout(CONNECT_TIMEOUT, Lane::open_for_node(address, ticket)).await;
+                self.set(opened.ok().and_then(Result::ok));
+            }
+            sleep(REOPEN_EVERY).await;
+        }
+    }
+
+    /// Sends a request and waits for its answer. `None` if the request must use gRPC.
+    ///
+    /// # Errors
+    /// The request was sent, and may have been applied.
+    pub(super) async fn forward(
+        &self,
+        request: &wire::ForwardRequest,
+        limit: Duration,
+    ) -> Result<Option<wire::ForwardResponse>, Failed> {
+        let operation = request.operation();
+        let Some(lane) = self.get().filter(|_| lane::serves(operation)) else { return Ok(None) };
+        match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {
+            Ok(Some(reply)) => {
+                response(reply).map(Some).ok_or_else(|| Failed::lost("the answer is invalid"))
+            }
+            Err(CallFailure::Broken) if Effect::of_operation(operation) == Effect::Write => {
+                Err(Failed::lost("the connection broke"))
+            }
+            Ok(None) | Err(_) => Ok(None),
+        }
+    }
+
+    fn get(&self) -> Option<Arc<Lane>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set(&self, lane: Option<Lane>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = lane.map(Arc::new);
+    }
+}
+
+fn response(reply: Reply) -> Option<wire::ForwardResponse> {
+    match reply.kind {
+        Kind::Answer => wire::ForwardResponse::decode(reply.message).ok(),
+        // The lane has refused the call because of a limit.
+        Kind::Error => {
+            let error = wire::forward_response::Result::Error(ErrorDetail::decode(reply.message).ok()?);
+            Some(wire::ForwardResponse { result: Some(error), ..Default::default() })
+        }
+        Kind::TooLarge | Kind::Pong | Kind::Goodbye => None,
+    }
+}

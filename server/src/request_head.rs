@@ -1,0 +1,61 @@
+//! The head of an HTTP request, borrowed from the bytes of a connection or from hyper's types.
+
+use axum::http::{HeaderMap, HeaderValue};
+use axum::http::request::Parts;
+use httparse::Header;
+
+/// The request line and the headers.
+pub(crate) struct RequestHead<'a> {
+    pub(crate) method: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) query: &'a str,
+    /// The host in the request's URI. HTTP/2 sends it in place of the header `Host`.
+    pub(crate) authority: Option<&'a str>,
+    /// The headers are either in this list or in `map`.
+    list: &'a [Header<'a>],
+    map: Option<&'a HeaderMap>,
+}
+
+impl<'a> RequestHead<'a> {
+    /// The head of `POST /`.
+    pub(crate) const fn post(headers: &'a [Header<'a>]) -> Self {
+        Self { method: "POST", path: "/", query: "", authority: None, list: headers, map: None }
+    }
+
+    pub(crate) fn of(parts: &'a Parts) -> Self {
+        Self {
+            method: parts.method.as_str(),
+            path: parts.uri.path(),
+            query: parts.uri.query().unwrap_or_default(),
+            authority: parts.uri.authority().map(|authority| authority.as_str()),
+            list: &[],
+            map: Some(&parts.headers),
+        }
+    }
+
+    /// All values of a header, in their order.
+    pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &'a [u8]> {
+        let listed = self.list.iter().filter(move |header| header.name.eq_ignore_ascii_case(name));
+        let mapped = self.map.into_iter().flat_map(move |map| map.get_all(name));
+        listed.map(|header| header.value).chain(mapped.map(HeaderValue::as_bytes))
+    }
+
+    /// The first value of a header, if it is ASCII.
+    pub(crate) fn text(&self, name: &str) -> Option<&'a str> {
+        ascii(self.values(name).next()?)
+    }
+
+    /// The elements of a header whose value is a list. A value that is not ASCII counts as `?`.
+    pub(crate) fn elements(&self, name: &str) -> impl Iterator<Item = &'a str> {
+        self.values(name).flat_map(|value| ascii(value).unwrap_or("?").split(',')).map(str::trim)
+    }
+
+    /// The address that the client has used.
+    pub(crate) fn host(&self) -> &'a str {
+        self.text("host").or(self.authority).unwrap_or("localhost")
+    }
+}
+
+fn ascii(value: &[u8]) -> Option<&str> {
+    str::from_utf8(value).ok().filter(|text| text.is_ascii())
+}

@@ -1,0 +1,240 @@
+//! Keeps reads that wait for the disk off the threads that other requests need.
+//!
+//! A cached item is read in microseconds, much less than it costs to wake a thread. An engine does
+//! not tell in advance whether it has an item in its cache, so the node times a sample of its reads:
+//!
+//! - While few are slow, every read runs on the caller's task.
+//! - While many are slow, reads run on a pool of threads, many at a time. Only keys that were read
+//!   quickly a moment ago stay on the caller's task.
+//!
+//! A host evaluates the writes of many callers one after the other, and reads each old item. So
+//! while reads are slow, a write first fetches its items into the cache.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+
+use futures::future::join_all;
+use stator_model::key::Key;
+use stator_model::{EncodedItem, Error, ErrorKind};
+use stator_replicas::Replica;
+use stator_storage::engine::Engine;
+use stator_storage::partition::read::ReadError;
+use stator_storage::partition::{PartitionRequest, PartitionSpec, get};
+use tokio::sync::Semaphore;
+
+use crate::clock::Clock;
+use crate::context::CallContext;
+use crate::metrics::Metrics;
+use crate::runtime::{may_block, run_blocking};
+use crate::serve::Service;
+
+/// A read that takes longer than this has probably waited for the disk.
+const SLOW_NS: u64 = 100_000;
+/// A slow read adds this to the score, and a quick one subtracts 1. So the score rises if more than
+/// 3% of the reads are slow. Fewer can be threads that were only interrupted.
+const SLOW_SCORE: u32 = 32;
+/// From this score on, reads use the pool.
+const POOL_SCORE: u32 = 256;
+const SCORE_MAX: u32 = 1024;
+/// One of so many reads is timed while the score is 0.
+const SAMPLE: u64 = 16;
+/// The most reads that wait for the disk at the same time.
+const IN_FLIGHT_MAX: usize = 128;
+/// The most threads that fetch the items of one request.
+const FETCHERS_MAX: usize = 8;
+const QUICK_KEYS: usize = 4096;
+
+type Found = Result<Option<EncodedItem>, ReadError>;
+
+/// Judges from the times of reads whether the next one will wait for the disk.
+struct Pace {
+    score: AtomicU32,
+    /// The fingerprints of keys whose last read was quick. A newer one replaces an older one.
+    quick_keys: Box<[AtomicU64]>,
+}
+
+impl Pace {
+    fn new() -> Self {
+        let quick_keys = (0..QUICK_KEYS).map(|_| AtomicU64::new(0)).collect();
+        Self { score: AtomicU32::new(0), quick_keys }
+    }
+
+    fn score(&self) -> u32 {
+        self.score.load(Ordering::Relaxed)
+    }
+
+    fn slot(&self, fingerprint: u64) -> &AtomicU64 {
+        &self.quick_keys[usize::try_from(fingerprint % QUICK_KEYS as u64).unwrap_or(0)]
+    }
+
+    fn expects_wait(&self, fingerprint: u64) -> bool {
+        self.score() >= POOL_SCORE && self.slot(fingerprint).load(Ordering::Relaxed) != fingerprint
+    }
+
+    fn record(&self, fingerprint: u64, took_ns: u64) {
+        let is_slow = took_ns > SLOW_NS;
+        let before = self.slot(fingerprint).load(Ordering::Relaxed);
+        // A key that is read all the time says nothing about the others.
+        if before == fingerprint && !is_slow && self.score() >= POOL_SCORE {
+            return;
+        }
+        if !is_slow || before == fingerprint {
+            self.slot(fingerprint).store(if is_slow { 0 } else { fingerprint }, Ordering::Relaxed);
+        }
+        let change = |score: u32| {
+            if is_slow { Some(SCORE_MAX.min(score + SLOW_SCORE)) } else { score.checked_sub(1) }
+        };
+        // An error only means that the score is 0 already.
+        let _ = self.score.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+    }
+}
+
+fn fingerprint(spec: &PartitionSpec, key: &Key) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one((spec.group.0, key.bytes()))
+}
+
+/// Times reads, and runs the slow ones on threads.
+pub(super) struct DiskReads {
+    pace: Pace,
+    permits: Arc<Semaphore>,
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+}
+
+impl DiskReads {
+    pub(super) fn new(clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Arc<Self> {
+        let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        Arc::new(Self { pace: Pace::new(), permits, clock, metrics })
+    }
+
+    fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
+        let begun_ns = self.clock.monotonic_ns();
+        let found = get(engine, spec, key);
+        self.pace.record(fingerprint(spec, key), self.clock.monotonic_ns().saturating_sub(begun_ns));
+        found
+    }
+}
+
+impl Service {
+    /// Reads an item of a replica on this node.
+    pub(super) async fn read_item(&self, replica: &Replica, key: &Key, cx: &CallContext) -> Found {
+        let (reads, engine, spec) = (&self.disk_reads, self.engine.as_ref(), &replica.spec);
+        if !self.is_timed(cx) {
+            return get(engine, spec, key);
+        }
+        if !reads.pace.expects_wait(fingerprint(spec, key)) {
+            return reads.timed(engine, spec, key);
+        }
+        let (spec, key) = (spec.clone(), key.clone());
+        let read = move |reads: &DiskReads, engine: &dyn Engine| reads.timed(engine, &spec, &key);
+        Box::pin(self.read_on_pool(cx, read)).await
+    }
+
+    /// Brings items into the cache, if reading them would wait for the disk. A failure is left to
+    /// the read that follows.
+    pub(super) async fn fetch<'a>(
+        &self,
+        replica: &Replica,
+        keys: impl FnOnce() -> Vec<&'a Key>,
+        cx: &CallContext,
+    ) {
+        if !self.is_timed(cx) {
+            return;
+        }
+        let (reads, spec, mut keys) = (&self.disk_reads, &replica.spec, keys());
+        if reads.pace.score() < POOL_SCORE {
+            // Without this sample, a node that only writes would never notice slow reads.
+            drop(keys.first().map(|key| reads.timed(self.engine.as_ref(), spec, key)));
+            return;
+        }
+        keys.retain(|key| reads.pace.expects_wait(fingerprint(spec, key)));
+        let parts = keys.chunks(keys.len().div_ceil(FETCHERS_MAX).max(1)).map(|keys| {
+            let (spec, keys): (_, Vec<Key>) = (spec.clone(), keys.iter().copied().cloned().collect());
+            self.read_on_pool(cx, move |reads, engine| {
+                keys.iter().try_for_each(|key| reads.timed(engine, &spec, key).map(drop))
+            })
+        });
+        Box::pin(join_all(parts)).await;
+    }
+
+    /// Whether the reads of a request are timed. A thread that may block serves only one caller.
+    fn is_timed(&self, cx: &CallContext) -> bool {
+        // The time of arrival picks the sample, so that threads share no counter.
+        let is_sample = cx.came_ns.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / SAMPLE;
+        (is_sample || self.disk_reads.pace.score() > 0) && !self.is_in_memory && !may_block()
+    }
+
+    async fn read_on_pool<T: Send + 'static>(
+        &self,
+        cx: &CallContext,
+        read: impl FnOnce(&DiskReads, &dyn Engine) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let (reads, engine) = (self.disk_reads.clone(), self.engine.clone());
+        let read = async move {
+            let permit = reads.permits.clone().acquire_owned().await;
+            run_blocking(move || {
+                reads.metrics.disk_read_started();
+                let found = read(&reads, engine.as_ref());
+                reads.metrics.disk_read_ended();
+                drop(permit);
+                found
+            })
+            .await
+        };
+        let error = match tokio::time::timeout(cx.left(self.clock.monotonic_ns()), read).await {
+            Ok(Ok(found)) => return found,
+            Ok(Err(_)) => Error::internal("A read failed unexpectedly"),
+            Err(_) => Error::new(ErrorKind::DeadlineExceeded, "The disk did not answer in time"),
+        };
+        Err(ReadError::Refused(error))
+    }
+}
+
+/// The keys whose old items a host reads for a request of a client or a feed.
+pub(super) fn written_keys(request: &PartitionRequest) -> Vec<&Key> {
+    match request {
+        PartitionRequest::Write(write) => vec![&write.key],
+        PartitionRequest::Writes(writes) => writes.iter().map(|write| &write.key).collect(),
+        PartitionRequest::Merge(merge) => merge.versions.iter().map(|it| &it.key).collect(),
+        PartitionRequest::Metered(request) => written_keys(request),
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUICK_NS: u64 = 5_000;
+    const DISK_NS: u64 = 1_000_000;
+    const UNKNOWN: u64 = u64::MAX;
+
+    /// Records 10,000 reads of different keys, of which each `nth` is slow.
+    fn read(pace: &Pace, nth: u64) {
+        for key in 1..=10_000 {
+            pace.record(key, if key % nth == 0 { DISK_NS } else { QUICK_NS });
+        }
+    }
+
+    #[test]
+    fn the_pool_is_used_only_while_many_reads_are_slow() {
+        let pace = Pace::new();
+        for (nth, is_pooled) in [(50, false), (20, true), (1, true), (50, false)] {
+            read(&pace, nth);
+            assert_eq!(pace.expects_wait(UNKNOWN), is_pooled, "one slow read in {nth}");
+        }
+    }
+
+    #[test]
+    fn a_hot_key_stays_direct_and_does_not_hide_the_slow_ones() {
+        let (pace, hot) = (Pace::new(), 1 << 40);
+        for _ in 0..2 {
+            read(&pace, 1);
+            (0..10_000).for_each(|_| pace.record(hot, QUICK_NS));
+            assert!(pace.expects_wait(UNKNOWN) && !pace.expects_wait(hot));
+        }
+        pace.record(hot, DISK_NS);
+        assert!(pace.expects_wait(hot), "it has left the cache");
+    }
+}
