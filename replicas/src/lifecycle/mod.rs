@@ -30,6 +30,8 @@ use tokio::sync::Mutex;
 
 pub use self::create::{NewReplica, create, first_mark};
 pub use self::members::MemberChange;
+#[doc(hidden)]
+pub use self::outdated::TableIds;
 use self::rebuild::Rebuild;
 pub use self::removal::ReplicaName;
 pub use self::start::group_spec;

@@ -2,10 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use stator_catalog::records::PartitionRecord;
+use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
 
 use super::{Lifecycle, ReplicaName};
+
+/// The catalog's counters that explain why a table has no record.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TableIds {
+    /// The last id that the catalog has assigned.
+    pub last_assigned: u64,
+    /// The highest id of a table that the catalog may have forgotten; 0 if it never has (R33).
+    pub last_forgotten: u64,
+}
 
 impl Lifecycle {
     /// The replicas on this node, whether they run or not.
@@ -17,6 +27,29 @@ impl Lifecycle {
             .into_iter()
             .map(|group| ReplicaName { group, added_at: replicas.added_at(group) })
             .collect()
+    }
+
+    /// Decides which of `stored` this node removes when it follows the catalog.
+    ///
+    /// `tables` are all tables, including the catalog itself. Read them and `ids` after `stored`:
+    /// otherwise a new table looks deleted.
+    #[doc(hidden)]
+    pub fn replicas_to_remove<'a>(
+        &self,
+        mut stored: Vec<ReplicaName>,
+        tables: impl Iterator<Item = &'a TableRecord>,
+        ids: TableIds,
+    ) -> Vec<ReplicaName> {
+        let tables: Vec<&TableRecord> = tables.collect();
+        stored.retain(|name| {
+            let id = name.group.0 >> 32;
+            // A table that the catalog has forgotten was not deleted, so its data stays.
+            let is_forgotten = (1..=ids.last_forgotten).contains(&id)
+                && tables.iter().all(|table| u64::from(table.id) != id);
+            !is_forgotten && !self.node.replicas.is_gone(name.group)
+        });
+        let partitions = tables.iter().flat_map(|table| &table.partitions);
+        self.outdated_replicas(stored, partitions, ids.last_assigned)
     }
 
     /// Returns those of `stored` that the catalog does not assign to this node any more.

@@ -19,6 +19,9 @@
 //! have their data. In a group of two, that is the other replica. A replica without data still refuses to vote for one
 //! with a shorter log.
 
+#[doc(hidden)]
+pub mod sources;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};

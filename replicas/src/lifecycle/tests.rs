@@ -1,3 +1,4 @@
+mod forgotten;
 mod returning;
 
 use std::thread::JoinHandle;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use stator_catalog::records::{CATALOG_GROUP, NodeRecord, catalog_schema, record_key};
 use stator_model::api::{Query, QueryAnswer};
 use stator_model::{Error, Result};
+use stator_replicas::lifecycle::TableIds;
 use stator_storage::partition::{PartitionSpec, query};
 use tokio::time::Instant;
 
@@ -125,25 +126,25 @@ impl Membership {
     async fn follow_tables(&self, cx: &CallContext) -> Result<()> {
         let (service, lifecycle) = (&self.service, &self.lifecycle);
         let records = service.records(cx);
-        let mut stored = lifecycle.stored_replicas();
+        let stored = lifecycle.stored_replicas();
         let tables: Vec<_> = service.read_tables(cx, |all| all.all().cloned().collect()).await?;
-        let last_table_id = records.last_id("table").await?;
-        // A table that the catalog has forgotten was not deleted, so its data stays.
-        let forgotten = 1..=records.last_forgotten_table().await?;
-        stored.retain(|name| {
-            let id = name.group.0 >> 32;
-            !forgotten.contains(&id) || tables.iter().any(|table| u64::from(table.id) == id)
-        });
+        let ids = TableIds {
+            last_assigned: records.last_id("table").await?,
+            last_forgotten: records.last_forgotten_table().await?,
+        };
         let catalog = service.catalog_table();
-        let partitions = tables.iter().flat_map(|it| &it.partitions).chain(catalog.partitions());
-        let mut outdated = lifecycle.outdated_replicas(stored, partitions, last_table_id);
-        outdated.retain(|name| !self.resources.replicas.is_gone(name.group));
+        let outdated = lifecycle.replicas_to_remove(
+            stored,
+            tables.iter().map(|table| &**table).chain([&catalog.record]),
+            ids,
+        );
         if !outdated.is_empty() {
             // Data is deleted only on the catalog's own word, never on that of this node's copy.
             let tables = records.tables().await?;
             let partitions =
                 tables.iter().flat_map(|it| &it.partitions).chain(catalog.partitions());
-            let removed = lifecycle.remove_outdated_replicas(outdated, partitions, last_table_id);
+            let removed =
+                lifecycle.remove_outdated_replicas(outdated, partitions, ids.last_assigned);
             if let Err(why) = removed.await {
                 tracing::warn!(
                     why,

@@ -8,8 +8,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_consensus::NodeId;
 use stator_proto::v1;
 use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::lifecycle::rebuild::sources::{
+    MissingSource, Voter, VoterState, check_sources,
+};
 use stator_storage::engine::noted_damage;
 use tokio::time::Instant;
 
@@ -146,43 +150,44 @@ enum Objection {
 
 /// Checks in the state of the cluster whether the other nodes have the data of the node `own`.
 fn check(cluster: &v1::DescribeClusterResponse, own: u64) -> Result<(), Objection> {
-    use Objection::{Permanent, Rebuilding, Temporary};
     // A node that cannot read the catalog reports empty node versions and no tables. Reject such an answer, because its
     // list of partitions is incomplete.
     let is_known = cluster.nodes.iter().any(|node| node.node_id == own && !node.version.is_empty());
     if !is_known || cluster.catalog_leader_node_id.is_none() {
         let why = "it cannot reach the catalog, or does not find this node there";
-        return Err(Temporary(why.to_owned()));
+        return Err(Objection::Temporary(why.to_owned()));
     }
     cluster.partitions.iter().try_for_each(|partition| {
-        if !partition.replicas.iter().any(|replica| replica.node_id == own) {
-            return Ok(());
-        }
-        let name = || format!("partition {} of table {}", partition.group, partition.table_name);
-        let others: Vec<_> =
-            partition.replicas.iter().filter(|replica| replica.node_id != own).collect();
-        if others.is_empty() {
-            return Err(Permanent(format!("{} has no replica on another node", name())));
-        }
-        if let Some(other) = others.iter().find(|replica| replica.lacking) {
-            let node = other.node_id;
-            return Err(Rebuilding(format!("node {node} is missing its own data of {}", name())));
-        }
-        // Suspect replicas send no snapshots.
-        if others.iter().all(|replica| replica.suspect) {
-            let what = "the other replicas differ from the majority";
-            return Err(Permanent(format!("{}: {what}", name())));
-        }
-        let needed = (partition.replicas.len() / 2 + 1).min(others.len());
-        let whole = others.iter().filter(|replica| replica.behind.is_some()).count();
-        if whole < needed {
-            let counts = format!(
-                "{whole} of its other replicas are complete and reachable, {needed} are needed"
-            );
-            return Err(Temporary(format!("{}: {counts}", name())));
-        }
-        Ok(())
+        let voters: Vec<Voter> = partition.replicas.iter().map(to_voter).collect();
+        check_sources(NodeId(own), &voters).map_err(|missing| to_objection(partition, missing))
     })
+}
+
+fn to_voter(replica: &v1::ReplicaDescription) -> Voter {
+    let state = match replica.behind {
+        _ if replica.lacking => VoterState::Lacking,
+        Some(_) => VoterState::Complete,
+        None => VoterState::Unreachable,
+    };
+    Voter { node: NodeId(replica.node_id), state, is_suspect: replica.suspect }
+}
+
+fn to_objection(partition: &v1::PartitionDescription, missing: MissingSource) -> Objection {
+    use Objection::{Permanent, Rebuilding, Temporary};
+    let name = format!("partition {} of table {}", partition.group, partition.table_name);
+    match missing {
+        MissingSource::NoOtherVoter => Permanent(format!("{name} has no replica on another node")),
+        MissingSource::Lacking(NodeId(node)) => {
+            Rebuilding(format!("node {node} is missing its own data of {name}"))
+        }
+        MissingSource::AllSuspect => {
+            Permanent(format!("{name}: the other replicas differ from the majority"))
+        }
+        MissingSource::NoQuorum { complete, needed } => Temporary(format!(
+            "{name}: {complete} of its other replicas are complete and reachable, \
+             {needed} are needed"
+        )),
+    }
 }
 
 /// Waits until every replica has its data, and then deletes the marker of the rebuild.

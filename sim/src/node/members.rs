@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use stator_catalog::records::TableRecord;
 use stator_consensus::{Change, Configuration, GroupId, Role};
-use stator_replicas::lifecycle::{MemberChange, ReplicaName};
+use stator_replicas::lifecycle::{MemberChange, ReplicaName, TableIds};
 use stator_storage::log::Record;
 
 use crate::node::endpoint::Endpoint;
@@ -18,9 +18,11 @@ impl Endpoint {
             self.world.delay_between(20 * MS, 2 * SECOND).await;
             let (stored, catalog) = (self.lifecycle.stored_replicas(), self.world.catalog());
             let Ok(tables) = catalog.tables().await else { continue };
-            let Ok(last_table_id) = catalog.last_id("table").await else { continue };
+            let Ok(last_assigned) = catalog.last_id("table").await else { continue };
+            // The simulated catalog never loses its quorum for good, so it forgets no table.
+            let ids = TableIds { last_assigned, last_forgotten: 0 };
             self.world.delay_between(0, SECOND).await;
-            self.follow(stored, &tables, last_table_id).await;
+            self.follow(stored, &tables, ids).await;
         }
     }
 
@@ -33,15 +35,16 @@ impl Endpoint {
             if round > 0 {
                 self.world.delay_between(0, SECOND).await;
             }
-            self.follow(stored, &tables, 0).await;
+            self.follow(stored, &tables, TableIds::default()).await;
             self.world.delay_between(20 * MS, SECOND).await;
         }
     }
 
-    async fn follow(&self, stored: Vec<ReplicaName>, tables: &[TableRecord], last_table_id: u64) {
-        let partitions = tables.iter().flat_map(|table| &table.partitions);
+    /// Unlike a real node, this lists the tables only once: they come from the catalog, not from a copy.
+    async fn follow(&self, stored: Vec<ReplicaName>, tables: &[TableRecord], ids: TableIds) {
+        let outdated = self.lifecycle.replicas_to_remove(stored, tables.iter(), ids);
         // The next round repeats a removal that fails.
-        let _ = self.lifecycle.remove_outdated_replicas(stored, partitions, last_table_id).await;
+        let _ = self.lifecycle.remove_replicas(outdated).await;
         self.lifecycle.create_missed_replicas(tables).await;
         self.check_running_replicas();
     }
