@@ -3,6 +3,10 @@
 use std::collections::BTreeMap;
 
 use stator_server::metrics::Metrics;
+use stator_sim::history::{Input, Output};
+use stator_test_support::workload::record::Record;
+
+use crate::http::FIRST_CALLER;
 
 /// The events that must occur at least once across all seeds, each with the metric that counts it.
 const EVENTS: [(&str, &str); 7] = [
@@ -32,6 +36,20 @@ impl Coverage {
             let counts = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
             self.add(event, counts.sum());
         }
+    }
+
+    /// Counts the items that HTTP callers have read or written with success.
+    pub(crate) fn add_http_calls(&mut self, records: &[Record]) {
+        let (mut read, mut written) = (0, 0);
+        for record in records.iter().filter(|record| record.client >= FIRST_CALLER) {
+            match (record.input, record.output) {
+                (_, None | Some(Output::Failed(_))) => {}
+                (Input::Get, Some(_)) => read += 1,
+                (_, Some(_)) => written += 1,
+            }
+        }
+        self.add("items read over HTTP", read);
+        self.add("items written over HTTP", written);
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The simulator in `sim/` runs the replicas of nodes, and injects faults between any two operations on the disk. This one also runs the
-//! server around them: listeners, admission, routing, forwarding, membership, gRPC and lanes.
+//! server around them: listeners, admission, routing, forwarding, membership, gRPC, lanes and DynamoDB's API over HTTP.
 //!
 //! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to find [planted bugs](mutations):
 //! ```text
@@ -21,13 +21,14 @@
 //!
 //! # Map
 //! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
-//! checked. The callers and their histories are those of the chaos tests.
+//! checked. The callers and their histories are those of the chaos tests. [`http`]: further callers, which send requests as SDKs do.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
 
 #![allow(clippy::print_stdout)]
 
 mod cluster;
 mod coverage;
+mod http;
 mod losses;
 mod machine;
 mod mutations;
@@ -99,7 +100,8 @@ fn run(seed: u64, keeps_trace: bool) -> Outcome {
     };
     let (hash, trace) = world.trace();
     clients.kill();
-    let coverage = cluster.stop();
+    let mut coverage = cluster.stop();
+    coverage.merge(&lock(&progress).coverage);
     let result = PANIC.take().map_or(result, Err);
     Outcome { result, hash, trace, ms, coverage }
 }

@@ -193,10 +193,8 @@ impl Pipe {
         state.chunks.push_back((due_ns, Bytes::copy_from_slice(bytes)));
         wake(&mut state.reader);
         drop(state);
-        let mut hash = DefaultHasher::new();
-        hash.write(bytes);
         let (from, to) = self.link;
-        world.note(&format!("{from}>{to} {} {:x}", bytes.len(), hash.finish()));
+        world.note(&format!("{from}>{to} {} {:x}", bytes.len(), hash_for_trace(bytes)));
     }
 
     fn end(&self) {
@@ -210,6 +208,19 @@ impl Pipe {
         state.is_reader_gone = true;
         wake(&mut state.writer);
     }
+}
+
+/// Hashes sent bytes, except for the date of an HTTP/1.1 response: hyper reads the real clock.
+fn hash_for_trace(bytes: &[u8]) -> u64 {
+    let mut hash = DefaultHasher::new();
+    if bytes.starts_with(b"HTTP/1.1 ") {
+        for line in bytes.split(|byte| *byte == b'\n').filter(|it| !it.starts_with(b"date: ")) {
+            hash.write(line);
+        }
+    } else {
+        hash.write(bytes);
+    }
+    hash.finish()
 }
 
 /// One end of a connection.

@@ -1,6 +1,6 @@
 //! The workload of one seed: real clients use the cluster while faults are injected. Afterwards, these properties are checked:
 //!
-//! - The history of each item is linearizable.
+//! - The history of each item is linearizable, with the calls of Stator's client and those over HTTP.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
 //! - Every partition has three copies.
@@ -18,6 +18,8 @@ use stator_test_support::process::PATIENCE;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{NODE_OF_OTHER_REGION, NODES, OTHER_REGION, address};
+use crate::coverage::Coverage;
+use crate::http::HttpCallers;
 use crate::machine::{World, lock};
 use stator_test_support::keys::key_per_partition;
 use stator_test_support::workload::call_log::CallLog;
@@ -38,6 +40,8 @@ pub(crate) struct Progress {
     pub(crate) is_repaired: bool,
     /// The number of answered calls, or the failure message. `None` until the clients finish.
     pub(crate) result: Option<Result<usize, String>>,
+    /// The events that the clients have counted.
+    pub(crate) coverage: Coverage,
 }
 
 type Shared = Arc<Mutex<Progress>>;
@@ -86,7 +90,9 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     let is_over = Arc::new(Mutex::new(false));
     let changing = tokio::spawn(change_tables(client.clone(), is_over.clone()));
     let calls = CallLog::new();
-    let callers = Callers::start(&endpoints, Rng::new(seed).below(u64::MAX), CALLERS_PAUSE, &calls);
+    let mut rng = Rng::new(seed);
+    let callers = Callers::start(&endpoints, rng.below(u64::MAX), CALLERS_PAUSE, &calls);
+    let http_callers = HttpCallers::start(&endpoints, &mut rng, CALLERS_PAUSE, &calls);
     for item in 0..EXPIRING {
         let ends = stator_machine::wall_ms() / 1000 + 2;
         let client = if item % 2 == 0 { &client } else { &other_region };
@@ -101,6 +107,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     callers.are_served().await?;
     callers.stop().await;
     *lock(&is_over) = true;
+    http_callers.join().await?;
     changing.await.map_err(|error| error.to_string())??;
     let caller = Caller::new(0, &endpoints, Duration::from_secs(5), &calls);
     caller.finish(&key_per_partition(PARTITIONS)).await?;
@@ -110,6 +117,7 @@ async fn clients(seed: u64, world: &World, progress: &Shared) -> Result<usize, S
     stopper.stop();
     consuming.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     let (records, wrong) = calls.close();
+    lock(progress).coverage.add_http_calls(&records);
     if let Some(wrong) = wrong.into_iter().next() {
         return Err(wrong);
     }
