@@ -1,6 +1,6 @@
 //! `stator bench`: measures the speed of a database, and its CPU time.
 //!
-//! The same generator drives a cluster, an embedded database, an etcd cluster and a bare gRPC server, so that their results can be
+//! The same generator drives a cluster, an embedded database, an etcd cluster and bare servers, so that their results can be
 //! compared.
 //!
 //! # Map

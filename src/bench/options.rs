@@ -144,6 +144,8 @@ pub(super) enum TargetKind {
     Etcd,
     /// A bare gRPC server with Stator's messages, which shows the cost of gRPC alone
     Echo,
+    /// A bare HTTP server that answers a fixed item, which shows the cost of HTTP alone
+    EchoHttp,
 }
 
 impl TargetKind {
@@ -154,7 +156,13 @@ impl TargetKind {
             Self::Embedded => "embedded",
             Self::Etcd => "etcd",
             Self::Echo => "echo",
+            Self::EchoHttp => "echo-http",
         }
+    }
+
+    /// Whether the target is a bare server, which stores no records.
+    const fn is_echo(self) -> bool {
+        matches!(self, Self::Echo | Self::EchoHttp)
     }
 }
 
@@ -214,7 +222,7 @@ impl Bench {
             (TargetKind::Etcd, _) => {
                 self.endpoints.iter().map(|given| with_scheme(given)).collect()
             }
-            (TargetKind::Embedded | TargetKind::Echo, _) => Vec::new(),
+            (TargetKind::Embedded | TargetKind::Echo | TargetKind::EchoHttp, _) => Vec::new(),
         };
         if self.no_load && self.target == TargetKind::Embedded && self.dir.is_none() {
             return Err(Failure::usage(
@@ -226,8 +234,10 @@ impl Bench {
                 "--engine memory cannot be combined with --dir: it stores nothing on disk",
             ));
         }
-        if self.target == TargetKind::Echo && !self.workload.is_plain() {
-            let text = "--target echo supports only the workloads put, get and get-eventual";
+        if self.target.is_echo() && !self.workload.is_plain() {
+            let name = self.target.name();
+            let text =
+                format!("--target {name} supports only the workloads put, get and get-eventual");
             return Err(Failure::usage(text));
         }
         let within = self.expire_within.map(Expires::Within);
@@ -254,8 +264,7 @@ impl Bench {
             value_bytes: self.value_bytes,
             expires,
             rate: self.rate,
-            // The echo server needs no records.
-            load: !self.no_load && self.target != TargetKind::Echo,
+            load: !self.no_load && !self.target.is_echo(),
             table: self.table.unwrap_or_else(|| table.to_owned()),
             partitions: self.partitions,
             engine: self.engine,

@@ -4,12 +4,14 @@
 //! - [`dynamodb`]: any endpoint of DynamoDB's API.
 //! - [`etcd`]: an etcd cluster.
 //! - [`echo`]: a bare gRPC server, in a process of its own.
+//! - [`echo_http`]: a bare HTTP server, likewise.
 //!
 //! Each client has its own handle. For all targets, the same number of clients share a connection. Answers are not
 //! decoded, because the database is measured, not the conversion of items.
 
 mod dynamodb;
 pub(super) mod echo;
+mod echo_http;
 mod etcd;
 mod stator;
 
@@ -21,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use self::dynamodb::{Dynamodb, DynamodbCaller};
 use self::echo::{Echo, EchoCaller};
+use self::echo_http::EchoHttp;
 use self::etcd::{Etcd, EtcdCaller};
 use self::stator::{Stator, StatorCaller};
 use super::cost::MeasuredProcesses;
@@ -56,6 +59,7 @@ pub(super) enum Target {
     Dynamodb(Dynamodb),
     Etcd(Etcd),
     Echo(Echo),
+    EchoHttp(EchoHttp),
 }
 
 impl Target {
@@ -67,6 +71,7 @@ impl Target {
             TargetKind::Dynamodb => Dynamodb::connect(settings).await.map(Self::Dynamodb),
             TargetKind::Etcd => Etcd::connect(settings).await.map(Self::Etcd),
             TargetKind::Echo => Echo::start(settings).await.map(Self::Echo),
+            TargetKind::EchoHttp => EchoHttp::start(settings).await.map(Self::EchoHttp),
         }
     }
 
@@ -77,15 +82,17 @@ impl Target {
             Self::Dynamodb(dynamodb) => dynamodb.version(),
             Self::Etcd(etcd) => etcd.version(),
             Self::Echo(echo) => echo.version(),
+            Self::EchoHttp(echo) => echo.version(),
         }
     }
 
-    /// Returns the processes whose resource usage is measured: the child process for the echo server, and the
+    /// Returns the processes whose resource usage is measured: the child process for an echo server, and the
     /// configured processes for other targets.
     pub(super) fn measured(&self, settings: &Settings) -> MeasuredProcesses {
         match self {
             Self::Stator(_) | Self::Dynamodb(_) | Self::Etcd(_) => settings.measured.clone(),
-            Self::Echo(echo) => MeasuredProcesses { pids: vec![echo.pid()], admin: Vec::new() },
+            Self::Echo(echo) => echo.process.measured(),
+            Self::EchoHttp(echo) => echo.process.measured(),
         }
     }
 
@@ -96,6 +103,7 @@ impl Target {
             Self::Dynamodb(dynamodb) => Caller::Dynamodb(dynamodb.caller(number)),
             Self::Etcd(etcd) => Caller::Etcd(etcd.caller(number)),
             Self::Echo(echo) => Caller::Echo(echo.caller(number)),
+            Self::EchoHttp(echo) => Caller::Dynamodb(echo.caller(number)),
         }
     }
 
@@ -103,8 +111,8 @@ impl Target {
     pub(super) async fn close(self) {
         match self {
             Self::Stator(stator) => stator.close().await,
-            // The echo server ends when its pipe closes.
-            Self::Dynamodb(_) | Self::Etcd(_) | Self::Echo(_) => {}
+            // An echo server ends when its pipe closes.
+            Self::Dynamodb(_) | Self::Etcd(_) | Self::Echo(_) | Self::EchoHttp(_) => {}
         }
     }
 }

@@ -81,7 +81,7 @@ enum Command {
     Cluster(cluster::Cluster),
     Local(local::Local),
     Bench(crate::bench::Bench),
-    /// Run the server that `stator bench --target echo` measures
+    /// Run the server that `stator bench` measures as the target `echo` or `echo-http`
     #[command(hide = true)]
     Echo(crate::bench::Echo),
     Table(table::Table),

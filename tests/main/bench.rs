@@ -1,4 +1,4 @@
-//! `stator bench` on an embedded database and on the bare echo server: every workload, operations at fixed times, and
+//! `stator bench` on an embedded database and on the bare echo servers: every workload, operations at fixed times, and
 //! the HTML page.
 
 use serde_json::{Value, json};
@@ -93,9 +93,19 @@ fn operations_at_a_fixed_rate_are_counted() {
 
 #[test]
 fn the_echo_server_ends_with_the_benchmark() {
+    check_echo("echo");
+}
+
+#[test]
+fn the_http_echo_server_ends_with_the_benchmark() {
+    check_echo("echo-http");
+}
+
+fn check_echo(target: &str) {
     let dir = directory();
     for (workload, kind) in [("put", "put"), ("get", "read"), ("get-eventual", "read")] {
-        let report = run_in(&dir, &["--target", "echo", "--workload", workload]);
+        let report = run_in(&dir, &["--target", target, "--workload", workload]);
+        assert_eq!((&report["target"], &report["load"]), (&json!(target), &Value::Null));
         assert_eq!((&report["errors"], &report["missing"]), (&json!(0), &json!(0)), "{report}");
         assert!(report["by_operation"][kind]["count"].as_u64().is_some_and(|done| done > 0));
         // The cost is that of the echo's own process, which has ended.
@@ -105,7 +115,7 @@ fn the_echo_server_ends_with_the_benchmark() {
         assert!(eventually(|| !runs(pids[0])), "{report}");
     }
     let mut command = program(dir.path());
-    command.args(["bench", "--target", "echo", "--workload", "a"]);
+    command.args(["bench", "--target", target, "--workload", "a"]);
     assert!(finish(command, "").refused(2).contains("put, get and get-eventual"));
 }
 

@@ -26,6 +26,8 @@ use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
 const TARGET: &str = "DynamoDB_20120810";
+/// The content type of requests and answers.
+pub(super) const JSON: &str = "application/x-amz-json-1.0";
 /// A dummy authorization header. Emulators refuse requests without one.
 const CREDENTIALS: &str = "AWS4-HMAC-SHA256 Credential=bench/20260101/us-east-1/dynamodb/aws4_request, \
     SignedHeaders=host, Signature=0";
@@ -48,7 +50,14 @@ struct Shared {
 impl Dynamodb {
     /// Creates the table, or uses an existing one.
     pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
-        let endpoints = settings.endpoints.iter().map(|given| authority(given));
+        let target = Self::new(&settings.endpoints, settings)?;
+        target.create_table().await?;
+        Ok(target)
+    }
+
+    /// Checks the endpoints, and sends no request.
+    pub(super) fn new(endpoints: &[String], settings: &Settings) -> Result<Self, Failure> {
+        let endpoints = endpoints.iter().map(|given| authority(given));
         let endpoints: Vec<_> = endpoints.collect::<Result<_, _>>()?;
         let version = format!("DynamoDB API, endpoints: {}", endpoints.len());
         let shared = Arc::new(Shared {
@@ -57,9 +66,7 @@ impl Dynamodb {
             layout: settings.layout(),
             eventual: settings.workload.eventual(),
         });
-        let target = Self { shared, version };
-        target.create_table().await?;
-        Ok(target)
+        Ok(Self { shared, version })
     }
 
     async fn create_table(&self) -> Result<(), Failure> {
@@ -310,7 +317,7 @@ impl DynamodbCaller {
         };
         let request = Request::post("/")
             .header(header::HOST, endpoint.as_str())
-            .header(header::CONTENT_TYPE, "application/x-amz-json-1.0")
+            .header(header::CONTENT_TYPE, JSON)
             .header("x-amz-target", format!("{TARGET}.{operation}"))
             .header("x-amz-date", "20260101T000000Z")
             .header(header::AUTHORIZATION, CREDENTIALS)

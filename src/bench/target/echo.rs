@@ -13,9 +13,11 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use prost::Message;
+use stator::{EncodedItem, Item};
 use stator_proto::v1;
 use stator_proto::v1::stator_client::StatorClient;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
@@ -25,8 +27,9 @@ use tonic::transport::{Channel, Server};
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use super::stator::{encoded, get_item, put_item};
-use super::{OperationError, Success, TIMEOUT, connect, failed};
+use super::stator::{encoded, get_item, item, put_item};
+use super::{OperationError, Success, TIMEOUT, connect, echo_http, failed};
+use crate::bench::cost::MeasuredProcesses;
 use crate::bench::options::Settings;
 use crate::bench::records::{Layout, Values};
 use crate::bench::rng::Rng;
@@ -42,21 +45,19 @@ const STREAM_WINDOW: u32 = 1 << 20;
 /// The HTTP/2 flow control window of a connection in bytes, as on a node.
 const CONNECTION_WINDOW: u32 = 2 << 20;
 
-/// The process of the echo server.
-pub(in crate::bench) struct Echo {
-    process: Child,
-    channels: Vec<Channel>,
-    table_name: String,
-    eventual: bool,
-    version: String,
-}
+/// The process of an echo server, which ends when this is dropped.
+pub(super) struct EchoProcess(Child);
 
-impl Echo {
-    /// Starts the server and connects to it.
-    pub(super) async fn start(settings: &Settings) -> Result<Self, Failure> {
+impl EchoProcess {
+    /// Starts `stator echo` with these additional flags. Returns the process and its endpoint.
+    pub(super) async fn start(
+        settings: &Settings,
+        flags: &[&str],
+    ) -> Result<(Self, String), Failure> {
         let program = std::env::current_exe().map_err(Failure::refused)?;
         let mut process = Command::new(program)
             .args(["echo", "--value-bytes", &settings.value_bytes.to_string()])
+            .args(flags)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -72,6 +73,27 @@ impl Echo {
         if endpoint.is_empty() {
             return Err(Failure::refused("the echo server ended before it was ready"));
         }
+        Ok((Self(process), endpoint))
+    }
+
+    pub(super) fn measured(&self) -> MeasuredProcesses {
+        MeasuredProcesses { pids: self.0.id().into_iter().collect(), admin: Vec::new() }
+    }
+}
+
+/// The gRPC echo server, and the connections to it.
+pub(in crate::bench) struct Echo {
+    pub(super) process: EchoProcess,
+    channels: Vec<Channel>,
+    table_name: String,
+    eventual: bool,
+    version: String,
+}
+
+impl Echo {
+    /// Starts the server and connects to it.
+    pub(super) async fn start(settings: &Settings) -> Result<Self, Failure> {
+        let (process, endpoint) = EchoProcess::start(settings, &[]).await?;
         let channels = connect(&[endpoint], settings.channels_per_endpoint()).await?;
         Ok(Self {
             process,
@@ -84,11 +106,6 @@ impl Echo {
 
     pub(super) fn version(&self) -> &str {
         &self.version
-    }
-
-    pub(super) fn pid(&self) -> u32 {
-        // `id` returns `None` only after waiting for the child, and the benchmark never waits for it.
-        self.process.id().unwrap_or_default()
     }
 
     pub(super) fn caller(&self, number: usize) -> EchoCaller {
@@ -140,16 +157,36 @@ pub(crate) struct EchoServer {
     /// Return an item whose value has this length, in bytes
     #[arg(long, default_value = "400", value_parser = number::from(1..=400_000_u32))]
     value_bytes: u32,
+
+    /// Answer in DynamoDB's JSON over HTTP/1.1, instead of gRPC
+    #[arg(long)]
+    http: bool,
 }
 
 /// Runs the server, and prints its address on one line.
 pub(crate) async fn serve(echo: EchoServer) -> Result<(), Failure> {
     let mut stop = Stop::listen(true).map_err(Failure::refused)?;
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-    let incoming = TcpIncoming::bind(address).map_err(Failure::refused)?.with_nodelay(Some(true));
-    let listening = incoming.local_addr().map_err(Failure::refused)?;
+    let listener = TcpListener::bind("127.0.0.1:0").await.map_err(Failure::refused)?;
+    let listening = listener.local_addr().map_err(Failure::refused)?;
     let value = Values::new(echo.value_bytes as usize).next(&mut Rng::new(0, 0));
-    let item = encoded(Layout::Single.key(0), value).into_bytes();
+    let item = item(Layout::Single.key(0), value);
+    let served = async {
+        if echo.http {
+            echo_http::serve(listener, &item).await
+        } else {
+            serve_grpc(listener, &item).await
+        }
+    };
+    print_status(format_args!("http://{listening}"));
+    tokio::select! {
+        served = served => served,
+        _ = stop.requested() => Ok(()),
+    }
+}
+
+async fn serve_grpc(listener: TcpListener, item: &Item) -> Result<(), Failure> {
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let item = EncodedItem::encode(item).into_bytes();
     let served = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
         .initial_stream_window_size(STREAM_WINDOW)
@@ -157,11 +194,7 @@ pub(crate) async fn serve(echo: EchoServer) -> Result<(), Failure> {
         .http2_keepalive_interval(Some(Duration::from_secs(20)))
         .add_service(EchoService { item })
         .serve_with_incoming(incoming);
-    print_status(format_args!("http://{listening}"));
-    tokio::select! {
-        served = served => served.map_err(Failure::refused),
-        _ = stop.requested() => Ok(()),
-    }
+    served.await.map_err(Failure::refused)
 }
 
 /// A stub of Stator's gRPC service: GetItem returns a fixed item, and PutItem discards its input.
