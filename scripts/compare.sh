@@ -4,8 +4,13 @@
 # This takes about half an hour. --all adds the rows growth, building and log. --quick tries everything in minutes, and writes its page under target/.
 # --puts runs the rows about the cost of puts. The output ends with a table of all results and their targets. Let nothing else run on the machine meanwhile.
 # If etcd is installed (Debian: apt-get install etcd-server), the script starts it with a new directory and free ports.
+#
+# Measures Stator as the SDKs use it, beside etcd, PostgreSQL and an older build, and prints a table of results and targets:
+#   [STATOR=PROGRAM] scripts/compare.sh --sdks [--old PROGRAM] [--quick] [--rounds N] [--seconds N] [ROW]...
+# This takes about a quarter of an hour. `scripts/compare.sh --sdks --help` lists the rows.
 set -euo pipefail
-if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# //p' "$0"; fi
+if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
+if [[ ${1-} == --sdks ]]; then PYTHONPATH=$(dirname "$0") exec python3 -m compare "${@:2}"; fi
 cd "$(dirname "$0")/.."
 cargo build --target-dir target --release
 exec cargo run --manifest-path benches/bars/Cargo.toml --target-dir target --release --features peers -- --compare "$@"

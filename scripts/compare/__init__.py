@@ -1,0 +1,8 @@
+"""Measures Stator as the SDKs use it, beside etcd, PostgreSQL and an older build.
+
+`scripts/compare.sh --sdks` runs this package, and `scripts/paired.py` uses its lower half.
+
+- `table`: the targets, and the output. `experiments`: what is measured for them.
+- `builds`: two builds in turns. `stator`, `etcd` and `postgres`: the databases.
+- `bench`: one measurement. `processes`: servers and their CPU time.
+"""

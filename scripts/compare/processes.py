@@ -1,0 +1,109 @@
+"""Starts and stops servers, and reads their CPU time."""
+
+import collections
+import contextlib
+import os
+import shlex
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+Command = Sequence[str | Path]
+
+START_SECONDS = 60
+STOP_SECONDS = 30
+# `stator cluster` gives its nodes this scheduling policy, so the other databases get it too.
+BATCH_POLICY = ["chrt", "--batch", "0"]
+# The servers are idle when they use at most this share of one core together.
+IDLE_SHARE = 0.15
+IDLE_POLL_SECONDS = 0.2
+IDLE_WAIT_SECONDS = 10
+
+
+class Failure(Exception):
+    """A server or a measurement has failed."""
+
+
+def run(command: Command, **options: Any) -> str:
+    """Runs a command to its end, and returns its output."""
+    ended = subprocess.run(command, capture_output=True, text=True, check=False, **options)
+    if ended.returncode != 0:
+        raise Failure(f"{shlex.join(map(str, command))} failed:\n{ended.stderr.strip()}")
+    return str(ended.stdout)
+
+
+@dataclass
+class Process:
+    """A running program, and the file with its output."""
+
+    child: subprocess.Popen[bytes]
+    log: Path
+
+    def wait_until(self, is_ready: Callable[[], object]) -> None:
+        deadline = time.monotonic() + START_SECONDS
+        while not is_ready():
+            if self.child.poll() is not None or time.monotonic() > deadline:
+                raise Failure(f"{self.log.stem} did not start:\n{self.log.read_text()}")
+            time.sleep(0.1)
+
+
+@contextlib.contextmanager
+def running(
+    command: Command, log: Path, stop: signal.Signals = signal.SIGTERM, **options: Any
+) -> Iterator[Process]:
+    """Runs a program, and stops it with the signal `stop` at the end."""
+    with log.open("w") as output:
+        child = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, **options
+        )
+    try:
+        yield Process(child, log)
+    finally:
+        child.send_signal(stop)
+        try:
+            child.wait(STOP_SECONDS)
+        except subprocess.TimeoutExpired:
+            child.kill()
+            child.wait()
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        bound = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
+        return [listener.getsockname()[1] for listener in bound]
+
+
+def cpu_seconds(pids: Sequence[int]) -> float:
+    """Returns the CPU time of these processes and all their descendants, including ended ones."""
+    ticks: dict[int, int] = {}
+    children = collections.defaultdict(list)
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        # The process may have ended.
+        with contextlib.suppress(OSError):
+            fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+            children[int(fields[1])].append(pid)
+            ticks[pid] = sum(map(int, fields[11:15]))
+
+    def of_tree(pid: int) -> int:
+        return ticks.get(pid, 0) + sum(map(of_tree, children[pid]))
+
+    return sum(map(of_tree, pids)) / os.sysconf("SC_CLK_TCK")
+
+
+def wait_until_idle() -> None:
+    """Waits for the servers' background work, so that a compaction does not slow the next turn."""
+
+    def servers_seconds() -> float:
+        return cpu_seconds([os.getpid()]) - time.process_time()
+
+    deadline = time.monotonic() + IDLE_WAIT_SECONDS
+    while time.monotonic() < deadline:
+        before = servers_seconds()
+        time.sleep(IDLE_POLL_SECONDS)
+        if servers_seconds() - before <= IDLE_SHARE * IDLE_POLL_SECONDS:
+            return

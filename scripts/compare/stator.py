@@ -1,0 +1,80 @@
+"""Runs Stator's nodes on free ports."""
+
+import contextlib
+import json
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from .bench import Bench, remote
+from .processes import Command, run, running
+
+# The smallest memory of a node, and its engine's cache: see server/src/config/memory.rs.
+SMALL_MEMORY = "128MiB"
+SMALL_CACHE_BYTES = 20 << 20
+
+
+@dataclass(frozen=True)
+class Nodes:
+    program: Path
+    endpoints: list[str]
+    pids: list[int]
+
+    def client(self) -> Bench:
+        return remote(self.program, "grpc", self.endpoints, self.pids)
+
+    def grpc(self) -> Bench:
+        return self.client().with_arguments("--grpc-only")
+
+    def http(self) -> Bench:
+        """An SDK has one address, so that node forwards the requests for other leaders."""
+        return remote(self.program, "dynamodb", self.endpoints[:1], self.pids)
+
+
+@contextlib.contextmanager
+def _nodes(
+    program: Path, arguments: Command, data: Path, variables: dict[str, str]
+) -> Iterator[Nodes]:
+    command, log = [program, *arguments, "--json"], data.with_suffix(".log")
+
+    def ready_lines() -> list[str]:
+        lines = log.read_text().splitlines()
+        return [line for line in lines if '"ready"' in line and line.endswith("}")]
+
+    with running(command, log, env=os.environ | variables) as process:
+        process.wait_until(ready_lines)
+        ready = json.loads(ready_lines()[0])
+        endpoints = ready.get("endpoints") or [ready["endpoint"]]
+        yield Nodes(program, endpoints, ready.get("pids", [process.child.pid]))
+
+
+def cluster(program: Path, data: Path) -> contextlib.AbstractContextManager[Nodes]:
+    """Runs three nodes."""
+    return _nodes(program, ["cluster", "--dir", data, "--base-port", "0"], data, {})
+
+
+def node(
+    program: Path, data: Path, *flags: str, variables: dict[str, str] | None = None
+) -> contextlib.AbstractContextManager[Nodes]:
+    """Runs one node. Like the bare HTTP server, it has the default scheduling policy."""
+    listen = ["--listen", "127.0.0.1:0", "--admin-listen", "off"]
+    return _nodes(program, ["serve", "--data-dir", data, *listen, *flags], data, variables or {})
+
+
+class SlowDisk:
+    """Adds a millisecond to each read of a process that has `variables` in its environment."""
+
+    def __init__(self, folder: Path) -> None:
+        library, self._switch = folder / "slow_reads.so", folder / "slow"
+        source = Path(__file__).with_name("slow_reads.c")
+        run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source, "-ldl"])
+        self.variables = {"LD_PRELOAD": str(library), "SLOW_READS_SWITCH": str(self._switch)}
+
+    @contextlib.contextmanager
+    def enabled(self) -> Iterator[None]:
+        self._switch.touch()
+        try:
+            yield
+        finally:
+            self._switch.unlink()

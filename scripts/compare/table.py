@@ -1,0 +1,114 @@
+"""The targets, and the two tables of the output."""
+
+import math
+import operator
+import statistics
+from dataclasses import dataclass
+
+from . import experiments as ex
+from .bench import Sample
+
+MEASURES = {"rate": "throughput", "p99_ms": "p99", "cpu_us": "CPU time"}
+COMPARISONS = {"at least": operator.ge, "at most": operator.le, "under": operator.lt}
+
+
+@dataclass(frozen=True)
+class Target:
+    """A line of the table: a measure of a contender, divided by that of `baseline` if it has one."""
+
+    row: str
+    load: str
+    contender: str
+    baseline: str | None
+    bar: float
+    goal: float | None
+    measure: str = "rate"
+    comparison: str = "at least"
+
+    def title(self) -> str:
+        contenders = " / ".join(filter(None, (self.contender, self.baseline)))
+        return f"{self.load}: {MEASURES[self.measure]}, {contenders}"
+
+    def show(self, value: float) -> str:
+        return f"{value:.3g}x" if self.baseline else f"{value:.3g} ms"
+
+    def advice(self, lab: ex.Lab) -> str | None:
+        """Returns why the target cannot be measured on this machine, and what to do."""
+        # The steady rate is derived from etcd's peak.
+        return lab.missing.get(ex.ETCD if self.load == ex.STEADY_PUT else self.baseline or "")
+
+
+TARGETS = [
+    Target("put", "put", ex.HTTP, ex.ETCD, 1.8, 3),
+    Target("put", "put", ex.HTTP, ex.POSTGRES, 1.2, 2),
+    Target("get", "get", ex.HTTP, ex.POSTGRES, 1, 1.5),
+    Target("grpc", "put", ex.GRPC, ex.ETCD, 1.7, 2.5),
+    Target("bare", ex.ONE_NODE_GET, ex.HTTP, ex.BARE, 0.6, 0.8),
+    Target("latency", ex.STEADY_PUT, ex.HTTP, None, 10, 5, "p99_ms", "under"),
+    Target("latency", ex.STEADY_PUT, ex.HTTP, ex.ETCD, 0.25, None, "p99_ms", "at most"),
+    Target("cpu", ex.LIGHT_PUT, ex.NEW, ex.OLD, 0.6, 0.4, "cpu_us", "at most"),
+    Target("slow-disk", ex.SLOW_GET, ex.MANY_CALLERS, ex.ONE_CALLER, 10, 30),
+    Target("slow-disk", ex.SLOW_A, ex.MANY_CALLERS, ex.ONE_CALLER, 10, 30),
+    Target("cached", ex.CACHED_GET, ex.BESIDE_SLOW, ex.BESIDE_FAST, 2, None, "p99_ms", "at most"),
+    *(
+        Target(row, load.format(workload), ex.NEW, ex.OLD, 0.97, 1.2)
+        for row, load in (("client", ex.CLIENT_LOAD), ("embedded", ex.EMBEDDED_LOAD))
+        for workload in ("put", "get")
+    ),
+]
+ROWS = list(dict.fromkeys(target.row for target in TARGETS))
+
+
+def _outcome(target: Target, lab: ex.Lab) -> tuple[str, str, str]:
+    """Returns the median of the rounds, their range, and the verdict."""
+    if target.advice(lab):
+        return "", "", "skipped"
+    samples = lab.results.get((target.load, target.contender), [])
+    values: list[float] = [getattr(sample, target.measure) for sample in samples]
+    if target.baseline:
+        baseline = lab.results.get((target.load, target.baseline), [])
+        divisors = [getattr(sample, target.measure) or math.nan for sample in baseline]
+        values = [value / divisor for value, divisor in zip(values, divisors, strict=False)]
+        samples = samples + baseline
+    if not values:
+        return "", "", "failed"
+    median, meets = statistics.median(values), COMPARISONS[target.comparison]
+    # Failed operations have no latency, so they could make a result look better.
+    if errors := sum(sample.errors for sample in samples):
+        verdict = f"invalid: {errors} errors"
+    elif target.goal is not None and meets(median, target.goal):
+        verdict = "goal met"
+    else:
+        verdict = "bar met" if meets(median, target.bar) else "MISSED"
+    return target.show(median), f"{target.show(min(values))} to {target.show(max(values))}", verdict
+
+
+def _markdown(lines: list[list[str]]) -> str:
+    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
+    lines = [lines[0], ["-" * width for width in widths], *lines[1:]]
+    return "\n".join(f"| {' | '.join(map(str.ljust, line, widths))} |" for line in lines)
+
+
+def verdicts(targets: list[Target], lab: ex.Lab) -> str:
+    lines = [["row", "target", "measured", "rounds", "bar", "goal", "result"]]
+    for target in targets:
+        median, spread, verdict = _outcome(target, lab)
+        bar = f"{target.comparison} {target.show(target.bar)}"
+        goal = "" if target.goal is None else target.show(target.goal)
+        lines.append([target.row, target.title(), median, spread, bar, goal, verdict])
+    return _markdown(lines)
+
+
+def _median(samples: list[Sample], measure: str) -> float:
+    return float(statistics.median(getattr(sample, measure) for sample in samples))
+
+
+def figures(lab: ex.Lab) -> str:
+    lines = [["load", "contender", "operations/s", "p50 ms", "p99 ms", "servers' CPU µs", "errors"]]
+    for (load, contender), samples in lab.results.items():
+        rate, cpu = (f"{_median(samples, it):,.0f}" for it in ("rate", "cpu_us"))
+        p50, p99 = (f"{_median(samples, it):.3f}" for it in ("p50_ms", "p99_ms"))
+        # The node's CPU time includes the other callers' requests.
+        cpu = "" if contender in (ex.BESIDE_SLOW, ex.BESIDE_FAST) else cpu
+        lines.append([load, contender, rate, p50, p99, cpu, str(sum(it.errors for it in samples))])
+    return _markdown(lines)
