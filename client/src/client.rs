@@ -4,7 +4,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, Operation, ReturnConsumedCapacity};
+use stator_model::api::{
+    AnswerDetails, ConsumedCapacity, Operation, RequestOptions, ReturnConsumedCapacity,
+};
 use stator_model::error::{Applied, ErrorKind};
 use stator_model::schema::{IndexStatus, TableStatus};
 use stator_model::{Answer, Request};

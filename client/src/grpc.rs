@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
-use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
 use stator_model::error::{Applied, Cause, Error, ErrorKind, Result, Retry};
 use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
@@ -354,7 +354,8 @@ fn no_answer(effect: Effect, endpoint: &str) -> Error {
 
 /// The error after all nodes were tried and none was reached.
 fn no_node_reached(reasons: &[String]) -> Error {
-    Error::new(ErrorKind::Unavailable, format!("No node can be reached: {}", reasons.join("; "))).with_cause(Cause::NoNodeReached)
+    Error::new(ErrorKind::Unavailable, format!("No node can be reached: {}", reasons.join("; ")))
+        .with_cause(Cause::NoNodeReached)
 }
 
 /// The error if the deadline passed before a node was reached.
@@ -363,7 +364,8 @@ fn deadline_passed(reasons: &[String]) -> Error {
     if reasons.is_empty() {
         return late("The deadline passed before the request was sent".to_owned());
     }
-    late(format!("No node can be reached before the deadline: {}", reasons.join("; "))).with_cause(Cause::NoNodeReached)
+    late(format!("No node can be reached before the deadline: {}", reasons.join("; ")))
+        .with_cause(Cause::NoNodeReached)
 }
 
 /// The error for an answer that cannot be decoded. The request may have been applied.

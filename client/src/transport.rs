@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use futures::future::BoxFuture;
-use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 
 /// The options of one call.

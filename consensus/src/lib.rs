@@ -15,7 +15,7 @@
 //! # Map
 //! - [`config`]: times and limits. [`types`]: ids and group descriptions.
 //! - [`host`]: events, effects and the turn. [`group`]: one replica.
-//! - `store`: the log as raft-rs sees it. `admission`: checks messages from peers (R1, R3).
+//! - `store`: the log as raft-rs sees it. `message_checks`: checks messages from peers (R1, R3).
 //! - [`lease`] and `promise`: the leader's lease, and the followers' promise that makes it safe (R2, R3, R5).
 //!   `read_index`: asks a quorum whether this replica still leads (R5).
 //! - `request_queue` and `pending`: requests before and after their evaluation (R4, R7). `outbox`: output that waits
@@ -32,7 +32,6 @@
 //! - Only `consensus` sees raft-rs types. Peers carry messages as opaque bytes.
 //! - The host never waits for the log, the engine or a peer.
 
-mod admission;
 mod apply_queue;
 pub mod config;
 pub mod group;
@@ -40,6 +39,7 @@ pub mod host;
 pub mod lease;
 mod logger;
 mod members;
+mod message_checks;
 mod outbox;
 mod pending;
 mod promise;

@@ -282,12 +282,20 @@ pub(crate) fn empty_index_key(index: &str, attribute: &str, kind: &str) -> Strin
     )
 }
 
-fn check_length(attribute: &KeyAttribute, part: KeyPart, kind: &'static str, length: usize) -> Result<()> {
+fn check_length(
+    attribute: &KeyAttribute,
+    part: KeyPart,
+    kind: &'static str,
+    length: usize,
+) -> Result<()> {
     if length == 0 {
         let attribute = attribute.name.clone();
-        return Err(Error::validation(format!("{NOT_VALID} {} Key: {attribute}", empty_value(kind)))
-            .with_code(ErrorCode::KeyMismatch)
-            .with_cause(Cause::EmptyKey { attribute, kind }));
+        return Err(Error::validation(format!(
+            "{NOT_VALID} {} Key: {attribute}",
+            empty_value(kind)
+        ))
+        .with_code(ErrorCode::KeyMismatch)
+        .with_cause(Cause::EmptyKey { attribute, kind }));
     }
     if length <= part.bytes_max() {
         return Ok(());

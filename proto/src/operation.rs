@@ -63,8 +63,12 @@ impl Effect {
 }
 
 macro_rules! peer_id {
-    () => { Operation::Unspecified };
-    ($id:ident) => { Operation::$id };
+    () => {
+        Operation::Unspecified
+    };
+    ($id:ident) => {
+        Operation::$id
+    };
 }
 
 macro_rules! operations {

@@ -1,7 +1,7 @@
 //! The head of an HTTP request, borrowed from the bytes of a connection or from hyper's types.
 
-use axum::http::{HeaderMap, HeaderValue};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue};
 use httparse::Header;
 
 /// The request line and the headers.

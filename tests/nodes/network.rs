@@ -210,16 +210,9 @@ impl Pipe {
     }
 }
 
-/// Hashes sent bytes, except for the date of an HTTP/1.1 response: hyper reads the real clock.
 fn hash_for_trace(bytes: &[u8]) -> u64 {
     let mut hash = DefaultHasher::new();
-    if bytes.starts_with(b"HTTP/1.1 ") {
-        for line in bytes.split(|byte| *byte == b'\n').filter(|it| !it.starts_with(b"date: ")) {
-            hash.write(line);
-        }
-    } else {
-        hash.write(bytes);
-    }
+    hash.write(bytes);
     hash.finish()
 }
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_model::error::{Error, Result};
-use stator_proto::lane::caller::Lane;
 use stator_proto::channel::Channel;
+use stator_proto::lane::caller::Lane;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
 use stator_proto::v1::stator_client::StatorClient;
 use tokio::time::{Instant, timeout};

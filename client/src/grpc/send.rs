@@ -192,7 +192,8 @@ fn to_response<T: CapacityResponse>(
         Ok(response) => {
             let forwarded = response.metadata().contains_key(metadata::FORWARDED_TO);
             let mut message = response.into_inner();
-            let details = AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
+            let details =
+                AnswerDetails::new().with_consumed_capacity(message.take_consumed_capacity());
             let answer = read(message).map_err(undecodable_answer);
             Ok(NodeResponse { result: Ok(answer.map(|answer| (answer, details))), forwarded })
         }

@@ -431,14 +431,14 @@ fn routes_are_refreshed_after_a_runtime_ended() {
     // This runtime is dropped right after the call, so the background task that loads the routes never runs.
     runtime().block_on(call(&transport, put("a"))).unwrap();
     assert_eq!(node.route_requests(), 0);
-    let asks_again = async {
+    let caller_retries = async {
         while !transport.shared.routes.knows("t") {
             call(&transport, put("a")).await.unwrap();
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
     let time_limit = Duration::from_secs(60);
-    runtime().block_on(async { tokio::time::timeout(time_limit, asks_again).await }).unwrap();
+    runtime().block_on(async { tokio::time::timeout(time_limit, caller_retries).await }).unwrap();
 }
 
 #[tokio::test]

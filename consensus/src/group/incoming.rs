@@ -6,7 +6,7 @@ use stator_storage::machine::Evaluator;
 use stator_storage::mutation::{Mutation, planted};
 
 use super::{Appends, Context, Fault, Group};
-use crate::admission;
+use crate::message_checks;
 use crate::types::PeerMessage;
 
 impl<E: Evaluator, T> Group<E, T> {
@@ -21,7 +21,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if peer.to.added_at() < self.spec.replica.added_at() {
             return Ok(());
         }
-        let mut message = match admission::admit(peer, &self.spec, &self.node.raft) {
+        let mut message = match message_checks::admit(peer, &self.spec, &self.node.raft) {
             Ok(message) => message,
             Err(reason) => {
                 cx.effects.refused_messages += 1;
@@ -32,7 +32,7 @@ impl<E: Evaluator, T> Group<E, T> {
         };
         self.wake_for(cx, &message);
         let is_promised = self.promise.is_valid(cx.now_ns) && !planted(Mutation::NoPromise);
-        if admission::requests_vote(&message) && is_promised {
+        if message_checks::requests_vote(&message) && is_promised {
             cx.effects.promises_kept += 1;
             return Ok(());
         }
@@ -58,7 +58,7 @@ impl<E: Evaluator, T> Group<E, T> {
         if !self.defer_snapshot_request(&mut message) {
             return Ok(());
         }
-        if admission::is_from_leader(&message) && message.term >= self.node.raft.term {
+        if message_checks::is_from_leader(&message) && message.term >= self.node.raft.term {
             self.promise.renew(cx.now_ns);
         }
         let message =

@@ -135,7 +135,7 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Extracts the configurations from a message that has passed admission.
+    /// Extracts the configurations from a message that has passed the checks.
     pub(super) fn offered_in(&self, message: &Message) -> Offered {
         let entry = |entry: &Entry| Some((entry.term, Configuration::decode(&entry.data)?));
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;

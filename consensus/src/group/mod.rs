@@ -48,12 +48,12 @@ use self::stall::Stall;
 pub use self::start::{FIRST_MARK, Recovered};
 pub use self::status::GroupStatus;
 use self::transfer::Transfer;
-use crate::admission;
 use crate::apply_queue::ApplyQueue;
 use crate::config::Config;
 use crate::host::Effects;
 use crate::lease::{Lease, ReplicaView};
 use crate::members::Members;
+use crate::message_checks;
 use crate::outbox::{Outbox, PendingReady};
 use crate::pending::Pending;
 use crate::promise::Promise;
@@ -332,7 +332,8 @@ impl<E: Evaluator, T> Group<E, T> {
             }
             self.mark_if_urgent(cx.config, &mut message);
             let to = self.node_of(ReplicaId(message.to));
-            if let (Some(node), Some(message)) = (to, admission::encode(&self.spec, &message)) {
+            if let (Some(node), Some(message)) = (to, message_checks::encode(&self.spec, &message))
+            {
                 cx.effects.send.push((node, message));
             }
         }

@@ -1,6 +1,6 @@
 //! The types that are derived from the [table](super::table) of operations.
 
-#[expect(clippy::wildcard_imports, reason = "the table names every request and answer")]
+#[allow(clippy::wildcard_imports, reason = "the table names every request and answer")]
 use super::*;
 use crate::error::Result;
 use crate::size::value_size;

@@ -18,264 +18,266 @@
 #[doc(hidden)]
 #[macro_export]
 macro_rules! with_operations {
-    ($callback:ident) => { $callback! {
-        typed {
-            /// Creates a table.
-            CreateTable -> CreateTableAnswer {
-                access: ChangeTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.create_table,
-                messages: CreateTableRequest -> CreateTableResponse,
-                rpc: [create_table], peer_id: [CreateTable],
+    ($callback:ident) => {
+        $callback! {
+            typed {
+                /// Creates a table.
+                CreateTable -> CreateTableAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.create_table,
+                    messages: CreateTableRequest -> CreateTableResponse,
+                    rpc: [create_table], peer_id: [CreateTable],
+                }
+                /// Describes a table.
+                DescribeTable -> DescribeTableAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.describe_table,
+                    messages: DescribeTableRequest -> DescribeTableResponse,
+                    rpc: [describe_table], peer_id: [DescribeTable],
+                }
+                /// Lists the names of tables.
+                ListTables -> ListTablesAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |_| NO_TABLES },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.list_tables,
+                    messages: ListTablesRequest -> ListTablesResponse,
+                    rpc: [list_tables], peer_id: [ListTables],
+                }
+                /// Changes the settings of a table.
+                UpdateTable -> UpdateTableAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.update_table,
+                    messages: UpdateTableRequest -> UpdateTableResponse,
+                    rpc: [update_table], peer_id: [UpdateTable],
+                }
+                /// Deletes a table and its items.
+                DeleteTable -> DeleteTableAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.delete_table,
+                    messages: DeleteTableRequest -> DeleteTableResponse,
+                    rpc: [delete_table], peer_id: [DeleteTable],
+                }
+                /// Puts an item, which replaces the item with the same key.
+                PutItem -> PutItemAnswer {
+                    access: WriteItems, forwarded: true, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| put_bytes(it) },
+                } {
+                    handler: service.write,
+                    messages: PutItemRequest -> PutItemResponse,
+                    rpc: [put_item], peer_id: [PutItem],
+                }
+                /// Reads an item.
+                GetItem -> GetItemAnswer {
+                    access: ReadItems, forwarded: true, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.get_item,
+                    messages: GetItemRequest -> GetItemResponse,
+                    rpc: [get_item], peer_id: [GetItem],
+                }
+                /// Updates attributes of an item, or creates it.
+                UpdateItem -> UpdateItemAnswer {
+                    access: WriteItems, forwarded: true, memory: MessageTwice,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| values_bytes(&it.expression_attribute_values) },
+                } {
+                    handler: service.write,
+                    messages: UpdateItemRequest -> UpdateItemResponse,
+                    rpc: [update_item], peer_id: [UpdateItem],
+                }
+                /// Deletes an item.
+                DeleteItem -> DeleteItemAnswer {
+                    access: WriteItems, forwarded: true, memory: MessageTwice,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| values_bytes(&it.expression_attribute_values) },
+                } {
+                    handler: service.write,
+                    messages: DeleteItemRequest -> DeleteItemResponse,
+                    rpc: [delete_item], peer_id: [DeleteItem],
+                }
+                /// Reads the items with one partition key, ordered by sort key.
+                Query -> QueryAnswer {
+                    access: ReadItems, forwarded: true, memory: Page,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| values_bytes(&it.expression_attribute_values) },
+                } {
+                    handler: service.query,
+                    messages: QueryRequest -> QueryResponse,
+                    rpc: [query], peer_id: [Query],
+                }
+                /// Reads the items of a table.
+                Scan -> ScanAnswer {
+                    access: ReadItems, forwarded: true, memory: Page,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |it| values_bytes(&it.expression_attribute_values) },
+                } {
+                    handler: service.scan,
+                    messages: ScanRequest -> ScanResponse,
+                    rpc: [scan], peer_id: [Scan],
+                }
+                /// Reads up to 100 items by key.
+                BatchGetItem -> BatchGetItemAnswer {
+                    access: ReadItems, forwarded: true, memory: Message,
+                    tables: { |it| it.request_items.keys() },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.batch_get_item,
+                    messages: BatchGetItemRequest -> BatchGetItemResponse,
+                    rpc: [batch_get_item], peer_id: [BatchGetItem],
+                }
+                /// Puts and deletes up to 25 items.
+                BatchWriteItem -> BatchWriteItemAnswer {
+                    access: WriteItems, forwarded: true, memory: Message,
+                    tables: { |it| it.request_items.keys() },
+                    bytes: { |it| writes_bytes(it) },
+                } {
+                    handler: service.batch_write_item,
+                    messages: BatchWriteItemRequest -> BatchWriteItemResponse,
+                    rpc: [batch_write_item], peer_id: [BatchWriteItem],
+                }
+                /// Lists streams.
+                ListStreams -> ListStreamsAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| it.table_name.as_ref() },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.list_streams,
+                    messages: ListStreamsRequest -> ListStreamsResponse,
+                    rpc: [list_streams], peer_id: [ListStreams],
+                }
+                /// Describes a stream and its shards.
+                DescribeStream -> DescribeStreamAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [table_name_in(&it.stream_arn)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.describe_stream,
+                    messages: DescribeStreamRequest -> DescribeStreamResponse,
+                    rpc: [describe_stream], peer_id: [DescribeStream],
+                }
+                /// Returns an iterator for a shard.
+                GetShardIterator -> GetShardIteratorAnswer {
+                    access: ReadItems, forwarded: true, memory: Message,
+                    tables: { |it| [table_name_in(&it.stream_arn)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.get_shard_iterator,
+                    messages: GetShardIteratorRequest -> GetShardIteratorResponse,
+                    rpc: [get_shard_iterator], peer_id: [GetShardIterator],
+                }
+                /// Reads the next changes of a shard.
+                GetRecords -> GetRecordsAnswer {
+                    access: ReadItems, forwarded: true, memory: Page,
+                    tables: { |it| [table_name_in(&it.shard_iterator)] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.get_records,
+                    messages: GetRecordsRequest -> GetRecordsResponse,
+                    rpc: [get_records], peer_id: [GetRecords],
+                }
+                /// Enables or disables the expiry of items.
+                UpdateTimeToLive -> UpdateTimeToLiveAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.update_time_to_live,
+                    messages: UpdateTimeToLiveRequest -> UpdateTimeToLiveResponse,
+                    rpc: [update_time_to_live], peer_id: [UpdateTimeToLive],
+                }
+                /// Describes the expiry settings of a table.
+                DescribeTimeToLive -> DescribeTimeToLiveAnswer {
+                    access: ReadTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.describe_time_to_live,
+                    messages: DescribeTimeToLiveRequest -> DescribeTimeToLiveResponse,
+                    rpc: [describe_time_to_live], peer_id: [DescribeTimeToLive],
+                }
+                /// Replicates the writes of another region to a partition. Not for clients.
+                MergeItems -> MergeItemsAnswer {
+                    access: WriteItems, forwarded: true, memory: Message,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.merge_items,
+                    messages: MergeItemsRequest -> MergeItemsResponse,
+                    rpc: [], peer_id: [MergeItems],
+                }
+                /// Returns the next items and changes of a table.
+                Watch -> WatchAnswer {
+                    access: ReadItems, forwarded: false, memory: Page,
+                    tables: { |it| [&it.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.watch,
+                    messages: WatchRequest -> WatchResponse,
+                    rpc: [watch_once], peer_id: [Watch],
+                }
+                /// Creates a table with its own number of copies.
+                CreateTableWithCopies -> CreateTableAnswer {
+                    access: ChangeTables, forwarded: false, memory: Message,
+                    tables: { |it| [&it.table.table_name] },
+                    bytes: { |_| 0 },
+                } {
+                    handler: tables.create_table_with_copies,
+                    messages: CreateTableWithCopiesRequest -> CreateTableResponse,
+                    rpc: [create_table_with_copies], peer_id: [],
+                }
             }
-            /// Describes a table.
-            DescribeTable -> DescribeTableAnswer {
-                access: ReadTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.describe_table,
-                messages: DescribeTableRequest -> DescribeTableResponse,
-                rpc: [describe_table], peer_id: [DescribeTable],
-            }
-            /// Lists the names of tables.
-            ListTables -> ListTablesAnswer {
-                access: ReadTables, forwarded: false, memory: Message,
-                tables: { |_| NO_TABLES },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.list_tables,
-                messages: ListTablesRequest -> ListTablesResponse,
-                rpc: [list_tables], peer_id: [ListTables],
-            }
-            /// Changes the settings of a table.
-            UpdateTable -> UpdateTableAnswer {
-                access: ChangeTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.update_table,
-                messages: UpdateTableRequest -> UpdateTableResponse,
-                rpc: [update_table], peer_id: [UpdateTable],
-            }
-            /// Deletes a table and its items.
-            DeleteTable -> DeleteTableAnswer {
-                access: ChangeTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.delete_table,
-                messages: DeleteTableRequest -> DeleteTableResponse,
-                rpc: [delete_table], peer_id: [DeleteTable],
-            }
-            /// Puts an item, which replaces the item with the same key.
-            PutItem -> PutItemAnswer {
-                access: WriteItems, forwarded: true, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |it| put_bytes(it) },
-            } {
-                handler: service.write,
-                messages: PutItemRequest -> PutItemResponse,
-                rpc: [put_item], peer_id: [PutItem],
-            }
-            /// Reads an item.
-            GetItem -> GetItemAnswer {
-                access: ReadItems, forwarded: true, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.get_item,
-                messages: GetItemRequest -> GetItemResponse,
-                rpc: [get_item], peer_id: [GetItem],
-            }
-            /// Updates attributes of an item, or creates it.
-            UpdateItem -> UpdateItemAnswer {
-                access: WriteItems, forwarded: true, memory: MessageTwice,
-                tables: { |it| [&it.table_name] },
-                bytes: { |it| values_bytes(&it.expression_attribute_values) },
-            } {
-                handler: service.write,
-                messages: UpdateItemRequest -> UpdateItemResponse,
-                rpc: [update_item], peer_id: [UpdateItem],
-            }
-            /// Deletes an item.
-            DeleteItem -> DeleteItemAnswer {
-                access: WriteItems, forwarded: true, memory: MessageTwice,
-                tables: { |it| [&it.table_name] },
-                bytes: { |it| values_bytes(&it.expression_attribute_values) },
-            } {
-                handler: service.write,
-                messages: DeleteItemRequest -> DeleteItemResponse,
-                rpc: [delete_item], peer_id: [DeleteItem],
-            }
-            /// Reads the items with one partition key, ordered by sort key.
-            Query -> QueryAnswer {
-                access: ReadItems, forwarded: true, memory: Page,
-                tables: { |it| [&it.table_name] },
-                bytes: { |it| values_bytes(&it.expression_attribute_values) },
-            } {
-                handler: service.query,
-                messages: QueryRequest -> QueryResponse,
-                rpc: [query], peer_id: [Query],
-            }
-            /// Reads the items of a table.
-            Scan -> ScanAnswer {
-                access: ReadItems, forwarded: true, memory: Page,
-                tables: { |it| [&it.table_name] },
-                bytes: { |it| values_bytes(&it.expression_attribute_values) },
-            } {
-                handler: service.scan,
-                messages: ScanRequest -> ScanResponse,
-                rpc: [scan], peer_id: [Scan],
-            }
-            /// Reads up to 100 items by key.
-            BatchGetItem -> BatchGetItemAnswer {
-                access: ReadItems, forwarded: true, memory: Message,
-                tables: { |it| it.request_items.keys() },
-                bytes: { |_| 0 },
-            } {
-                handler: service.batch_get_item,
-                messages: BatchGetItemRequest -> BatchGetItemResponse,
-                rpc: [batch_get_item], peer_id: [BatchGetItem],
-            }
-            /// Puts and deletes up to 25 items.
-            BatchWriteItem -> BatchWriteItemAnswer {
-                access: WriteItems, forwarded: true, memory: Message,
-                tables: { |it| it.request_items.keys() },
-                bytes: { |it| writes_bytes(it) },
-            } {
-                handler: service.batch_write_item,
-                messages: BatchWriteItemRequest -> BatchWriteItemResponse,
-                rpc: [batch_write_item], peer_id: [BatchWriteItem],
-            }
-            /// Lists streams.
-            ListStreams -> ListStreamsAnswer {
-                access: ReadTables, forwarded: false, memory: Message,
-                tables: { |it| it.table_name.as_ref() },
-                bytes: { |_| 0 },
-            } {
-                handler: service.list_streams,
-                messages: ListStreamsRequest -> ListStreamsResponse,
-                rpc: [list_streams], peer_id: [ListStreams],
-            }
-            /// Describes a stream and its shards.
-            DescribeStream -> DescribeStreamAnswer {
-                access: ReadTables, forwarded: false, memory: Message,
-                tables: { |it| [table_name_in(&it.stream_arn)] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.describe_stream,
-                messages: DescribeStreamRequest -> DescribeStreamResponse,
-                rpc: [describe_stream], peer_id: [DescribeStream],
-            }
-            /// Returns an iterator for a shard.
-            GetShardIterator -> GetShardIteratorAnswer {
-                access: ReadItems, forwarded: true, memory: Message,
-                tables: { |it| [table_name_in(&it.stream_arn)] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.get_shard_iterator,
-                messages: GetShardIteratorRequest -> GetShardIteratorResponse,
-                rpc: [get_shard_iterator], peer_id: [GetShardIterator],
-            }
-            /// Reads the next changes of a shard.
-            GetRecords -> GetRecordsAnswer {
-                access: ReadItems, forwarded: true, memory: Page,
-                tables: { |it| [table_name_in(&it.shard_iterator)] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.get_records,
-                messages: GetRecordsRequest -> GetRecordsResponse,
-                rpc: [get_records], peer_id: [GetRecords],
-            }
-            /// Enables or disables the expiry of items.
-            UpdateTimeToLive -> UpdateTimeToLiveAnswer {
-                access: ChangeTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.update_time_to_live,
-                messages: UpdateTimeToLiveRequest -> UpdateTimeToLiveResponse,
-                rpc: [update_time_to_live], peer_id: [UpdateTimeToLive],
-            }
-            /// Describes the expiry settings of a table.
-            DescribeTimeToLive -> DescribeTimeToLiveAnswer {
-                access: ReadTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.describe_time_to_live,
-                messages: DescribeTimeToLiveRequest -> DescribeTimeToLiveResponse,
-                rpc: [describe_time_to_live], peer_id: [DescribeTimeToLive],
-            }
-            /// Replicates the writes of another region to a partition. Not for clients.
-            MergeItems -> MergeItemsAnswer {
-                access: WriteItems, forwarded: true, memory: Message,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.merge_items,
-                messages: MergeItemsRequest -> MergeItemsResponse,
-                rpc: [], peer_id: [MergeItems],
-            }
-            /// Returns the next items and changes of a table.
-            Watch -> WatchAnswer {
-                access: ReadItems, forwarded: false, memory: Page,
-                tables: { |it| [&it.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: service.watch,
-                messages: WatchRequest -> WatchResponse,
-                rpc: [watch_once], peer_id: [Watch],
-            }
-            /// Creates a table with its own number of copies.
-            CreateTableWithCopies -> CreateTableAnswer {
-                access: ChangeTables, forwarded: false, memory: Message,
-                tables: { |it| [&it.table.table_name] },
-                bytes: { |_| 0 },
-            } {
-                handler: tables.create_table_with_copies,
-                messages: CreateTableWithCopiesRequest -> CreateTableResponse,
-                rpc: [create_table_with_copies], peer_id: [],
+            others {
+                // Only DynamoDB's API over HTTP has these.
+                ExecuteStatement: WriteItems,
+                BatchExecuteStatement: WriteItems,
+                TagResource: ChangeTables,
+                UntagResource: ChangeTables,
+                PutResourcePolicy: ChangeTables,
+                DeleteResourcePolicy: ChangeTables,
+                ListTagsOfResource: ReadTables,
+                GetResourcePolicy: ReadTables,
+                DescribeContinuousBackups: ReadTables,
+                DescribeContributorInsights: ReadTables,
+                DescribeKinesisStreamingDestination: ReadTables,
+                DescribeTableReplicaAutoScaling: ReadTables,
+                ListBackups: ReadTables,
+                ListBulkOperations: ReadTables,
+                ListContributorInsights: ReadTables,
+                ListExports: ReadTables,
+                ListGlobalTables: ReadTables,
+                ListImports: ReadTables,
+                DescribeEndpoints: ReadCluster,
+                DescribeLimits: ReadCluster,
+                // Only gRPC has these.
+                DescribeRoutes: ReadTables,
+                SetTableCopies: ChangeTables,
+                ShareTable: ChangeTables,
+                DescribeCluster: ReadCluster,
+                ListRegions: ReadCluster,
+                VerifyPartition: ReadCluster,
+                AddRegion: ChangeCluster,
+                RemoveRegion: ChangeCluster,
+                Meet: ChangeCluster,
+                SetNodeState: ChangeCluster,
+                RemoveLostNodes: ChangeCluster,
+                SetClusterCopies: ChangeCluster,
             }
         }
-        others {
-            // Only DynamoDB's API over HTTP has these.
-            ExecuteStatement: WriteItems,
-            BatchExecuteStatement: WriteItems,
-            TagResource: ChangeTables,
-            UntagResource: ChangeTables,
-            PutResourcePolicy: ChangeTables,
-            DeleteResourcePolicy: ChangeTables,
-            ListTagsOfResource: ReadTables,
-            GetResourcePolicy: ReadTables,
-            DescribeContinuousBackups: ReadTables,
-            DescribeContributorInsights: ReadTables,
-            DescribeKinesisStreamingDestination: ReadTables,
-            DescribeTableReplicaAutoScaling: ReadTables,
-            ListBackups: ReadTables,
-            ListBulkOperations: ReadTables,
-            ListContributorInsights: ReadTables,
-            ListExports: ReadTables,
-            ListGlobalTables: ReadTables,
-            ListImports: ReadTables,
-            DescribeEndpoints: ReadCluster,
-            DescribeLimits: ReadCluster,
-            // Only gRPC has these.
-            DescribeRoutes: ReadTables,
-            SetTableCopies: ChangeTables,
-            ShareTable: ChangeTables,
-            DescribeCluster: ReadCluster,
-            ListRegions: ReadCluster,
-            VerifyPartition: ReadCluster,
-            AddRegion: ChangeCluster,
-            RemoveRegion: ChangeCluster,
-            Meet: ChangeCluster,
-            SetNodeState: ChangeCluster,
-            RemoveLostNodes: ChangeCluster,
-            SetClusterCopies: ChangeCluster,
-        }
-    } };
+    };
 }

@@ -85,6 +85,7 @@ impl ExpressionKind {
     /// Creates the error for an invalid expression of this kind.
     fn invalid(self, why: impl std::fmt::Display) -> Error {
         let problem = why.to_string();
-        Error::validation(format!("Invalid {}: {problem}", self.name())).with_cause(Cause::Expression { kind: self, problem })
+        Error::validation(format!("Invalid {}: {problem}", self.name()))
+            .with_cause(Cause::Expression { kind: self, problem })
     }
 }

@@ -102,9 +102,13 @@ impl LegacyParameters {
             (_, Some(Cause::FilterOnKey { attribute })) if self.filter.is_some() => format!(
                 "QueryFilter can only contain non-primary key attributes: Primary key attribute: {attribute}"
             ),
-            (_, Some(Cause::ProjectionWithSelect { selected })) if self.attributes_to_get.is_some() => format!(
-                "1 validation error detected: Cannot specify the AttributesToGet when choosing to get {selected}"
-            ),
+            (_, Some(Cause::ProjectionWithSelect { selected }))
+                if self.attributes_to_get.is_some() =>
+            {
+                format!(
+                    "1 validation error detected: Cannot specify the AttributesToGet when choosing to get {selected}"
+                )
+            }
             _ => return error,
         };
         error.with_message(message)

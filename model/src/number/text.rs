@@ -34,7 +34,8 @@ fn not_numeric(text: &str) -> Error {
         end -= 1;
     }
     let echo = &text[..end];
-    let error = Error::validation(format!("The parameter cannot be converted to a numeric value: {echo}"));
+    let error =
+        Error::validation(format!("The parameter cannot be converted to a numeric value: {echo}"));
     if text.is_empty() { error.with_cause(Cause::EmptyNumber) } else { error }
 }
 

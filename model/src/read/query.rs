@@ -10,9 +10,7 @@ use crate::expr::scalars::refuse_parts_of_keys;
 use crate::expr::{
     Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions,
 };
-use crate::key::{
-    Key, KeyRange, LocalIndexKey, hash64, partition_prefix, sort_range,
-};
+use crate::key::{Key, KeyRange, LocalIndexKey, hash64, partition_prefix, sort_range};
 use crate::schema::{KeySchema, LocalIndex};
 use crate::value::Item;
 

@@ -4,8 +4,8 @@ use stator_model::api::{self, TimeToLiveStatus};
 use stator_model::error::{Error, Result};
 
 use super::broken_answer;
-use crate::v1;
 use crate::capacity::without_capacity;
+use crate::v1;
 
 without_capacity! {
     UpdateTimeToLiveRequest => UpdateTimeToLiveResponse,

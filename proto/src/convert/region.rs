@@ -6,8 +6,8 @@ use stator_model::error::{Error, Result};
 use stator_model::schema::{ReplicaDescription, ReplicaStatus};
 
 use super::{broken_answer, missing};
-use crate::v1;
 use crate::capacity::without_capacity;
+use crate::v1;
 
 without_capacity! {
     MergeItemsRequest => MergeItemsResponse,

@@ -6,8 +6,8 @@ use stator_model::error::{Error, Result};
 
 use super::table::stream_view;
 use super::{broken_answer, item_from_wire, item_to_wire, unknown_value};
-use crate::v1;
 use crate::capacity::without_capacity;
+use crate::v1;
 
 without_capacity! {
     ListStreamsRequest => ListStreamsResponse,

@@ -5,8 +5,8 @@ use stator_model::error::{Error, Result};
 use stator_model::schema::{LatestStream, StreamView, TableDescription, TableStatus};
 
 use super::{broken_answer, missing, unknown_value};
-use crate::v1;
 use crate::capacity::without_capacity;
+use crate::v1;
 
 without_capacity! {
     CreateTableRequest => CreateTableResponse,

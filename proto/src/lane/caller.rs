@@ -20,7 +20,9 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::lane::{self, ALIVE_EVERY, CALLS_MAX, FORWARD_HELLO, FORWARDS_MAX, HELLO, Kind, Next, Reply};
+use crate::lane::{
+    self, ALIVE_EVERY, CALLS_MAX, FORWARD_HELLO, FORWARDS_MAX, HELLO, Kind, Next, Reply,
+};
 use crate::metadata::MESSAGE_BYTES_MAX;
 use crate::operation::Effect;
 use crate::peer::v1::ForwardRequest;
@@ -257,7 +259,8 @@ impl Lane {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let (state, write_ready, call_pending) = Default::default();
-        let shared = Arc::new(Shared { calls_max, reply_bytes_max, state, write_ready, call_pending });
+        let shared =
+            Arc::new(Shared { calls_max, reply_bytes_max, state, write_ready, call_pending });
         let close_on_drop = CloseOnDrop(shared.clone());
         let (read, write) = stream.into_split();
         tokio::spawn(async move {

@@ -110,7 +110,9 @@ impl Capacity {
 
 #[cfg(test)]
 mod tests {
-    use stator_model::api::{BatchWriteItem, DeleteItem, PutItem, Query, ReturnValues, UpdateItem, Values};
+    use stator_model::api::{
+        BatchWriteItem, DeleteItem, PutItem, Query, ReturnValues, UpdateItem, Values,
+    };
     use stator_model::{AttributeValue, EncodedItem, Item, Request};
 
     use super::*;
@@ -186,8 +188,13 @@ mod tests {
         let (small, batch) =
             (Request::from(PutItem::default()), Request::from(BatchWriteItem::default()));
         let other = capacity.reserve(small.kind().memory(), 0).expect("capacity");
-        let held = capacity.reserve(batch.kind().memory(), 16 << 20).expect("other requests do not block it");
-        assert!(capacity.reserve(batch.kind().memory(), 16 << 20).is_none(), "but another large one does");
+        let held = capacity
+            .reserve(batch.kind().memory(), 16 << 20)
+            .expect("other requests do not block it");
+        assert!(
+            capacity.reserve(batch.kind().memory(), 16 << 20).is_none(),
+            "but another large one does"
+        );
         assert!(capacity.reserve(small.kind().memory(), 0).is_some());
         drop((other, held));
         assert!(capacity.reserve(batch.kind().memory(), 16 << 20).is_some());

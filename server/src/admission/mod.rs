@@ -15,8 +15,8 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::Memory;
 use stator_consensus::NodeId;
+use stator_model::api::Memory;
 use stator_model::error::ErrorCode;
 use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::Replicas;

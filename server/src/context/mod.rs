@@ -54,7 +54,7 @@ pub(crate) struct CallContext {
     /// The client's id for the request, or a generated one, for logs.
     pub(crate) request_id: Arc<str>,
     /// When the request, or this attempt at it, began, by the node's monotonic clock, in nanoseconds.
-    pub(crate) came_ns: u64,
+    pub(crate) arrived_ns: u64,
     /// The deadline, by the node's monotonic clock, in nanoseconds.
     pub(crate) deadline_ns: u64,
     /// The target partition, if another node has forwarded the request to be served here. Such a request is not
@@ -64,7 +64,7 @@ pub(crate) struct CallContext {
     pub(crate) of_catalog: bool,
     /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead of retrying until the
     /// deadline.
-    pub(crate) asks_again: bool,
+    pub(crate) caller_retries: bool,
     /// The node that served the request, if it was forwarded; otherwise 0.
     forwarded: Arc<AtomicU64>,
     /// How many bytes a page of Scan may still read. Its parts come from several partitions, perhaps on several nodes.
@@ -84,15 +84,20 @@ pub(crate) struct Target {
 
 impl CallContext {
     #[must_use]
-    pub(crate) fn new(caller: Caller, request_id: Arc<str>, came_ns: u64, deadline_ns: u64) -> Self {
+    pub(crate) fn new(
+        caller: Caller,
+        request_id: Arc<str>,
+        arrived_ns: u64,
+        deadline_ns: u64,
+    ) -> Self {
         Self {
             caller,
             request_id,
-            came_ns,
+            arrived_ns,
             deadline_ns,
             target: None,
             of_catalog: false,
-            asks_again: false,
+            caller_retries: false,
             forwarded: Arc::default(),
             page_room: None,
             answer_bytes_max: usize::MAX,
@@ -128,7 +133,12 @@ impl CallContext {
 
     /// Returns the context for a catalog request made on behalf of this request, with the same id and deadline.
     pub(crate) fn to_catalog(&self) -> Self {
-        let new = Self::new(self.caller.clone(), self.request_id.clone(), self.came_ns, self.deadline_ns);
+        let new = Self::new(
+            self.caller.clone(),
+            self.request_id.clone(),
+            self.arrived_ns,
+            self.deadline_ns,
+        );
         Self { of_catalog: true, ..new }
     }
 
@@ -142,12 +152,12 @@ impl CallContext {
     /// Returns the context for one attempt of a caller that retries by itself. The attempt starts at `now_ns` and lasts
     /// at most `timeout`.
     pub(crate) fn for_an_attempt(&self, timeout: Duration, now_ns: u64) -> Self {
-        Self { asks_again: true, came_ns: now_ns, ..self.for_at_most(timeout, now_ns) }
+        Self { caller_retries: true, arrived_ns: now_ns, ..self.for_at_most(timeout, now_ns) }
     }
 
     /// Returns a copy of the context with a new read budget of `bytes_max` for a page, capped at 1 MB. Zero, which
     /// older nodes send, also means 1 MB.
-    pub(crate) fn with_a_page(&self, bytes_max: u64) -> Self {
+    pub(crate) fn with_page_budget(&self, bytes_max: u64) -> Self {
         let whole = PAGE_BYTES_MAX as u64;
         let room = if bytes_max == 0 { whole } else { bytes_max.min(whole) };
         Self { page_room: Some(Arc::new(AtomicU64::new(room))), ..self.for_a_part() }

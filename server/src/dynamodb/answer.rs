@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use stator_model::api::{
-    BatchGetItemAnswer, BatchWriteItemAnswer, GetItemAnswer, ConsumedCapacity, ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select,
-    WriteRequest,
+    BatchGetItemAnswer, BatchWriteItemAnswer, ConsumedCapacity, GetItemAnswer,
+    ItemCollectionMetrics, KeysAndAttributes, Names, Request, Select, WriteRequest,
 };
 use stator_model::{EncodedItem, Item};
 use stator_proto::json::{Encoded, TypedItem};
 
 /// Writes the answer of GetItem.
-pub(super) fn write_got(answer: &GetItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
+pub(super) fn write_got(
+    answer: &GetItemAnswer,
+    consumed: &[ConsumedCapacity],
+) -> serde_json::Result<Vec<u8>> {
     let item = answer.item.as_ref();
     // Binaries grow by a third.
     let mut json = Vec::with_capacity(64 + item.map_or(0, |item| item.as_bytes().len() * 3 / 2));
@@ -20,32 +23,35 @@ pub(super) fn write_got(answer: &GetItemAnswer, consumed: &[ConsumedCapacity]) -
     Ok(json)
 }
 
-pub(super) fn write_batch_get(answer: &BatchGetItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
-            let responses = answer.responses.iter();
-            let unprocessed = answer.unprocessed_keys.iter();
-            serde_json::to_vec(&BatchGetBody {
-                responses: responses.map(|(name, items)| (name, encoded(items))).collect(),
-                unprocessed_keys: unprocessed
-                    .map(|(name, get)| (name, UnprocessedKeys::new(get)))
-                    .collect(),
-                consumed_capacity: consumed.iter().map(Consumed::new).collect(),
-            })
+pub(super) fn write_batch_get(
+    answer: &BatchGetItemAnswer,
+    consumed: &[ConsumedCapacity],
+) -> serde_json::Result<Vec<u8>> {
+    let responses = answer.responses.iter();
+    let unprocessed = answer.unprocessed_keys.iter();
+    serde_json::to_vec(&BatchGetBody {
+        responses: responses.map(|(name, items)| (name, encoded(items))).collect(),
+        unprocessed_keys: unprocessed
+            .map(|(name, get)| (name, UnprocessedKeys::new(get)))
+            .collect(),
+        consumed_capacity: consumed.iter().map(Consumed::new).collect(),
+    })
 }
 
-pub(super) fn write_batch_write(answer: &BatchWriteItemAnswer, consumed: &[ConsumedCapacity]) -> serde_json::Result<Vec<u8>> {
-            let unprocessed = answer.unprocessed_items.iter();
-            let metrics = answer.item_collection_metrics.iter();
-            let metrics =
-                metrics.map(|(name, metrics)| (name, metrics.iter().map(Metrics::new).collect()));
-            serde_json::to_vec(&BatchWriteBody {
-                unprocessed_items: unprocessed
-                    .map(|(name, writes)| {
-                        (name, writes.iter().map(UnprocessedWrite::new).collect())
-                    })
-                    .collect(),
-                item_collection_metrics: metrics.collect(),
-                consumed_capacity: consumed.iter().map(Consumed::new).collect(),
-            })
+pub(super) fn write_batch_write(
+    answer: &BatchWriteItemAnswer,
+    consumed: &[ConsumedCapacity],
+) -> serde_json::Result<Vec<u8>> {
+    let unprocessed = answer.unprocessed_items.iter();
+    let metrics = answer.item_collection_metrics.iter();
+    let metrics = metrics.map(|(name, metrics)| (name, metrics.iter().map(Metrics::new).collect()));
+    serde_json::to_vec(&BatchWriteBody {
+        unprocessed_items: unprocessed
+            .map(|(name, writes)| (name, writes.iter().map(UnprocessedWrite::new).collect()))
+            .collect(),
+        item_collection_metrics: metrics.collect(),
+        consumed_capacity: consumed.iter().map(Consumed::new).collect(),
+    })
 }
 
 /// Writes the answer of an operation that writes one item.

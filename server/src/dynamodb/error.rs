@@ -2,15 +2,15 @@
 
 use std::borrow::Cow;
 
-use stator_model::expr::ExpressionKind;
-use stator_model::error::{Applied, Cause};
 use serde_json::{Map, Value};
+use stator_model::error::{Applied, Cause};
+use stator_model::expr::ExpressionKind;
 use stator_model::{Error, ErrorKind};
 use stator_proto::json::TypedItem;
 
-use crate::metrics::Outcome;
-use crate::entry::Failure;
 use super::value::is_unreadable;
+use crate::entry::Failure;
+use crate::metrics::Outcome;
 use crate::signature::Denial;
 
 /// The maximum length of a message, in bytes. Messages repeat texts of the request, which can be long.

@@ -9,10 +9,10 @@ use stator_model::api::{
 use stator_model::shape::Document;
 use stator_model::{EncodedItem, Error, Result};
 
-use super::value::unreadable;
 use super::fields::Fields;
 use super::legacy;
 use super::order::check_placeholders;
+use super::value::unreadable;
 
 pub(super) fn put_item(mut fields: Fields<'_>) -> Result<PutItem> {
     Ok(PutItem {

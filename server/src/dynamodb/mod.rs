@@ -54,7 +54,6 @@ use stator_model::shape::check;
 use stator_model::{Error, Result};
 use stator_proto::operation::Effect;
 
-use crate::entry::{Action, Entry};
 use self::arns::TableArns;
 pub(crate) use self::error::Refusal;
 use self::fields::Fields;
@@ -64,6 +63,7 @@ use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
 use crate::context::CallContext;
+use crate::entry::{Action, Entry};
 use crate::parts::NodeParts;
 
 /// A parsed DynamoDB request.
@@ -116,7 +116,8 @@ impl Call {
             Err(_) if !body.is_empty() && !reader::is_json(body) => return Err(reader::not_json()),
             Err(error) => return Err(error.into()),
         };
-        let kind = OperationKind::from_name(operation).ok_or_else(|| operations::refused(operation))?;
+        let kind =
+            OperationKind::from_name(operation).ok_or_else(|| operations::refused(operation))?;
         let (fields, arns) = reader::read(shape, body)?;
         streams::check_arn(operation, &fields)?;
         check(operation, &fields)?;

@@ -100,11 +100,7 @@ impl Execution {
     }
 
     /// Runs the statement and writes the answer.
-    pub(super) async fn answer(
-        &self,
-        node: &NodeParts,
-        cx: &CallContext,
-    ) -> Result<Vec<u8>> {
+    pub(super) async fn answer(&self, node: &NodeParts, cx: &CallContext) -> Result<Vec<u8>> {
         let (items, end) = self.run(node, cx).await?;
         let consumed = cx.consumed_capacity();
         let last_evaluated_key = end.as_ref().and_then(|(end, _)| end.exclusive_start_key.as_ref());

@@ -2,7 +2,6 @@
 //!
 //! Stator's own view `IMAGES_AND_CONFLICTS` looks like `NEW_AND_OLD_IMAGES` here: records of conflicts are left out.
 
-use stator_proto::json::Encoded;
 use serde::Serialize;
 use serde_json::{Value, json};
 use stator_model::EncodedItem;
@@ -13,6 +12,7 @@ use stator_model::api::{
 use stator_model::schema::StreamView;
 use stator_model::shape::{Document, Field};
 use stator_model::stream::{ShardId, StartTime, StreamArn};
+use stator_proto::json::Encoded;
 
 use super::description::key_schema;
 use super::fields::Fields;

@@ -40,13 +40,25 @@ pub(super) fn write(
     let body = match answer {
         Answer::GetItem(it) => return write_got(it, consumed),
         Answer::PutItem(it) => {
-            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+            return write_item(
+                it.attributes.as_ref(),
+                it.item_collection_metrics.as_ref(),
+                consumed,
+            );
         }
         Answer::UpdateItem(it) => {
-            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+            return write_item(
+                it.attributes.as_ref(),
+                it.item_collection_metrics.as_ref(),
+                consumed,
+            );
         }
         Answer::DeleteItem(it) => {
-            return write_item(it.attributes.as_ref(), it.item_collection_metrics.as_ref(), consumed);
+            return write_item(
+                it.attributes.as_ref(),
+                it.item_collection_metrics.as_ref(),
+                consumed,
+            );
         }
         Answer::Query(it) => {
             let (counts, last) = ([it.count, it.scanned_count], it.last_evaluated_key.as_ref());
@@ -59,7 +71,9 @@ pub(super) fn write(
         Answer::BatchGetItem(it) => return write_batch_get(it, consumed),
         Answer::BatchWriteItem(it) => return write_batch_write(it, consumed),
         Answer::ListStreams(it) => return serde_json::to_vec(&streams::write_list(it)),
-        Answer::DescribeStream(it) => return serde_json::to_vec(&streams::write_description(&it.stream)),
+        Answer::DescribeStream(it) => {
+            return serde_json::to_vec(&streams::write_description(&it.stream));
+        }
         Answer::GetShardIterator(it) => json!({"ShardIterator": it.shard_iterator}),
         Answer::ListTables(it) => {
             let mut body = json!({"TableNames": it.table_names});

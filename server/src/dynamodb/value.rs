@@ -2,7 +2,6 @@
 
 use std::collections::btree_map::Entry;
 
-use stator_model::error::Cause;
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde::de::{Error as Raised, IgnoredAny, MapAccess};
 use stator_model::codec::value_from_bytes;
+use stator_model::error::Cause;
 use stator_model::limits::deeper;
 use stator_model::shape::{Document, InvalidAttribute, Shape};
 use stator_model::{AttributeValue, Error, Item, Result};

@@ -9,7 +9,10 @@ use crate::parts::NodeParts;
 
 impl NodeParts {
     /// Validates and serves a request that has entered.
-    #[expect(clippy::manual_async_fn, reason = "the future of an `async fn` has its arguments twice")]
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` has its arguments twice"
+    )]
     pub(crate) fn serve<'a>(
         &'a self,
         request: &'a Request,
@@ -63,6 +66,8 @@ stator_model::with_operations!(dispatch);
 
 /// Creates a future in a stack frame of its own, so that a small one does not pay for the largest.
 #[inline(never)]
-fn apart<'a>(create: impl FnOnce() -> BoxFuture<'a, Result<Answer>>) -> BoxFuture<'a, Result<Answer>> {
+fn apart<'a>(
+    create: impl FnOnce() -> BoxFuture<'a, Result<Answer>>,
+) -> BoxFuture<'a, Result<Answer>> {
     create()
 }

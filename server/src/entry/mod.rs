@@ -101,7 +101,10 @@ impl Entry {
     ///
     /// # Errors
     /// The caller is not allowed, the node has no capacity, or `work` fails.
-    #[expect(clippy::manual_async_fn, reason = "the future of an `async fn` has its arguments twice")]
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` has its arguments twice"
+    )]
     pub(crate) fn enter<'a, T, E: Failure, F: Future<Output = Result<T, E>>>(
         &'a self,
         action: Action<'a>,
@@ -118,7 +121,8 @@ impl Entry {
                 Err(error) => Err(error.into()),
             };
             let outcome = result.as_ref().map_or_else(E::outcome, |_| Outcome::Ok);
-            let took = Duration::from_nanos(node.clock.monotonic_ns().saturating_sub(cx.came_ns));
+            let took =
+                Duration::from_nanos(node.clock.monotonic_ns().saturating_sub(cx.arrived_ns));
             if let Some(counted) = counted {
                 counted.end(outcome, took);
             }

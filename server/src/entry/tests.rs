@@ -47,8 +47,12 @@ impl Guarded {
     async fn start() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let (port, data_dir) = (([127, 0, 0, 1], 0).into(), directory.path().join("node"));
-        let config =
-            NodeConfig { listen: port, admin_listen: Some(port), data_dir, ..NodeConfig::default() };
+        let config = NodeConfig {
+            listen: port,
+            admin_listen: Some(port),
+            data_dir,
+            ..NodeConfig::default()
+        };
         let sockets = Sockets::bind(&config).await.expect("ports");
         let address = sockets.address().expect("an address");
         let node = Node::serve(config, sockets).await.expect("starts");
@@ -67,7 +71,12 @@ impl Guarded {
             }
             let tables = action.table_names().into_iter().map(str::to_owned).collect();
             let (caller, Action { kind, access, .. }) = (caller.to_string(), action);
-            list.lock().expect("no panic").push(Asked { caller, kind: *kind, access: *access, tables });
+            list.lock().expect("no panic").push(Asked {
+                caller,
+                kind: *kind,
+                access: *access,
+                tables,
+            });
             Err(Error::new(ErrorKind::Validation, DENIED))
         });
         assert!(node.entry.authorizer.set(authorizer).is_ok());
@@ -92,7 +101,8 @@ impl Guarded {
 
     /// Sends a request of DynamoDB's API, and returns all of the answer.
     async fn http(&self, operation: &str, body: &str, is_plain: bool) -> String {
-        let api = if STREAMS_OPERATIONS.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
+        let api =
+            if STREAMS_OPERATIONS.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
         let request = format!(
             "POST / HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\n\
              x-amz-target: {api}_20120810.{operation}\r\nconnection: {}\r\n\
@@ -140,7 +150,8 @@ async fn contents(node: &Node) -> Vec<Answer> {
 async fn every_operation_over_http_is_denied() {
     let guarded = Guarded::start().await;
     let mut denied = BTreeSet::new();
-    for (operation, is_plain) in OPERATIONS.iter().flat_map(|name| [(*name, true), (*name, false)]) {
+    for (operation, is_plain) in OPERATIONS.iter().flat_map(|name| [(*name, true), (*name, false)])
+    {
         let answer = guarded.http(operation, &samples::json(operation), is_plain).await;
         if OperationKind::from_name(operation).is_some() {
             assert!(answer.ends_with(r#""message":"denied"}"#), "{operation}: {answer}");

@@ -18,12 +18,12 @@ use tonic::codegen::http::header::ORIGIN;
 use tonic::codegen::http::{Request, Response};
 use tonic::server::NamedService;
 
-use crate::entry::Entry;
 use super::answers::{self, Outgoing};
 use super::budget::{ConnectionBudget, RequestBudget, count, refusal};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::admission::Limit;
+use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::peers::grpc::known_run;
 use crate::peers::introduction::{CallerIdentity, Rejection};
@@ -120,7 +120,7 @@ impl Admission for ClientAdmission {
             return Err(refusal(&Limit::Connection.refuse(self.entry.metrics())));
         }
         count(call, conn.budget.clone());
-Ok(())
+        Ok(())
     }
 }
 
@@ -225,7 +225,7 @@ impl Admission for PeerAdmission {
         }
         let budget = Arc::new(ConnectionBudget::of_connection(&self.global));
         count(call, budget);
-Ok(())
+        Ok(())
     }
 }
 

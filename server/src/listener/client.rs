@@ -66,7 +66,12 @@ impl ClientService {
         let page_reads =
             Arc::new(Semaphore::new(PAGE_READS_PER_THREAD * entry.config().query_threads));
         let page_streams = Arc::new(Semaphore::new(PAGE_STREAMS_MAX));
-        Self { entry, page_streams, page_reads, descriptions: Arc::new(Semaphore::new(DESCRIPTIONS_MAX)) }
+        Self {
+            entry,
+            page_streams,
+            page_reads,
+            descriptions: Arc::new(Semaphore::new(DESCRIPTIONS_MAX)),
+        }
     }
 
     /// Processes a typed request.
@@ -88,7 +93,8 @@ impl ClientService {
             let mut answer: O::ResponseMessage =
                 call::<O>(&self.entry, &request, bytes, &cx).await?.into();
             answer.set_consumed_capacity(cx.consumed_capacity());
-            let held = reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
+            let held =
+                reserve_answer(&self.entry, conn, Effect::of(&request), O::answer_bytes(&answer))?;
             Ok((answer, held))
         };
         match answer.await {
@@ -127,9 +133,15 @@ impl ClientService {
     }
 
     /// Returns a function that reserves capacity for a request that asks all nodes for their replicas.
-    fn description_permit(&self) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
+    fn description_permit(
+        &self,
+    ) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
         let permits = self.descriptions.clone();
-        |node| permits.try_acquire_owned().map_err(|_| Limit::ClusterDescriptions.refuse(&node.metrics))
+        |node| {
+            permits
+                .try_acquire_owned()
+                .map_err(|_| Limit::ClusterDescriptions.refuse(&node.metrics))
+        }
     }
 
     /// Adds the endpoint of the node that served the request, so that the client uses it the next time.
@@ -143,7 +155,11 @@ impl ClientService {
     /// Creates the context of a request from its headers.
     fn context(&self, caller: Caller, metadata: &MetadataMap) -> CallContext {
         let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-        let cx = self.entry.context(caller, self.entry.request_ids().given_or_made(given), time(metadata));
+        let cx = self.entry.context(
+            caller,
+            self.entry.request_ids().given_or_made(given),
+            time(metadata),
+        );
         cx.with_message_bytes_max(answer_bytes_max(metadata))
     }
 }

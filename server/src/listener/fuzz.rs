@@ -11,10 +11,10 @@ use tonic::codegen::Service;
 use tonic::codegen::http::{Request, Response};
 use tonic::service::Routes;
 
-use crate::entry::Entry;
 use super::budget::ConnectionBudget;
 use super::connections::ConnectionState;
 use super::{incoming, routes, shared};
+use crate::entry::Entry;
 use crate::parts::NodeParts;
 
 /// A connection to a node, for the calls of clients and of other nodes.

@@ -19,11 +19,11 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-use super::peer::PeerService;
-use crate::entry::Entry;
 use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
+use super::peer::PeerService;
 use super::{HttpOptions, lane, messages};
+use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::runtime::fatal_on_panic;
 
@@ -62,7 +62,9 @@ pub(super) fn connections(
     options: HttpOptions,
 ) -> (impl Stream<Item = io::Result<Connection>>, oneshot::Receiver<()>) {
     let (taken, stream) = mpsc::channel(1);
-    let serve = move |entry, stream, conn| receive(node.clone(), entry, stream, conn, taken.clone(), options);
+    let serve = move |entry, stream, conn| {
+        receive(node.clone(), entry, stream, conn, taken.clone(), options)
+    };
     (ReceiverStream::new(stream), accept(entry, listener, shared, serve))
 }
 
@@ -74,8 +76,9 @@ pub(super) fn serve_http(
     shared: Shared,
     options: HttpOptions,
 ) -> oneshot::Receiver<()> {
-    let serve =
-        move |entry, stream, conn| super::http::serve(entry, Connection::new(stream, conn), options);
+    let serve = move |entry, stream, conn| {
+        super::http::serve(entry, Connection::new(stream, conn), options)
+    };
     accept(entry, listener, shared, serve)
 }
 
@@ -219,7 +222,11 @@ impl Connection {
     /// Puts back the bytes that were read last.
     #[cfg(feature = "server")]
     pub(super) fn put_back(&mut self, unread: Bytes) {
-        self.unread = if self.unread.is_empty() { unread } else { [unread, self.unread.clone()].concat().into() };
+        self.unread = if self.unread.is_empty() {
+            unread
+        } else {
+            [unread, self.unread.clone()].concat().into()
+        };
     }
 
     /// Waits for bytes to read. Returns false if the connection is closed.

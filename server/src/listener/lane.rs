@@ -27,12 +27,12 @@ use stator_proto::peer::v1::Operation;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
-use crate::context::Caller;
 use super::answers::Reservation;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
 use crate::admission::{Limit, overloaded};
+use crate::context::Caller;
 use crate::entry::Entry;
 
 /// No more calls are read while this many bytes of answers wait.
@@ -72,7 +72,11 @@ pub(super) async fn serve_client(entry: Arc<Entry>, stream: TcpStream, conn: Arc
 }
 
 /// Serves a connection until the caller closes it or the node stops.
-pub(super) async fn serve<S: LaneService>(service: S, stream: TcpStream, conn: Arc<ConnectionState>) {
+pub(super) async fn serve<S: LaneService>(
+    service: S,
+    stream: TcpStream,
+    conn: Arc<ConnectionState>,
+) {
     let entry = service.entry();
     let mut lane_conn = LaneConnection::new(stream, conn, S::HELLO);
     let ended = tokio::select! {
@@ -125,7 +129,8 @@ async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection)
                     Poll::Ready(Some(call)) => {
                         let number = call.number;
                         let effect = Effect::of_operation(call.operation.unwrap_or_default());
-                        calls.push(service.answer(call).map(move |answer| (number, effect, answer)));
+                        calls
+                            .push(service.answer(call).map(move |answer| (number, effect, answer)));
                     }
                     Poll::Ready(None) => return Poll::Ready(Ok(())),
                     Poll::Pending => break,

@@ -14,12 +14,12 @@ use stator_replicas::disk_space::Full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::state::NodeState;
 use super::connections::ConnectionState;
 use crate::parts::NodeParts;
 use crate::peers::Peers;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::peers::runs::Phase;
+use crate::state::NodeState;
 
 /// The pause before checking again whether the hosts can accept more messages.
 const FLOODED_PAUSE: Duration = Duration::from_millis(1);

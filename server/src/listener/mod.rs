@@ -37,11 +37,11 @@ use tonic_health::server::HealthReporter;
 
 #[cfg(feature = "server")]
 pub(crate) use self::admin::serve_admin;
-use crate::entry::Entry;
 use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmission};
 use self::budget::RequestBudget;
 use self::connections::ConnectionLimits;
 pub use self::fuzz::FuzzService;
+use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
 use crate::regions::links::REGION_MESSAGE_BYTES_MAX;

@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tonic::metadata::AsciiMetadataValue;
 use stator_catalog::reconcile::REPLICAS_AT_ONCE;
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Configuration, GroupId, ReplicaId};
@@ -18,12 +17,13 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::peer::v1::peer_server::Peer;
 use stator_replicas::lifecycle::{NewReplica, ReplicaName};
 use tokio_stream::Stream;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::{Response, Status, Streaming};
 
-use crate::entry::Entry;
 use super::client::{reserve_answer, response};
 use super::messages::MessageReceiver;
 use crate::dir::runs::RUNS_MAX;
+use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::peers::PEER_FORMAT;
 use crate::peers::grpc::sign;

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use stator_model::api::OperationKind;
 use prometheus_client::metrics::counter::Counter;
+use stator_model::api::OperationKind;
 use stator_storage::engine::EngineSize;
 use stator_storage::log::LogStats;
 

@@ -4,12 +4,12 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use stator_model::api::OperationKind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use stator_model::api::OperationKind;
 use stator_model::{Error, ErrorKind, Request};
 
 /// Adds the list of variants and their label values to an enum without fields.
@@ -207,15 +207,19 @@ impl Requests {
             OperationKind::CreateTableWithCopies => OperationKind::CreateTable,
             kind => kind,
         });
-        self.handles[kind.map_or(OperationKind::ALL.len(), |kind| kind as usize)].get_or_init(|| {
-            let operation = ("operation", kind.map_or(RequestKind::Other.name(), OperationKind::name));
-            Handles {
-                ended: std::array::from_fn(|i| {
-                    self.ended.get_or_create_owned(&[operation, ("result", Outcome::ALL[i].name())])
-                }),
-                seconds: self.seconds.get_or_create_owned(&[operation]),
-            }
-        })
+        self.handles[kind.map_or(OperationKind::ALL.len(), |kind| kind as usize)].get_or_init(
+            || {
+                let operation =
+                    ("operation", kind.map_or(RequestKind::Other.name(), OperationKind::name));
+                Handles {
+                    ended: std::array::from_fn(|i| {
+                        self.ended
+                            .get_or_create_owned(&[operation, ("result", Outcome::ALL[i].name())])
+                    }),
+                    seconds: self.seconds.get_or_create_owned(&[operation]),
+                }
+            },
+        )
     }
 
     pub(super) fn begin(&self, kind: Option<OperationKind>) -> RequestGuard<'_> {

@@ -23,7 +23,6 @@ use stator_storage::engine::{Engine, noted_damage};
 use stator_storage::partition::{KnownItems, PartitionSpec};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::entry::Entry;
 use super::Node;
 use super::loops::{self, RunningLoop};
 use super::open::{OpenContext, Stores, open, refuse_losses};
@@ -37,6 +36,7 @@ use crate::config::NodeConfig;
 use crate::dir::DataDir;
 use crate::dir::runs::{History, PeerRuns};
 use crate::disk_pace::DiskPace;
+use crate::entry::Entry;
 use crate::errors::{StartError, refused};
 use crate::faults::Faults;
 use crate::liveness::NodeLiveness;

@@ -28,7 +28,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use stator_model::api::{AnswerDetails, RequestOptions, ConsumedCapacity, ReturnConsumedCapacity};
+use stator_model::api::{AnswerDetails, ConsumedCapacity, RequestOptions, ReturnConsumedCapacity};
 use stator_model::{Answer, Request, Result};
 use stator_replicas::mailbox::Mailbox;
 

@@ -125,7 +125,13 @@ impl Node {
         // Only a server for tests listens without being able to have peers.
         let answers_as_dynamodb_local = self.inner.peers.is_none();
         let options = crate::listener::HttpOptions { answers_as_dynamodb_local };
-        let listener = crate::listener::serve(self.inner.clone(), self.entry.clone(), sockets.listener, http, options);
+        let listener = crate::listener::serve(
+            self.inner.clone(),
+            self.entry.clone(),
+            sockets.listener,
+            http,
+            options,
+        );
         let started = self.inner.clone().started_if_alone();
         self.while_serving("the server for clients and nodes", started.then(|()| listener));
         #[cfg(feature = "server")]

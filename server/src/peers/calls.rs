@@ -189,7 +189,8 @@ impl Peers {
     ) -> Result<wire::ForwardResponse, CallFailure> {
         let started = Instant::now();
         if let Some(peer) = self.peer(node)
-            && let Some(response) = peer.forwards.forward(request, timeout).await.map_err(CallFailure::Lost)?
+            && let Some(response) =
+                peer.forwards.forward(request, timeout).await.map_err(CallFailure::Lost)?
         {
             return Ok(response);
         }

@@ -80,7 +80,8 @@ fn response(reply: Reply) -> Option<wire::ForwardResponse> {
         Kind::Answer => wire::ForwardResponse::decode(reply.message).ok(),
         // The lane has refused the call because of a limit.
         Kind::Error => {
-            let error = wire::forward_response::Result::Error(ErrorDetail::decode(reply.message).ok()?);
+            let error =
+                wire::forward_response::Result::Error(ErrorDetail::decode(reply.message).ok()?);
             Some(wire::ForwardResponse { result: Some(error), ..Default::default() })
         }
         Kind::TooLarge | Kind::Pong | Kind::Goodbye => None,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 pub(crate) use stator_proto::channel::Channel;
 use stator_proto::metadata::{
-    MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FORWARD_LANE, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE, PEER_NODE,
-    PEER_REFUSED, PEER_TO, PEER_TO_INCARNATION,
+    MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FORWARD_LANE, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE,
+    PEER_NODE, PEER_REFUSED, PEER_TO, PEER_TO_INCARNATION,
 };
 use stator_proto::operation::Effect;
 use stator_proto::peer::v1 as wire;

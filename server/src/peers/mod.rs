@@ -36,9 +36,9 @@ pub(crate) use self::calls::{CallFailure, Failed};
 #[cfg(feature = "grpc")]
 pub(crate) use self::link::PEER_FORMAT;
 
-pub(crate) use self::full_nodes::BlockedQuorum;
 #[cfg(feature = "grpc")]
 use self::forward_lane::ForwardLane;
+pub(crate) use self::full_nodes::BlockedQuorum;
 use self::full_nodes::FullNodes;
 #[cfg(not(feature = "grpc"))]
 use self::grpc::ForwardLane;

@@ -1,8 +1,8 @@
 //! Tickets for lanes between nodes: a node issues one when it accepts a gRPC message stream, and the sender presents it
 //! to open a lane. See [`stator_proto::lane::PEER_HELLO`].
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use stator_consensus::NodeId;

@@ -45,7 +45,7 @@ impl<'a> Backoff<'a> {
     pub(super) async fn wait(&mut self, clock: &dyn Clock) -> Result<()> {
         let pause = Duration::from_millis(self.pause_ms.into());
         let left = self.cx.left(clock.monotonic_ns());
-        let is_enough = self.cx.asks_again && self.attempts > ATTEMPTS_MAX;
+        let is_enough = self.cx.caller_retries && self.attempts > ATTEMPTS_MAX;
         if left <= pause || is_enough {
             let what = "No node could serve the request in time";
             return Err(Error::new(ErrorKind::Unavailable, what).with_applied(Applied::No));

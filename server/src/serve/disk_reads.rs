@@ -111,7 +111,8 @@ impl DiskReads {
     fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
         let begun_ns = self.clock.monotonic_ns();
         let found = get(engine, spec, key);
-        self.pace.record(fingerprint(spec, key), self.clock.monotonic_ns().saturating_sub(begun_ns));
+        self.pace
+            .record(fingerprint(spec, key), self.clock.monotonic_ns().saturating_sub(begun_ns));
         found
     }
 }
@@ -150,7 +151,8 @@ impl Service {
         }
         keys.retain(|key| reads.pace.expects_wait(fingerprint(spec, key)));
         let parts = keys.chunks(keys.len().div_ceil(FETCHERS_MAX).max(1)).map(|keys| {
-            let (spec, keys): (_, Vec<Key>) = (spec.clone(), keys.iter().copied().cloned().collect());
+            let (spec, keys): (_, Vec<Key>) =
+                (spec.clone(), keys.iter().copied().cloned().collect());
             self.read_on_pool(cx, move |reads, engine| {
                 keys.iter().try_for_each(|key| reads.timed(engine, &spec, key).map(drop))
             })
@@ -161,7 +163,7 @@ impl Service {
     /// Whether the reads of a request are timed. A thread that may block serves only one caller.
     fn is_timed(&self, cx: &CallContext) -> bool {
         // The time of arrival picks the sample, so that threads share no counter.
-        let is_sample = cx.came_ns.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / SAMPLE;
+        let is_sample = cx.arrived_ns.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / SAMPLE;
         (is_sample || self.disk_reads.pace.score() > 0) && !self.is_in_memory && !may_block()
     }
 

@@ -212,7 +212,7 @@ impl ReadRequest for LocalRead<'_> {
     type Error = Attempt<Infallible>;
 
     fn arrived_ns(&self) -> u64 {
-        self.cx.came_ns
+        self.cx.arrived_ns
     }
 
     fn now_ns(&self) -> u64 {

@@ -122,7 +122,12 @@ impl Service {
     }
 
     /// The context of a request that starts at this moment.
-    pub(crate) fn context(&self, caller: Caller, request_id: Arc<str>, timeout: Duration) -> CallContext {
+    pub(crate) fn context(
+        &self,
+        caller: Caller,
+        request_id: Arc<str>,
+        timeout: Duration,
+    ) -> CallContext {
         let timeout_ns = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         let now_ns = self.clock.monotonic_ns();
         CallContext::new(caller, request_id, now_ns, now_ns.saturating_add(timeout_ns))

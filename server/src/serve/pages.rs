@@ -158,7 +158,7 @@ impl Service {
             }
             let mut page = loop {
                 // Give each attempt a new read budget, so that a discarded attempt does not shrink the page.
-                let part_cx = cx.with_a_page(left.max(1));
+                let part_cx = cx.with_page_budget(left.max(1));
                 let page = self.scan_partition(&table, first + place, &part, from, &part_cx);
                 let page = page.await?;
                 let Some(page) = page else { return Ok(None) };

@@ -8,9 +8,7 @@ use proptest::prelude::*;
 use sha2::{Digest, Sha256};
 
 use super::fuzz::{KEYS, NOW_MS, fuzz_signature, open, request};
-use super::{
-    Authorization, Chain, Credential, Host, canonical, chunks, hex, mac, region, unhex,
-};
+use super::{Authorization, Chain, Credential, Host, canonical, chunks, hex, mac, region, unhex};
 use crate::config::AccessKeys;
 use crate::request_head::RequestHead;
 
@@ -83,7 +81,11 @@ fn the_region_is_in_the_header_or_in_the_query() {
     for (text, expected) in
         [(PUT, Some("eu-central-1")), (presigned, Some("eu-west-1")), ("POST /\n", None)]
     {
-        assert_eq!(region(&RequestHead::of(&request(text.as_bytes()).0)).as_deref(), expected, "{text}");
+        assert_eq!(
+            region(&RequestHead::of(&request(text.as_bytes()).0)).as_deref(),
+            expected,
+            "{text}"
+        );
     }
 }
 
@@ -239,7 +241,8 @@ fn presigned_urls_are_accepted_until_they_expire() {
 #[test]
 fn only_a_verified_key_names_the_caller() {
     let (parts, body) = request(PUT.as_bytes());
-    let key = |keys| super::open(&keys, &RequestHead::of(&parts), &body, NOW_MS).expect("valid").key;
+    let key =
+        |keys| super::open(&keys, &RequestHead::of(&parts), &body, NOW_MS).expect("valid").key;
     assert_eq!(key(keys()).as_deref(), Some("AKIDEXAMPLE"));
     assert_eq!(key(AccessKeys::default()), None);
 }

@@ -143,7 +143,8 @@ impl SlowLog {
         took: Duration,
     ) -> bool {
         let (operation, table) = (RequestKind::of(request).name(), request.table_name());
-        let slow = SlowRequest { id: request_id, caller: &"unknown", operation, table, outcome, took };
+        let slow =
+            SlowRequest { id: request_id, caller: &"unknown", operation, table, outcome, took };
         self.is_slow(took) && self.write(&slow)
     }
 

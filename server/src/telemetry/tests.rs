@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use stator_model::api::Scan;
 
 use super::{
     LONG_ID_BYTES, Rate, RequestIds, SLOW_LINES_PER_SECOND, SlowLog, is_request_id, shortened,

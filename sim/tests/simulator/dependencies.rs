@@ -22,7 +22,10 @@ const RESTRICTED: [(&[&str], &[&str]); 5] = [
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),
     (&["tonic", "tonic-prost", "prost", "h2"], &["proto", "client", "server", "root"]),
-    (&["tokio", "tokio-stream"], &["machine", "proto", "replicas", "sim", "client", "server", "root"]),
+    (
+        &["tokio", "tokio-stream"],
+        &["machine", "proto", "replicas", "sim", "client", "server", "root"],
+    ),
     (&["rand", "getrandom", "fastrand"], &[]),
 ];
 

@@ -48,10 +48,7 @@ pub(super) fn of_answer(
 pub(super) fn of_error(status: u16, body: &Value) -> Result<PartResult, String> {
     let exception = body["__type"].as_str().and_then(|name| name.rsplit('#').next());
     let exception = exception.unwrap_or_default();
-    // A write that times out after it has begun gets status 503, too. Only its message differs.
-    let may_be_applied =
-        body["message"].as_str().is_some_and(|text| text.contains("may have been applied"));
-    if status == 500 || (status == 503 && may_be_applied) {
+    if status == 500 {
         Ok(PartResult::Unknown)
     } else if status == 503 || (status == 400 && THROTTLING.contains(&exception)) {
         Ok(PartResult::Void)

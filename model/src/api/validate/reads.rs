@@ -14,7 +14,9 @@ fn check_select(select: Option<Select>, projection: bool, is_index: bool) -> Res
         }
         (Select::AllProjectedAttributes, false) if is_index => return Ok(()),
         (Select::AllAttributes, true) => return Err(with_projection("ALL_ATTRIBUTES")),
-        (Select::AllProjectedAttributes, true) => return Err(with_projection("ALL_PROJECTED_ATTRIBUTES")),
+        (Select::AllProjectedAttributes, true) => {
+            return Err(with_projection("ALL_PROJECTED_ATTRIBUTES"));
+        }
         (Select::Count, true) => return Err(with_projection("only the Count")),
         (Select::AllProjectedAttributes, false) => {
             "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName"

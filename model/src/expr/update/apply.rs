@@ -263,7 +263,8 @@ fn parent_mut<'a>(
 }
 
 fn wrong_type() -> Error {
-    Error::validation("An operand in the update expression has an incorrect data type").with_code(ErrorCode::OperandTypeMismatch)
+    Error::validation("An operand in the update expression has an incorrect data type")
+        .with_code(ErrorCode::OperandTypeMismatch)
 }
 
 fn invalid_path() -> Error {

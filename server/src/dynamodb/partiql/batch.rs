@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use stator_proto::json::Encoded;
 use futures::future::join_all;
 use serde::Serialize;
 use stator_model::api::{ConsumedCapacity, Request};
@@ -11,6 +10,7 @@ use stator_model::key::Key;
 use stator_model::partiql::Plan;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
+use stator_proto::json::Encoded;
 
 use super::Execution;
 use crate::admission::{AnswerSpace, overloaded};

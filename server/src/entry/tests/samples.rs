@@ -20,7 +20,9 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
     use OperationKind as Kind;
     match kind {
         Kind::CreateTable | Kind::CreateTableWithCopies => &["new"],
-        Kind::BatchGetItem | Kind::BatchWriteItem | Kind::BatchExecuteStatement => &["more", "songs"],
+        Kind::BatchGetItem | Kind::BatchWriteItem | Kind::BatchExecuteStatement => {
+            &["more", "songs"]
+        }
         Kind::ListStreams | Kind::ListTagsOfResource => &["songs"],
         _ if kind.name().starts_with("List") => &[],
         _ if matches!(kind.access(), Access::ReadCluster | Access::ChangeCluster) => &[],

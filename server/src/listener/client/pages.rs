@@ -18,9 +18,9 @@ use tonic::{Response, Status};
 use super::{CLIENT, ClientService, add_request_id, call, refusal, timeout};
 use crate::admission::{Limit, overloaded};
 use crate::context::CallContext;
+use crate::entry::Entry;
 use crate::listener::answers::{Outgoing, Reservation};
 use crate::listener::connections::ConnectionState;
-use crate::entry::Entry;
 
 /// The space that is reserved before a page is read. Few pages are larger.
 pub(super) const PAGE_SPACE: usize = PAGE_BYTES_MAX + ITEM_BYTES_MAX;
@@ -78,7 +78,11 @@ impl ClientService {
         };
         let kept = conn.as_ref().map(|conn| conn.answers.take_request(bytes));
         if let Some(None) = kept {
-            return Err(refusal(&Limit::UnreadAnswers.refuse(self.entry.metrics()), &cx, &metadata));
+            return Err(refusal(
+                &Limit::UnreadAnswers.refuse(self.entry.metrics()),
+                &cx,
+                &metadata,
+            ));
         }
         // Pages are read when the client asks for them, so nothing is read for a client that is gone or does not read.
         let (entry, page_reads) = (self.entry.clone(), self.page_reads.clone());

@@ -162,7 +162,9 @@ mod tests {
     async fn requests_are_decompressed_up_to_a_limit() {
         for (coding, names) in [(Coding::Gzip, "aws-chunked, gzip"), (Coding::Deflate, "Deflate")] {
             let headers = headers(header::CONTENT_ENCODING, names);
-            let open = async |body: &[u8]| decompress(&RequestHead::of(&headers), Bytes::copy_from_slice(body)).await;
+            let open = async |body: &[u8]| {
+                decompress(&RequestHead::of(&headers), Bytes::copy_from_slice(body)).await
+            };
             let packed = |body: &[u8]| coding.encode(body).expect("compressed");
             let short = packed(b"{}");
             assert_eq!(open(&short).await.expect("valid"), "{}");
@@ -192,7 +194,10 @@ mod tests {
                 let compressed = coding.compress(&answer).await.expect("long");
                 assert!(compressed.len() < length / 10);
                 let headers = headers(header::CONTENT_ENCODING, coding.name());
-                assert_eq!(decompress(&RequestHead::of(&headers), compressed).await.expect("valid"), answer);
+                assert_eq!(
+                    decompress(&RequestHead::of(&headers), compressed).await.expect("valid"),
+                    answer
+                );
             }
             let headers = headers(header::ACCEPT_ENCODING, coding.name());
             let chosen = |bytes| Coding::for_answer(&RequestHead::of(&headers), bytes);
@@ -212,7 +217,7 @@ mod tests {
         ] {
             for value in values {
                 let headers = headers(header::ACCEPT_ENCODING, value);
-assert_eq!(accepted(&RequestHead::of(&headers)), expected, "{value}");
+                assert_eq!(accepted(&RequestHead::of(&headers)), expected, "{value}");
             }
         }
     }

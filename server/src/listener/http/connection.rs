@@ -25,10 +25,10 @@ use tonic::codegen::http::{Request, Version, header};
 
 use super::plain::{self, Stop};
 use super::respond;
+use crate::entry::Entry;
 use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::listener::{HEADERS_MAX, HttpOptions};
-use crate::entry::Entry;
 
 /// The interval between idle checks. A connection is idle if it had no request during a whole interval.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);

@@ -61,8 +61,13 @@ mod tests {
         let listener = TcpListener::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let options = HttpOptions { answers_as_dynamodb_local: true };
-        let served =
-            tokio::spawn(crate::listener::serve(node.inner.clone(), node.entry.clone(), listener, None, options));
+        let served = tokio::spawn(crate::listener::serve(
+            node.inner.clone(),
+            node.entry.clone(),
+            listener,
+            None,
+            options,
+        ));
         let ask = async |request: &str| {
             let mut stream = TcpStream::connect(address).await.expect("connected");
             let request = format!("{request} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n");

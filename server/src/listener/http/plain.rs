@@ -83,7 +83,9 @@ fn parse<'a>(input: &'a [u8], space: &'a mut HeaderSpace<'a>) -> Parsed<'a> {
     let length = body_length(request.headers);
     let head = RequestHead::post(request.headers);
     match (length, json_type(&head)) {
-        (Some(length), Some(json)) => Parsed::Plain(Plain { head, json, body: start..start + length }),
+        (Some(length), Some(json)) => {
+            Parsed::Plain(Plain { head, json, body: start..start + length })
+        }
         _ => Parsed::Other,
     }
 }
@@ -111,7 +113,8 @@ fn body_length(headers: &[Header<'_>]) -> Option<usize> {
 pub(super) async fn serve(entry: &Entry, connection: &mut Connection) -> Stop {
     let mut input = Vec::with_capacity(BUFFER_BYTES);
     let conn = connection.conn();
-    let mut served = Served { entry, connection, conn, output: Vec::new(), date: DateCache::default() };
+    let mut served =
+        Served { entry, connection, conn, output: Vec::new(), date: DateCache::default() };
     let stop = served.requests(&mut input).await.unwrap_or_else(|error| {
         tracing::debug!(%error, "an HTTP connection ended");
         Stop::Ended

@@ -27,7 +27,11 @@ use crate::peers::tickets::Stream;
 
 impl PeerService {
     /// Serves a lane, which must start with the ticket of a stream that this node has accepted.
-    pub(in crate::listener) async fn serve_lane(self, mut stream: TcpStream, conn: Arc<ConnectionState>) {
+    pub(in crate::listener) async fn serve_lane(
+        self,
+        mut stream: TcpStream,
+        conn: Arc<ConnectionState>,
+    ) {
         let Some(peers) = self.node.peers.clone() else { return };
         let ticket = read_ticket(&self.node.state, &mut stream).await;
         let sender = ticket.and_then(|ticket| peers.tickets.find(ticket));
@@ -48,7 +52,7 @@ impl PeerService {
         let timeout = Duration::from_millis(message.deadline_ms.into());
         let mut cx = self.entry.context(Caller::Node(from), request_id, Some(timeout));
         if message.operation() == wire::Operation::Scan {
-            cx = cx.with_a_page(message.page_bytes_max);
+            cx = cx.with_page_budget(message.page_bytes_max);
         }
         if message.returns_usage {
             cx = cx.with_capacity(ReturnConsumedCapacity::Indexes);
@@ -134,7 +138,8 @@ impl LaneService for ForwardLane {
         match wire::ForwardRequest::decode(call.request) {
             Ok(message) => self.service.answer_forwarded(from, message).await,
             Err(error) => {
-                let error = Error::validation(format!("The request is not valid protobuf: {error}"));
+                let error =
+                    Error::validation(format!("The request is not valid protobuf: {error}"));
                 response(Answered::Error(to_detail(&error, None)))
             }
         }

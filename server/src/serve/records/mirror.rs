@@ -63,7 +63,8 @@ impl Service {
             let update = updates.fetch_add(1, SeqCst) + 1;
             // A strong read is valid only if it starts after its request, so this is a new request.
             let now_ns = self.clock.monotonic_ns();
-            let cx = CallContext::new(cx.caller.clone(), cx.request_id.clone(), now_ns, cx.deadline_ns);
+            let cx =
+                CallContext::new(cx.caller.clone(), cx.request_id.clone(), now_ns, cx.deadline_ns);
             Box::pin(self.update_mirror(&mut state, &cx)).await?;
             state.update = update;
         }

@@ -19,7 +19,9 @@ const FOR_HYPER: &str = "content-encoding: identity\r\n";
 fn request(operation: &str, headers: &str, body: &str) -> String {
     let target = format!("X-Amz-Target: DynamoDB_20120810.{operation}\r\n");
     let length = body.len();
-    format!("POST / HTTP/1.1\r\nHost: a\r\n{JSON}{target}{headers}Content-Length: {length}\r\n\r\n{body}")
+    format!(
+        "POST / HTTP/1.1\r\nHost: a\r\n{JSON}{target}{headers}Content-Length: {length}\r\n\r\n{body}"
+    )
 }
 
 /// The range of the body, if the text begins with the whole head of a plain request.
@@ -34,7 +36,8 @@ fn body_of(text: &[u8]) -> Option<std::ops::Range<usize>> {
 fn only_a_request_with_one_clear_length_is_plain() {
     let usual = request("ListTables", "Connection: Keep-Alive\r\n", "{}");
     assert_eq!(body_of(usual.as_bytes()), Some(usual.len() - 2..usual.len()));
-    let (many, long) = ("a: b\r\n".repeat(HEADERS_MAX), format!("a: {}\r\n", "b".repeat(BUFFER_BYTES)));
+    let (many, long) =
+        ("a: b\r\n".repeat(HEADERS_MAX), format!("a: {}\r\n", "b".repeat(BUFFER_BYTES)));
     let headers = [
         "content-length: 2\r\n",
         "Transfer-Encoding: chunked\r\n",
@@ -114,7 +117,9 @@ impl Client {
             assert_ne!(self.0.read_line(&mut line).await.expect("read"), 0, "closed");
             match line.trim_end().split_once(": ") {
                 None if line == "\r\n" => break,
-                Some(("content-length", length)) => body.resize(length.parse().expect("a number"), 0),
+                Some(("content-length", length)) => {
+                    body.resize(length.parse().expect("a number"), 0)
+                }
                 Some((name @ ("date" | "x-amzn-requestid"), value)) => {
                     head.push(format!("{name} of {}", value.len()));
                 }
@@ -135,7 +140,8 @@ async fn hyper_gives_the_same_answers() {
         "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}]}"#;
     plain.send(&request("CreateTable", "", table)).await.answer().await;
     let text = "a".repeat(200_000);
-    let put = format!(r#"{{"TableName":"songs","Item":{{"id":{{"S":"a"}},"t":{{"S":"{text}"}}}}}}"#);
+    let put =
+        format!(r#"{{"TableName":"songs","Item":{{"id":{{"S":"a"}},"t":{{"S":"{text}"}}}}}}"#);
     let get = r#"{"TableName":"songs","Key":{"id":{"S":"a"}}}"#;
     for (operation, headers, body, status) in [
         ("PutItem", "", &*put, "200"),
