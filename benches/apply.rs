@@ -1,6 +1,6 @@
-//! Measures how long it takes to apply entries on each engine: one put, 32 puts in one entry,
-//! and 32 entries that were committed together. Every replica does this, on a thread that many replicas share. Nothing waits for the
-//! engine's disk.
+//! Measures how long it takes to apply entries on each engine: one put, 32 puts in one entry, and
+//! 32 entries that were committed together. Every replica does this, on a thread that many replicas
+//! share. Nothing waits for the engine's disk.
 
 use std::path::Path;
 use std::sync::Arc;

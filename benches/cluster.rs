@@ -1,5 +1,5 @@
-//! Measures a put and a get on a cluster of three processes on loopback. A put waits until two of them have synced it.
-//! `embedded` measures the same in one process.
+//! Measures a put and a get on a cluster of three processes on loopback. A put waits until two of
+//! them have synced it. `embedded` measures the same in one process.
 
 use criterion::Criterion;
 use stator::{Client, GrpcTransport};

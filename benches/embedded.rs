@@ -1,5 +1,6 @@
-//! Measures a put and a get on an embedded database, including all steps of a request. In memory, nothing waits for a
-//! disk. With an engine, a put waits for a sync of the log, which concurrent callers share.
+//! Measures a put and a get on an embedded database, including all steps of a request. In memory,
+//! nothing waits for a disk. With an engine, a put waits for a sync of the log, which concurrent
+//! callers share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

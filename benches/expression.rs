@@ -1,5 +1,5 @@
-//! Measures parsing and evaluating expressions. Each request parses its texts again, without a cache. These results
-//! show whether a cache would be useful.
+//! Measures parsing and evaluating expressions. Each request parses its texts again, without a
+//! cache. These results show whether a cache would be useful.
 
 use std::hint::black_box;
 

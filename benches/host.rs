@@ -1,6 +1,7 @@
-//! Measures what requests cost the host that leads their groups, for different numbers of requests and groups. This
-//! includes all turns until the last answer: the host evaluates and proposes, receives messages from its log and its
-//! followers, has entries applied, and answers. The followers are hosts, too. Nothing waits for a disk or a network.
+//! Measures what requests cost the host that leads their groups, for different numbers of requests
+//! and groups. This includes all turns until the last answer: the host evaluates and proposes,
+//! receives messages from its log and its followers, has entries applied, and answers. The
+//! followers are hosts, too. Nothing waits for a disk or a network.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -94,8 +95,8 @@ impl Cluster {
         cluster
     }
 
-    /// Runs all hosts until nothing is left to do. Returns the number of completed requests, and the time that the
-    /// first host took.
+    /// Runs all hosts until nothing is left to do. Returns the number of completed requests, and
+    /// the time that the first host took.
     fn settle(&mut self) -> (usize, Duration) {
         let (mut done, mut took) = (0, Duration::ZERO);
         while let Some(at) = self.nodes.iter().position(|node| !node.inbox.is_empty()) {

@@ -1,5 +1,6 @@
-//! Measures encoding, checking and decoding an item, and reading one attribute. `check` and `attribute` matter most:
-//! every write is checked once, and reads return items without decoding them.
+//! Measures encoding, checking and decoding an item, and reading one attribute. `check` and
+//! `attribute` matter most: every write is checked once, and reads return items without decoding
+//! them.
 
 use std::hint::black_box;
 

@@ -1,5 +1,5 @@
-//! Measures encoding and hashing a primary key, which every request does, and decoding it, which each item of a page
-//! needs.
+//! Measures encoding and hashing a primary key, which every request does, and decoding it, which
+//! each item of a page needs.
 
 use std::hint::black_box;
 

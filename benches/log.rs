@@ -1,6 +1,6 @@
-//! Measures writing a turn's batch to the log, compared with a bare checksummed write and `fdatasync` of the same size.
-//! The batches have 6 KiB and 26 KiB in four groups. The log should take at most 1.3 times as long. `TMPDIR` selects
-//! the disk.
+//! Measures writing a turn's batch to the log, compared with a bare checksummed write and
+//! `fdatasync` of the same size. The batches have 6 KiB and 26 KiB in four groups. The log should
+//! take at most 1.3 times as long. `TMPDIR` selects the disk.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -47,7 +47,8 @@ pub(crate) fn bare(group: &mut BenchmarkGroup<'_, WallTime>, data: &Bytes) {
     });
 }
 
-/// Creates an entry and a hard state for every group, and sometimes a record that truncates the log.
+/// Creates an entry and a hard state for every group, and sometimes a record that truncates the
+/// log.
 fn batch(index: u64, data: &Bytes) -> Vec<Record> {
     let groups = || (1..=GROUPS).map(GroupId);
     let entry = || LogEntry { index, term: 1, kind: 0, data: data.clone() };

@@ -1,7 +1,9 @@
-//! An order service whose changes feed an inventory service: `cargo run --example orders [-- http://127.0.0.1:7400]`.
+//! An order service whose changes feed an inventory service:
+//! `cargo run --example orders [-- http://127.0.0.1:7400]`.
 //!
-//! The services are independent: one writes orders, and the other one follows their changes. The inventory service can
-//! be restarted, run on several machines, or added years later. It continues where it was.
+//! The services are independent: one writes orders, and the other one follows their changes. The
+//! inventory service can be restarted, run on several machines, or added years later. It continues
+//! where it was.
 
 #![allow(clippy::print_stdout)]
 
@@ -61,7 +63,8 @@ fn start_inventory(client: &Client) -> (Stopper, JoinHandle<stator::Result<()>>)
     (stop, tokio::spawn(consumer.run(handle)))
 }
 
-/// Processes a change of an order. After a failure, the same change may arrive again, and then writes the same.
+/// Processes a change of an order. After a failure, the same change may arrive again, and then
+/// writes the same.
 async fn reserve(client: &Client, change: &ItemChange) -> stator::Result<()> {
     let order = change.keys["id"].clone();
     let image = change.new_image.as_ref().or(change.old_image.as_ref());

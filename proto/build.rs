@@ -1,9 +1,10 @@
 //! Compiles the .proto files without protoc.
 //!
-//! The descriptor set has two uses. Unchanged, it becomes `FILE_DESCRIPTOR_SET`, which server reflection returns. For
-//! the generated code, the type of every `stator.v1.Item` field is changed to `bytes`, which has the same encoding.
-//! So a node can return stored items without decoding them. Singular fields also become `optional`, because otherwise
-//! a missing item and an empty one could not be distinguished.
+//! The descriptor set has two uses. Unchanged, it becomes `FILE_DESCRIPTOR_SET`, which server
+//! reflection returns. For the generated code, the type of every `stator.v1.Item` field is changed
+//! to `bytes`, which has the same encoding. So a node can return stored items without decoding
+//! them. Singular fields also become `optional`, because otherwise a missing item and an empty one
+//! could not be distinguished.
 
 use std::path::{Path, PathBuf};
 use std::{env, error::Error, fs};
@@ -19,8 +20,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     println!("cargo:rerun-if-changed=build.rs");
     let root = Path::new("proto");
-    // The source information contains the comments, which become the documentation of the generated code. Reflection
-    // does not need it.
+    // The source information contains the comments, which become the documentation of the generated
+    // code. Reflection does not need it.
     let mut compiler = protox::Compiler::new([root])?;
     compiler.include_imports(true).include_source_info(true).open_files(FILES)?;
     let mut files = compiler.file_descriptor_set();
@@ -50,7 +51,8 @@ fn rewrite(message: &mut DescriptorProto) {
         field.set_type(Type::Bytes);
         field.type_name = None;
         if field.label() != Label::Repeated && field.oneof_index.is_none() {
-            // In a descriptor, an `optional` field is the only member of a oneof, which must come after all others.
+            // In a descriptor, an `optional` field is the only member of a oneof, which must come
+            // after all others.
             field.proto3_optional = Some(true);
             field.oneof_index = i32::try_from(message.oneof_decl.len()).ok();
             message.oneof_decl.push(OneofDescriptorProto {

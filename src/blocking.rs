@@ -1,5 +1,5 @@
-//! An embedded database for programs without an async runtime. It has a small runtime of its own, and [`Database::wait`] blocks until a
-//! call is complete.
+//! An embedded database for programs without an async runtime. It has a small runtime of its own,
+//! and [`Database::wait`] blocks until a call is complete.
 //!
 //! ```
 //! use stator::{AttributeValue, KeyType, blocking};
@@ -72,7 +72,8 @@ fn start(
 }
 
 impl Database {
-    /// Returns a client of this database. Its calls are futures, which you pass to [`Database::wait`].
+    /// Returns a client of this database. Its calls are futures, which you pass to
+    /// [`Database::wait`].
     #[must_use]
     pub fn client(&self) -> Client {
         self.inner.client()
@@ -80,7 +81,8 @@ impl Database {
 
     /// Blocks until a call is complete, and returns its result.
     ///
-    /// While the disk is fast, this thread syncs a write itself. If the disk stalls during that sync, the call waits for it beyond its timeout.
+    /// While the disk is fast, this thread syncs a write itself. If the disk stalls during that
+    /// sync, the call waits for it beyond its timeout.
     ///
     /// # Panics
     /// If called from an async runtime, which must not be blocked.

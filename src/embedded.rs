@@ -18,10 +18,12 @@ use stator_server::config::{EngineKind, NodeConfig};
 /// How long a database may take to open.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Opens the database in a directory, which is created if necessary. This requires a tokio runtime. [`crate::blocking`] has its own.
+/// Opens the database in a directory, which is created if necessary. This requires a tokio runtime.
+/// [`crate::blocking`] has its own.
 ///
 /// # Errors
-/// If the directory cannot be used, because it is in use, or belongs to another program, a cluster's node or another engine.
+/// If the directory cannot be used, because it is in use, or belongs to another program, a
+/// cluster's node or another engine.
 pub async fn open(path: impl AsRef<Path>) -> Result<Database, OpenError> {
     OpenOptions::new().open(path).await
 }
@@ -52,7 +54,8 @@ impl fmt::Display for OpenError {
 
 impl std::error::Error for OpenError {}
 
-/// Lets `?` work in functions that return the client's error. The kind is [`ErrorKind::Unavailable`].
+/// Lets `?` work in functions that return the client's error. The kind is
+/// [`ErrorKind::Unavailable`].
 impl From<OpenError> for stator_client::Error {
     fn from(error: OpenError) -> Self {
         Error::new(ErrorKind::Unavailable, error.0).with_retry(Retry::Never).into()
@@ -83,7 +86,8 @@ impl Default for OpenOptions {
 }
 
 impl OpenOptions {
-    /// Creates the default options: the engine `fjall`, 512 MiB of memory, and one partition for each table.
+    /// Creates the default options: the engine `fjall`, 512 MiB of memory, and one partition for
+    /// each table.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -96,8 +100,9 @@ impl OpenOptions {
         self
     }
 
-    /// Sets how much disk space must stay free, in bytes, at least 1 MiB. The default is 256 MiB. With less free space, writes fail with
-    /// `ThrottlingException`, and reads continue. For a small disk, reduce this and the log's size.
+    /// Sets how much disk space must stay free, in bytes, at least 1 MiB. The default is 256 MiB.
+    /// With less free space, writes fail with `ThrottlingException`, and reads continue. For a
+    /// small disk, reduce this and the log's size.
     ///
     /// ```
     /// # #[tokio::main]
@@ -126,7 +131,8 @@ impl OpenOptions {
         self
     }
 
-    /// Sets the size of the log's files in bytes: a multiple of 4 KiB from 8 MiB to 1 GiB. The default is 64 MiB.
+    /// Sets the size of the log's files in bytes: a multiple of 4 KiB from 8 MiB to 1 GiB. The
+    /// default is 64 MiB.
     #[must_use]
     pub fn log_segment_bytes(mut self, bytes: u64) -> Self {
         self.config.log_segment = stator_server::config::ByteSize::new(bytes);
@@ -186,8 +192,8 @@ fn engine_of(name: &str, built: &[EngineKind]) -> Result<EngineKind, OpenError> 
     }
 }
 
-/// An open database. Dropping it closes it, but calling [`Database::close`] makes the next start faster. No
-/// acknowledged write is lost either way.
+/// An open database. Dropping it closes it, but calling [`Database::close`] makes the next start
+/// faster. No acknowledged write is lost either way.
 pub struct Database {
     client: Client,
     node: Arc<Node>,
@@ -207,7 +213,8 @@ impl Database {
         self.node.failed().await
     }
 
-    /// Returns a client of this database. It has the same type as the client of a cluster, and is cheap to clone.
+    /// Returns a client of this database. It has the same type as the client of a cluster, and is
+    /// cheap to clone.
     #[must_use]
     pub fn client(&self) -> Client {
         self.client.clone()
@@ -215,8 +222,8 @@ impl Database {
 
     /// Closes the database, and flushes its data so that the next start is fast.
     ///
-    /// Drop all clients first. While a client exists, the database stays open: `close` then returns false, and the database closes with the
-    /// last client.
+    /// Drop all clients first. While a client exists, the database stays open: `close` then returns
+    /// false, and the database closes with the last client.
     ///
     /// ```
     /// # #[tokio::main]

@@ -1,8 +1,9 @@
 //! Stator: a replicated, partitioned key-value database modelled on DynamoDB.
 //!
-//! Open an embedded database with [`open`] or [`in_memory`] (or with [`blocking`], without an async runtime), or connect to a cluster with
-//! [`Client::connect`]. Both give the same [`Client`], so a program can switch by changing one line. For tests of programs that use
-//! DynamoDB's SDK, `local` starts a server in this process.
+//! Open an embedded database with [`open`] or [`in_memory`] (or with [`blocking`], without an async
+//! runtime), or connect to a cluster with [`Client::connect`]. Both give the same [`Client`], so a
+//! program can switch by changing one line. For tests of programs that use DynamoDB's SDK, `local`
+//! starts a server in this process.
 //!
 //! ```
 //! use stator::{AttributeValue, KeyType};

@@ -58,7 +58,8 @@ impl Default for LocalOptions {
 }
 
 impl LocalOptions {
-    /// Creates the default options: the data is in memory, and the server listens on a free port of 127.0.0.1.
+    /// Creates the default options: the data is in memory, and the server listens on a free port of
+    /// 127.0.0.1.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -86,7 +87,8 @@ impl LocalOptions {
         self
     }
 
-    /// Allows web pages of an origin, such as `http://localhost:3000`, to use the server. `*` allows all.
+    /// Allows web pages of an origin, such as `http://localhost:3000`, to use the server. `*`
+    /// allows all.
     #[must_use]
     pub fn allow_origin(mut self, origin: impl Into<String>) -> Self {
         self.config.cors.push(origin.into());
@@ -134,7 +136,8 @@ impl LocalServer {
         self.database.client()
     }
 
-    /// Resolves with the reason if the server cannot continue, for example because its disk has failed.
+    /// Resolves with the reason if the server cannot continue, for example because its disk has
+    /// failed.
     pub async fn failed(&self) -> String {
         self.database.failed().await
     }

@@ -1,5 +1,5 @@
-//! The program `stator`, which runs nodes and clusters, and has commands that use them. `stator --help` lists the
-//! commands.
+//! The program `stator`, which runs nodes and clusters, and has commands that use them.
+//! `stator --help` lists the commands.
 
 mod bench;
 mod cli;
@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// Use mimalloc, because requests allocate many small objects in one thread and free them in another. The system
-/// allocator spends a tenth of the CPU time on that.
+/// Use mimalloc, because requests allocate many small objects in one thread and free them in
+/// another. The system allocator spends a tenth of the CPU time on that.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

@@ -1,8 +1,9 @@
-//! Measures writing a turn's batch to Stator's log, compared with a bare write and with `raft-engine`, the log of TiKV.
-//! Each writes entries of four groups, 6 KiB or 26 KiB together, and syncs them.
+//! Measures writing a turn's batch to Stator's log, compared with a bare write and with
+//! `raft-engine`, the log of TiKV. Each writes entries of four groups, 6 KiB or 26 KiB together,
+//! and syncs them.
 //!
-//! Like Stator's log, raft-engine prepares files in advance here. It does not compress, because these entries would
-//! nearly disappear.
+//! Like Stator's log, raft-engine prepares files in advance here. It does not compress, because
+//! these entries would nearly disappear.
 
 use bytes::Bytes;
 use criterion::measurement::WallTime;

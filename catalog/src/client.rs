@@ -1,6 +1,7 @@
 //! Reads and writes the catalog's records, by requests like those for any other table.
 //!
-//! Each write names the expected state of the record, so that two writers never undo each other's changes.
+//! Each write names the expected state of the record, so that two writers never undo each other's
+//! changes.
 
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
@@ -46,8 +47,8 @@ impl<T: CatalogTransport> CatalogClient<T> {
         self.0.put(requests::put(item)).await.map(drop)
     }
 
-    /// Updates a table's record to `to`. Returns false if the stored record does not match `from`, or belongs to
-    /// another table of the same name.
+    /// Updates a table's record to `to`. Returns false if the stored record does not match `from`,
+    /// or belongs to another table of the same name.
     pub async fn change(&self, from: &TableRecord, to: &TableRecord) -> Result<bool> {
         held(self.0.update(requests::change(from, to)).await)
     }
@@ -74,7 +75,8 @@ impl<T: CatalogTransport> CatalogClient<T> {
         u32::try_from(id).map_err(|_| Error::internal("the table ids are used up"))
     }
 
-    /// Lists up to `limit` records of a kind, ordered by id. If `after` is given, starts after that id.
+    /// Lists up to `limit` records of a kind, ordered by id. If `after` is given, starts after that
+    /// id.
     pub async fn list(
         &self,
         kind: &str,
@@ -131,7 +133,8 @@ impl<T: CatalogTransport> CatalogClient<T> {
         item.map(|item| Fields(&item).copies("copies")).transpose()
     }
 
-    /// The highest id of a table that the catalog may have forgotten when it lost its quorum; 0 if it never has (R33).
+    /// The highest id of a table that the catalog may have forgotten when it lost its quorum; 0 if
+    /// it never has (R33).
     pub async fn last_forgotten_table(&self) -> Result<u64> {
         self.number_setting("forgotten", "table_id").await
     }
@@ -168,7 +171,8 @@ impl<T: CatalogTransport> CatalogClient<T> {
         self.put(&requests::copies_item(copies)).await
     }
 
-    /// Sets a table's number of copies, or makes it follow the cluster's. Returns false if the table does not exist any more.
+    /// Sets a table's number of copies, or makes it follow the cluster's. Returns false if the
+    /// table does not exist any more.
     pub async fn set_table_copies(&self, table: &TableRecord, copies: Option<u8>) -> Result<bool> {
         held(self.0.update(requests::set_table_copies(table, copies)).await)
     }

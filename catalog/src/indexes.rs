@@ -1,7 +1,8 @@
 //! The global indexes of a table, in the catalog's records.
 //!
-//! The entries of a global index are stored in a table of their own, with partitions and replicas like any other. Its name is `TABLE:INDEX`, which
-//! clients cannot use, and its record has the kind `index`. The record of the indexed table lists its indexes, and the record of an index refers to
+//! The entries of a global index are stored in a table of their own, with partitions and replicas
+//! like any other. Its name is `TABLE:INDEX`, which clients cannot use, and its record has the kind
+//! `index`. The record of the indexed table lists its indexes, and the record of an index refers to
 //! its table.
 
 use std::collections::BTreeMap;
@@ -16,8 +17,8 @@ use crate::records::{
     number, projection, projection_to_values,
 };
 
-/// The region name that stands for a global index in [`Regions`]. An index receives its entries as if its table were
-/// another region.
+/// The region name that stands for a global index in [`Regions`]. An index receives its entries as
+/// if its table were another region.
 pub const ENTRIES: &str = "index";
 /// The region name that stands for the indexed table when it sends entries to a global index.
 pub const ITEMS: &str = "table";
@@ -26,7 +27,8 @@ pub const ITEMS: &str = "table";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexRecord {
     pub index: GlobalIndex,
-    /// When the index was created or last rebuilt. Distinguishes it from earlier versions, and from earlier indexes with the same name.
+    /// When the index was created or last rebuilt. Distinguishes it from earlier versions, and from
+    /// earlier indexes with the same name.
     pub begun_ms: u64,
     pub status: IndexStatus,
 }
@@ -104,7 +106,8 @@ impl IndexRecord {
 }
 
 impl IndexOf {
-    /// Returns settings that name the indexed table as the sending region. An index is filled by the same mechanism as a region.
+    /// Returns settings that name the indexed table as the sending region. An index is filled by
+    /// the same mechanism as a region.
     pub fn for_partitions(self) -> Option<Regions> {
         let table = OtherRegion { name: Region::new(ITEMS)?, epoch: self.begun_ms, is_new: false };
         Some(Regions { own: Region::new(ENTRIES)?, is_new: false, others: vec![table] })

@@ -1,8 +1,10 @@
-//! The catalog: the records of a cluster's tables, partitions, replicas, nodes and regions, and the decisions of its controller.
+//! The catalog: the records of a cluster's tables, partitions, replicas, nodes and regions, and the
+//! decisions of its controller.
 //!
 //! Nothing here does IO. A node and the simulator each provide a transport, and both run this code.
 //!
-//! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`], [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
+//!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.

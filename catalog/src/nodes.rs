@@ -7,7 +7,8 @@ use crate::records::{Fields, TableRecord, malformed, number, record_key};
 
 /// The number of copies of each partition, unless the cluster or the table has another setting.
 pub const COPIES_DEFAULT: u8 = 3;
-/// The valid settings for the number of copies. An even number survives no more losses than the next lower one.
+/// The valid settings for the number of copies. An even number survives no more losses than the
+/// next lower one.
 pub const COPIES_VALID: [u8; 3] = [1, 3, 5];
 
 /// The catalog's record of a node.
@@ -17,7 +18,8 @@ pub struct NodeRecord {
     pub address: String,
     pub zone: String,
     pub version: String,
-    /// A random number that identifies the data directory: a node with another incarnation has another directory (R8).
+    /// A random number that identifies the data directory: a node with another incarnation has
+    /// another directory (R8).
     pub incarnation: u64,
     /// Stored in a separate record, because a node replaces its own record when it starts.
     pub state: NodeState,
@@ -31,7 +33,8 @@ pub enum NodeState {
     Active,
     /// The node serves, but its replicas move to other nodes.
     Draining,
-    /// The other nodes refuse the node for good, and its replicas are replaced. Its record stays, so that its id is never trusted again (R31).
+    /// The other nodes refuse the node for good, and its replicas are replaced. Its record stays,
+    /// so that its id is never trusted again (R31).
     Removed,
 }
 
@@ -104,12 +107,14 @@ fn node_id(fields: &Fields<'_>) -> Result<NodeId> {
 
 /// The number of voters that a partition should have, given its `setting` and its current `voters`.
 ///
-/// A partition grows as far as there are active nodes. It shrinks only if the setting is lowered, not because nodes are lost or drained.
+/// A partition grows as far as there are active nodes. It shrinks only if the setting is lowered,
+/// not because nodes are lost or drained.
 pub fn copies_wanted(setting: u8, active_nodes: usize, voters: usize) -> usize {
     usize::from(setting).min(active_nodes.max(voters))
 }
 
-/// The setting for a table's number of copies, given the `cluster`'s. A global index follows its table, which `by_id` finds.
+/// The setting for a table's number of copies, given the `cluster`'s. A global index follows its
+/// table, which `by_id` finds.
 pub fn table_copies<'a>(
     table: &'a TableRecord,
     by_id: impl FnOnce(u32) -> Option<&'a TableRecord>,
@@ -119,7 +124,8 @@ pub fn table_copies<'a>(
     base.unwrap_or(table).copies.unwrap_or(cluster)
 }
 
-/// The setting for the catalog's number of copies, given the `cluster`'s. Every table depends on the catalog, so it has at least three if it can.
+/// The setting for the catalog's number of copies, given the `cluster`'s. Every table depends on
+/// the catalog, so it has at least three if it can.
 pub fn catalog_copies(cluster: u8, active_nodes: usize) -> u8 {
     if active_nodes >= usize::from(COPIES_DEFAULT) { cluster.max(COPIES_DEFAULT) } else { cluster }
 }

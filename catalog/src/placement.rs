@@ -1,8 +1,9 @@
 //! Chooses the nodes for the replicas of a new table. Does no IO.
 //!
-//! The replicas of a partition are on distinct nodes, and in distinct zones if there are enough. Nodes with the fewest replicas come first. A node
-//! that does not answer is chosen only if there are too few others. The first replica in the
-//! list is the most likely leader, so it goes to the answering node that has the fewest first replicas.
+//! The replicas of a partition are on distinct nodes, and in distinct zones if there are enough.
+//! Nodes with the fewest replicas come first. A node that does not answer is chosen only if there
+//! are too few others. The first replica in the list is the most likely leader, so it goes to the
+//! answering node that has the fewest first replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,8 +24,8 @@ pub struct Candidate {
     pub has_catalog: bool,
 }
 
-/// Builds a candidate for each `(id, zone, answers)` in `nodes`, with the number of replicas that the node has of the
-/// `catalog` and of `tables`. The catalog's first rank does not count.
+/// Builds a candidate for each `(id, zone, answers)` in `nodes`, with the number of replicas that
+/// the node has of the `catalog` and of `tables`. The catalog's first rank does not count.
 pub fn candidates(
     catalog: &[PartitionRecord],
     tables: &[TableRecord],
@@ -48,7 +49,8 @@ pub fn candidates_with(
     candidates.collect()
 }
 
-/// Divides the hash space into `partitions` equal ranges, and places `factor` replicas of each. There are fewer replicas if there are fewer nodes.
+/// Divides the hash space into `partitions` equal ranges, and places `factor` replicas of each.
+/// There are fewer replicas if there are fewer nodes.
 pub fn place(
     table_id: u32,
     partitions: u32,
@@ -100,7 +102,8 @@ fn choose(factor: usize, candidates: &mut [Candidate]) -> Vec<Member> {
         .collect()
 }
 
-/// Returns two counts per node: all its replicas, and its first-ranked replicas (the likely leaders).
+/// Returns two counts per node: all its replicas, and its first-ranked replicas (the likely
+/// leaders).
 pub fn loads<'a>(
     partitions: impl Iterator<Item = &'a PartitionRecord>,
 ) -> BTreeMap<NodeId, (usize, usize)> {

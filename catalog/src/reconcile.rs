@@ -1,11 +1,13 @@
-//! One pass of the controller. For each table that does not match its record yet, it does the next step.
+//! One pass of the controller. For each table that does not match its record yet, it does the next
+//! step.
 //!
-//! - A `CREATING` table: its replicas are created. When every partition has a leader that serves and has applied the table's settings, the
-//!   table becomes `ACTIVE`.
+//! - A `CREATING` table: its replicas are created. When every partition has a leader that serves
+//!   and has applied the table's settings, the table becomes `ACTIVE`.
 //! - An `ACTIVE` table with new settings: all partitions apply them.
-//! - A `DELETING` table: its replicas are recorded as dropped, and removed. When no partition has a quorum left, the table's record is
-//!   deleted, which frees its name.
-//! - A dropped table: its replicas are removed from nodes that could not be reached before. Then its record is deleted, too.
+//! - A `DELETING` table: its replicas are recorded as dropped, and removed. When no partition has a
+//!   quorum left, the table's record is deleted, which frees its name.
+//! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
+//!   its record is deleted, too.
 //!
 //! Each step can be repeated.
 
@@ -19,11 +21,11 @@ use stator_model::schema::TableStatus;
 use crate::nodes::{NodeRecord, NodeState};
 use crate::records::{PartitionRecord, TableRecord};
 
-/// Maximum number of replicas in one create or remove request. The replicas of a request share one flush of the node's
-/// engine.
+/// Maximum number of replicas in one create or remove request. The replicas of a request share one
+/// flush of the node's engine.
 pub const REPLICAS_AT_ONCE: usize = 256;
-/// Maximum number of tables reconciled concurrently. Concurrency keeps one slow node from delaying the tables on other
-/// nodes.
+/// Maximum number of tables reconciled concurrently. Concurrency keeps one slow node from delaying
+/// the tables on other nodes.
 const TABLES_AT_ONCE: usize = 16;
 
 /// The records that the controller reads and writes.
@@ -32,14 +34,16 @@ pub trait Records {
     fn tables(&self) -> impl Future<Output = Result<Vec<TableRecord>>> + Send;
     /// The dropped tables: their ids and partitions.
     fn dropped(&self) -> impl Future<Output = Result<Vec<(u32, Vec<PartitionRecord>)>>> + Send;
-    /// Sets a table's status, deletion protection, settings and options to those of `to`. Returns false and changes
-    /// nothing if the stored values or the table id differ from `from`. Options are compared only if they change.
+    /// Sets a table's status, deletion protection, settings and options to those of `to`. Returns
+    /// false and changes nothing if the stored values or the table id differ from `from`. Options
+    /// are compared only if they change.
     fn change(
         &self,
         from: &TableRecord,
         to: &TableRecord,
     ) -> impl Future<Output = Result<bool>> + Send;
-    /// Replaces a table's partitions. Returns false and changes nothing if the stored ones differ from those of `table`, or the table is not active.
+    /// Replaces a table's partitions. Returns false and changes nothing if the stored ones differ
+    /// from those of `table`, or the table is not active.
     fn set_partitions(
         &self,
         table: &TableRecord,
@@ -84,9 +88,11 @@ pub trait Cluster {
     ) -> Result<(), String>;
     /// Removes a node's replicas of these partitions for good.
     async fn remove(&self, at: NodeId, partitions: &[&PartitionRecord]) -> Result<(), String>;
-    /// The groups whose leader is on this node and serves requests. Empty if the node does not answer.
+    /// The groups whose leader is on this node and serves requests. Empty if the node does not
+    /// answer.
     async fn served(&self, at: NodeId, groups: &[u64]) -> Vec<GroupId>;
-    /// Applies the table's settings to the partitions that this node leads. Returns the partitions that have applied them.
+    /// Applies the table's settings to the partitions that this node leads. Returns the partitions
+    /// that have applied them.
     async fn configure(&self, at: NodeId, table: &TableRecord, groups: &[u64]) -> Vec<GroupId>;
 }
 
@@ -99,10 +105,12 @@ enum Work<'a> {
     Dropped(u32, &'a [PartitionRecord]),
 }
 
-/// Does the next step for each table. Returns whether nothing is left to do. A step that fails does not stop the others.
+/// Does the next step for each table. Returns whether nothing is left to do. A step that fails does
+/// not stop the others.
 pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
     let (tables, dropped) = (cluster.unsettled_tables().await?, cluster.records().dropped().await?);
-    // Skip the `dropped` record of a table that is still `DELETING`: `delete` already removes that table's replicas.
+    // Skip the `dropped` record of a table that is still `DELETING`: `delete` already removes that
+    // table's replicas.
     let is_deleting = |id: u32| {
         tables.iter().any(|table| table.id == id && table.status == TableStatus::Deleting)
     };
@@ -172,8 +180,8 @@ async fn settle(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
         .await
 }
 
-/// Creates a table's replicas on a node. If the node cannot be reached, the next pass tries again; the node also looks for missing replicas when it
-/// starts.
+/// Creates a table's replicas on a node. If the node cannot be reached, the next pass tries again;
+/// the node also looks for missing replicas when it starts.
 pub(crate) async fn ensure(
     cluster: &impl Cluster,
     to: NodeId,
@@ -213,8 +221,9 @@ async fn all_configured(cluster: &impl Cluster, table: &TableRecord) -> bool {
     table.partitions.iter().all(|partition| configured.contains(&partition.group))
 }
 
-/// Deletes a table. Its name becomes free when no partition has a quorum or a lease any more. Before that, a node that does not know of the deletion
-/// could send a request for a new table with this name to the old one.
+/// Deletes a table. Its name becomes free when no partition has a quorum or a lease any more.
+/// Before that, a node that does not know of the deletion could send a request for a new table with
+/// this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     let Removal { gone, is_confirmed } = remove_replicas(cluster, &table.partitions).await?;
     if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
@@ -226,7 +235,8 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     Ok(false)
 }
 
-/// Whether too few replicas are left for a quorum. The group may be one change ahead of its record, so learners count, too.
+/// Whether too few replicas are left for a quorum. The group may be one change ahead of its record,
+/// so learners count, too.
 fn has_lost_its_quorum(partition: &PartitionRecord, gone: &BTreeSet<NodeId>) -> bool {
     let left = partition.replicas().filter(|member| !gone.contains(&member.node)).count();
     left <= partition.fewest_voters() / 2

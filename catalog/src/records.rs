@@ -39,7 +39,8 @@ use crate::settings::SettingsRecord;
 
 /// The id of the catalog's own table.
 pub const CATALOG_TABLE: u32 = 0;
-/// The table name in requests for the catalog. A client's table can have the same name, because the catalog is addressed by its group.
+/// The table name in requests for the catalog. A client's table can have the same name, because the
+/// catalog is addressed by its group.
 pub const CATALOG_NAME: &str = "stator.catalog";
 /// The catalog's only group.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
@@ -66,12 +67,14 @@ pub struct PartitionRecord {
     pub last_hash: u64,
     /// The replicas that vote, ordered by election priority (rank).
     pub members: Vec<Member>,
-    /// The replicas without a vote: new ones that catch up, and old ones that are about to be removed.
+    /// The replicas without a vote: new ones that catch up, and old ones that are about to be
+    /// removed.
     pub learners: Vec<Member>,
-    /// The log index of the configuration that `members` and `learners` were copied from; 0 for the founders. The group may already have
-    /// a newer one (R26).
+    /// The log index of the configuration that `members` and `learners` were copied from; 0 for the
+    /// founders. The group may already have a newer one (R26).
     pub version: u64,
-    /// The lowest number of voters that a controller may have requested for the next configuration, if that is fewer than `members`.
+    /// The lowest number of voters that a controller may have requested for the next configuration,
+    /// if that is fewer than `members`.
     pub shrinks_to: Option<u8>,
 }
 
@@ -85,8 +88,8 @@ pub struct TableRecord {
     pub created_ms: u64,
     pub deletion_protection: bool,
     pub settings: SettingsRecord,
-    /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Program versions that do not support
-    /// these settings preserve them.
+    /// Settings that only DynamoDB's API uses, as JSON (`dynamodb::options`). Program versions that
+    /// do not support these settings preserve them.
     pub options: Option<String>,
     /// The number of copies that the table should have. `None` if it follows the cluster's setting.
     pub copies: Option<u8>,
@@ -135,12 +138,14 @@ impl PartitionRecord {
         is_newer
     }
 
-    /// The lowest number of voters that the group can have, although it may be one change ahead of this record.
+    /// The lowest number of voters that the group can have, although it may be one change ahead of
+    /// this record.
     pub fn fewest_voters(&self) -> usize {
         self.shrinks_to.map_or(usize::MAX, usize::from).min(self.members.len())
     }
 
-    /// Whether the replica that entry `added_at` added on `node` has left the group. An outdated record never gives a false yes.
+    /// Whether the replica that entry `added_at` added on `node` has left the group. An outdated
+    /// record never gives a false yes.
     pub fn has_removed(&self, node: NodeId, added_at: u64) -> bool {
         self.version > added_at
             && self.on(node).is_none_or(|member| member.replica.added_at() != added_at)
@@ -162,7 +167,8 @@ impl TableRecord {
             hash_start: partition.first_hash,
             hash_end: partition.last_hash,
             key_schema: self.key_schema.clone(),
-            // The default `Region` stands for the local region, which avoids storing its name with each item.
+            // The default `Region` stands for the local region, which avoids storing its name with
+            // each item.
             region: Region::default(),
             members: members.collect(),
             replica: own.replica.0,
@@ -179,7 +185,8 @@ impl TableRecord {
         item.extend(self.options.as_deref().map(|options| ("options".to_owned(), options.into())));
         item.extend(self.copies.map(|copies| ("copies".to_owned(), number(copies.into()))));
         item.insert("key_schema".into(), schema_to_value(&self.key_schema));
-        // Another hash function would place the items elsewhere, so the record names the one that was used.
+        // Another hash function would place the items elsewhere, so the record names the one that
+        // was used.
         item.insert("hash".into(), stator_model::key::HASH_NAME.into());
         item.insert("created_ms".into(), number(self.created_ms));
         item.insert("partitions".into(), partitions_to_value(&self.partitions));
@@ -224,8 +231,9 @@ impl TableRecord {
         number(u64::from(self.id))
     }
 
-    /// Whether clients can use the table. They cannot during the initial sync from another region, or while the table is removed from this region. If
-    /// the other regions removed this one as lost, clients can still use the table here.
+    /// Whether clients can use the table. They cannot during the initial sync from another region,
+    /// or while the table is removed from this region. If the other regions removed this one as
+    /// lost, clients can still use the table here.
     pub fn is_open(&self) -> bool {
         let here = self.settings.regions.as_ref().and_then(|regions| regions.status());
         !matches!(here, Some(ReplicaStatus::Creating | ReplicaStatus::Deleting))
@@ -263,7 +271,8 @@ impl TableRecord {
     }
 }
 
-/// Creates the record of a dropped table. It contains only the partitions, whose replicas have to be removed.
+/// Creates the record of a dropped table. It contains only the partitions, whose replicas have to
+/// be removed.
 pub fn dropped_to_item(table: &TableRecord) -> Item {
     let mut item = record_key("dropped", &table.id.to_string());
     item.insert("partitions".into(), partitions_to_value(&table.partitions));
@@ -277,7 +286,8 @@ pub fn dropped_from_item(item: &Item) -> Result<(u32, Vec<PartitionRecord>)> {
     Ok((id, partitions_from(&fields)?))
 }
 
-/// A number that grows with each change of a table's partitions, and is 0 for a new table. Conditional writes compare it instead of the whole list.
+/// A number that grows with each change of a table's partitions, and is 0 for a new table.
+/// Conditional writes compare it instead of the whole list.
 pub(crate) fn layout_of(partitions: &[PartitionRecord]) -> u64 {
     let changes = partitions.iter().map(|partition| {
         let shrunk = partition.shrinks_to.map_or(0, |voters| u8::MAX - voters);

@@ -1,12 +1,14 @@
 //! The regions of a table, and the regions that a cluster is connected to.
 //!
-//! No region leads the others. Each stores the list of a table's regions in the table's record, and sends it to the other regions. Each entry of the
-//! list has a version, and the newer one wins, so all regions get the same list, whatever the order of the messages. The list also has an identity.
-//! It distinguishes a deleted table from a new one with the same name.
+//! No region leads the others. Each stores the list of a table's regions in the table's record, and
+//! sends it to the other regions. Each entry of the list has a version, and the newer one wins, so
+//! all regions get the same list, whatever the order of the messages. The list also has an
+//! identity. It distinguishes a deleted table from a new one with the same name.
 //!
-//! A table is removed from a region in two steps. While the entry's status is `DELETING`, clients cannot use the table there, but its last writes are
-//! still sent to the other regions. When these have received everything, the entry is *gone*: the table is deleted there, and the others ignore what
-//! that region sends.
+//! A table is removed from a region in two steps. While the entry's status is `DELETING`, clients
+//! cannot use the table there, but its last writes are still sent to the other regions. When these
+//! have received everything, the entry is *gone*: the table is deleted there, and the others ignore
+//! what that region sends.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +23,15 @@ use crate::records::{Fields, malformed, number, record_key};
 /// The list of a table's regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegionsRecord {
-    /// Distinguishes the table from others with the same name. Chosen at random when the table is first added to another region.
+    /// Distinguishes the table from others with the same name. Chosen at random when the table is
+    /// first added to another region.
     pub identity: u64,
     /// The name of this cluster's region.
     pub own: String,
     /// The table's state in each region, by region name. Includes the local region.
     pub replicas: BTreeMap<String, ReplicaRecord>,
-    /// Whether a client deleted the table in this region, as opposed to another region removing this one from the list.
+    /// Whether a client deleted the table in this region, as opposed to another region removing
+    /// this one from the list.
     pub is_deleted: bool,
 }
 
@@ -37,8 +41,8 @@ pub struct ReplicaRecord {
     /// Increases with each change.
     pub version: u64,
     pub status: ReplicaStatus,
-    /// When the region was added, or 0 for the first region. Raising this value makes the region exchange all items
-    /// with the other regions again.
+    /// When the region was added, or 0 for the first region. Raising this value makes the region
+    /// exchange all items with the other regions again.
     pub since_ms: u64,
     /// Whether the table was removed from the region.
     pub is_gone: bool,
@@ -54,7 +58,8 @@ pub struct RegionRecord {
 }
 
 impl ReplicaRecord {
-    /// The sort key for merging region lists: of two entries for the same region, the one with the greater key wins.
+    /// The sort key for merging region lists: of two entries for the same region, the one with the
+    /// greater key wins.
     const fn rank(&self) -> (u64, u8, u64) {
         let status = match self.status {
             _ if self.is_gone => 3,
@@ -85,14 +90,16 @@ impl RegionsRecord {
         self.here().map(|here| here.status)
     }
 
-    /// The other regions of the table. Empty if the table was removed from this region, because the others continue without it.
+    /// The other regions of the table. Empty if the table was removed from this region, because the
+    /// others continue without it.
     pub fn others(&self) -> impl Iterator<Item = (&String, &ReplicaRecord)> {
         let is_here = self.here().is_some();
         let others = self.replicas.iter().filter(move |(name, _)| is_here && **name != self.own);
         others.filter(|(_, replica)| !replica.is_gone)
     }
 
-    /// Whether this region must keep the table although another region removed it from the list: no other region would have the table.
+    /// Whether this region must keep the table although another region removed it from the list: no
+    /// other region would have the table.
     pub fn is_last(&self) -> bool {
         let keeps = |replica: &ReplicaRecord| replica.status == ReplicaStatus::Active;
         !self.is_deleted && !self.others().any(|(_, other)| keeps(other))
@@ -103,7 +110,8 @@ impl RegionsRecord {
         Self { is_deleted: true, ..self.with(&self.own, ReplicaStatus::Deleting) }
     }
 
-    /// Whether the table was removed from a region, so that the region's messages about it are ignored.
+    /// Whether the table was removed from a region, so that the region's messages about it are
+    /// ignored.
     pub fn has_given_up(&self, region: &str) -> bool {
         self.replicas.get(region).is_some_and(|replica| replica.is_gone)
     }
@@ -127,7 +135,8 @@ impl RegionsRecord {
         Self { replicas, ..self.clone() }
     }
 
-    /// Returns the list with `region` added as `CREATING`. Replaces any earlier entry for that region.
+    /// Returns the list with `region` added as `CREATING`. Replaces any earlier entry for that
+    /// region.
     pub fn with_new(&self, region: &str, now_ms: u64) -> Self {
         let mut replicas = self.replicas.clone();
         let version = replicas.get(region).map_or(0, |before| before.version);
@@ -141,8 +150,8 @@ impl RegionsRecord {
         Self { replicas, ..self.clone() }
     }
 
-    /// Returns the list without a region that is lost for good. The others send each other all items again, because the lost region may have sent its
-    /// last writes to only some of them.
+    /// Returns the list without a region that is lost for good. The others send each other all
+    /// items again, because the lost region may have sent its last writes to only some of them.
     pub fn without_lost(&self, region: &str, now_ms: u64) -> Self {
         let (mut left, since_ms) = (self.without(region), self.next_since(now_ms));
         for replica in left.replicas.values_mut().filter(|replica| !replica.is_gone) {

@@ -1,4 +1,5 @@
-//! The requests that read and write the catalog's records. Conditions prevent that two writers overwrite each other's changes.
+//! The requests that read and write the catalog's records. Conditions prevent that two writers
+//! overwrite each other's changes.
 
 use stator_consensus::NodeId;
 use stator_model::api::{DeleteItem, GetItem, PutItem, Query, ReturnValues, UpdateItem, Values};
@@ -31,8 +32,9 @@ pub fn put(item: &Item) -> PutItem {
     PutItem { table_name: name(), item: EncodedItem::encode(item), ..PutItem::default() }
 }
 
-/// Builds the update of a table's status, protection, settings and options. It fails if the stored values differ from
-/// `from`, or if the name belongs to another table. Options are checked and written only if they change.
+/// Builds the update of a table's status, protection, settings and options. It fails if the stored
+/// values differ from `from`, or if the name belongs to another table. Options are checked and
+/// written only if they change.
 pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     let mut names = vec![
         ("#status", "status"),
@@ -75,7 +77,8 @@ pub fn change(from: &TableRecord, to: &TableRecord) -> UpdateItem {
     }
 }
 
-/// Sets or removes a table's own number of copies. The condition fails if the name belongs to another table.
+/// Sets or removes a table's own number of copies. The condition fails if the name belongs to
+/// another table.
 pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
     let value = copies.map(|copies| (":copies".to_owned(), number(copies.into())));
     let update = if copies.is_some() { "SET copies = :copies" } else { "REMOVE copies" };
@@ -92,8 +95,9 @@ pub fn set_table_copies(table: &TableRecord, copies: Option<u8>) -> UpdateItem {
     }
 }
 
-/// Replaces a table's partitions. The condition fails if they differ from those of `table`, so a record never goes back. It also fails if the table is
-/// being deleted, so a deletion sees all replicas.
+/// Replaces a table's partitions. The condition fails if they differ from those of `table`, so a
+/// record never goes back. It also fails if the table is being deleted, so a deletion sees all
+/// replicas.
 pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> UpdateItem {
     let values = [
         (":id", table.id_value()),
@@ -118,7 +122,8 @@ pub fn set_partitions(table: &TableRecord, partitions: &[PartitionRecord]) -> Up
     }
 }
 
-/// Replaces the record of a region. The condition fails if the region has been removed, or belongs to another cluster.
+/// Replaces the record of a region. The condition fails if the region has been removed, or belongs
+/// to another cluster.
 pub fn replace_region(region: &RegionRecord) -> PutItem {
     PutItem {
         condition_expression: Some("cluster_id = :id".into()),
@@ -146,7 +151,8 @@ pub fn set_node_state(node: NodeId, state: NodeState) -> PutItem {
     }
 }
 
-/// Deletes a table's record, which frees its name. The condition fails if the name belongs to another table.
+/// Deletes a table's record, which frees its name. The condition fails if the name belongs to
+/// another table.
 pub fn free_name(table: &TableRecord) -> DeleteItem {
     DeleteItem {
         condition_expression: Some("table_id = :id".into()),
@@ -160,8 +166,8 @@ pub fn delete(key: Item) -> DeleteItem {
     DeleteItem { table_name: name(), key, ..DeleteItem::default() }
 }
 
-/// First step of a format upgrade: programs must support format `from + 1` to start, but nodes still write `from`. The
-/// condition fails if another node has already done this step.
+/// First step of a format upgrade: programs must support format `from + 1` to start, but nodes
+/// still write `from`. The condition fails if another node has already done this step.
 pub fn raise_format(from: u32) -> UpdateItem {
     change_format(
         from,
@@ -170,8 +176,8 @@ pub fn raise_format(from: u32) -> UpdateItem {
     )
 }
 
-/// Second step of a format upgrade: makes the nodes write format `from + 1`. All running programs must support that
-/// format.
+/// Second step of a format upgrade: makes the nodes write format `from + 1`. All running programs
+/// must support that format.
 pub fn write_format(from: u32) -> UpdateItem {
     change_format(
         from,
@@ -213,7 +219,8 @@ pub fn given(attributes: Option<EncodedItem>) -> Result<u64> {
     given.ok_or_else(|| Error::internal("a counter in the catalog is not a number"))
 }
 
-/// Reads a page of the records of a kind, ordered by id. `start` is the last key of the previous page.
+/// Reads a page of the records of a kind, ordered by id. `start` is the last key of the previous
+/// page.
 pub fn page(kind: &str, start: Option<Item>, limit: Option<u32>) -> Query {
     Query {
         table_name: name(),

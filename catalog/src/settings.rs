@@ -1,7 +1,8 @@
 //! The settings of a table: its streams, expiry, regions and indexes.
 //!
-//! Each change creates a new version. The controller sends it to every partition, and then records that all have applied it. Until then the table is
-//! `UPDATING`, and its settings cannot be changed again. As in DynamoDB, the table stays `ACTIVE` if only its expiry changes.
+//! Each change creates a new version. The controller sends it to every partition, and then records
+//! that all have applied it. Until then the table is `UPDATING`, and its settings cannot be changed
+//! again. As in DynamoDB, the table stays `ACTIVE` if only its expiry changes.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,8 @@ impl SettingsRecord {
         self.taken_up < self.version
     }
 
-    /// Whether the table's status is `UPDATING`: a settings change is pending, and it is not just a change of expiry.
+    /// Whether the table's status is `UPDATING`: a settings change is pending, and it is not just a
+    /// change of expiry.
     pub const fn is_updating(&self) -> bool {
         let is_expiry = self.expiry_version == self.version && self.taken_up + 1 == self.version;
         self.is_pending() && !is_expiry
@@ -74,14 +76,15 @@ impl SettingsRecord {
         self.streams.last().filter(|stream| stream.ended_ms.is_none())
     }
 
-    /// Returns the settings with a new stream, and without those that were disabled more than `kept_ms` ago.
+    /// Returns the settings with a new stream, and without those that were disabled more than
+    /// `kept_ms` ago.
     pub fn with_stream(&self, view: StreamView, now_ms: u64, kept_ms: u64) -> Self {
         let is_kept = |stream: &&StreamRecord| {
             stream.ended_ms.is_none_or(|ended| now_ms < ended.saturating_add(kept_ms))
         };
         let mut streams: Vec<_> = self.streams.iter().filter(is_kept).copied().collect();
-        // The start time is the stream's label. Keep it later than the previous stream's, so that labels stay unique if
-        // the clock is set back.
+        // The start time is the stream's label. Keep it later than the previous stream's, so that
+        // labels stay unique if the clock is set back.
         let last = self.streams.last().map_or(0, |last| last.begun_ms + 1);
         let (version, begun_ms) = (self.version + 1, now_ms.max(last));
         streams.push(StreamRecord { begun_ms, view, ended_ms: None, version });

@@ -24,7 +24,8 @@ pub(crate) mod tests;
 /// The default timeout of a call, which includes all attempts.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// How long the client waits past the deadline, so that the transport can return its own, more detailed timeout error.
+/// How long the client waits past the deadline, so that the transport can return its own, more
+/// detailed timeout error.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// The longest timeout. A longer one could overflow the clock.
@@ -111,11 +112,11 @@ impl Client {
         }
     }
 
-    /// Sends a typed request, retries it if necessary, and returns the answer. Use it for requests of [`api`](crate::api), or to receive
-    /// items in their encoded form.
+    /// Sends a typed request, retries it if necessary, and returns the answer. Use it for requests
+    /// of [`api`](crate::api), or to receive items in their encoded form.
     ///
-    /// In a typed `GetItem` or `KeysAndAttributes`, `consistent_read` is false by default, as in DynamoDB. The request builders set it to
-    /// true by default.
+    /// In a typed `GetItem` or `KeysAndAttributes`, `consistent_read` is false by default, as in
+    /// DynamoDB. The request builders set it to true by default.
     ///
     /// ```
     /// # #[tokio::main]
@@ -139,8 +140,9 @@ impl Client {
         self.call(request, CallSettings::default()).await
     }
 
-    /// Sends a typed request like [`execute`](Client::execute), and also returns the capacity that it consumed, by table. The outputs of
-    /// request builders contain it, if it was requested with `return_consumed_capacity`.
+    /// Sends a typed request like [`execute`](Client::execute), and also returns the capacity that
+    /// it consumed, by table. The outputs of request builders contain it, if it was requested with
+    /// `return_consumed_capacity`.
     ///
     /// ```
     /// # #[tokio::main]
@@ -220,7 +222,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `DeadlineExceededException` if it is not ready after a minute.
+    /// `ResourceNotFoundException` if the table does not exist, `DeadlineExceededException` if it
+    /// is not ready after a minute.
     pub async fn wait_until_active(&self, table_name: impl Into<String>) -> Result<()> {
         let table_name = table_name.into();
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -240,7 +243,8 @@ impl Client {
         }
     }
 
-    /// Waits until a table has been deleted, and its name can be used again. The wait has no time limit.
+    /// Waits until a table has been deleted, and its name can be used again. The wait has no time
+    /// limit.
     ///
     /// ```
     /// # #[tokio::main]
@@ -278,8 +282,8 @@ impl Client {
         }
     }
 
-    /// Waits until a global index contains all items of its table and can be read. The wait has no time limit, but ends if the table cannot
-    /// be described.
+    /// Waits until a global index contains all items of its table and can be read. The wait has no
+    /// time limit, but ends if the table cannot be described.
     ///
     /// # Errors
     /// `ResourceNotFoundException` if the table or the index does not exist.
@@ -315,7 +319,8 @@ impl Client {
         Ok(self.call_with_capacity(request, settings).await?.0)
     }
 
-    /// Sends a request. Returns the answer and the consumed capacity by table, which is empty unless the settings ask for it.
+    /// Sends a request. Returns the answer and the consumed capacity by table, which is empty
+    /// unless the settings ask for it.
     pub(crate) async fn call_with_capacity<O: Operation>(
         &self,
         request: O,
@@ -345,7 +350,8 @@ impl Client {
         self.shared.entropy.request_id().to_string()
     }
 
-    /// The pause before the unprocessed rest of a batch is sent again. `None` after the last attempt.
+    /// The pause before the unprocessed rest of a batch is sent again. `None` after the last
+    /// attempt.
     pub(crate) fn batch_pause(&self, attempt: u32) -> Option<Duration> {
         let error = stator_model::Error::new(ErrorKind::Throttling, "unprocessed");
         let jitter = self.shared.entropy.fraction();
@@ -374,7 +380,8 @@ impl Client {
         let mut last_error: Option<stator_model::Error> = None;
         let mut attempt = 1;
         loop {
-            // If the retry pause ran past the deadline, return the previous attempt's error, which is more useful than a timeout.
+            // If the retry pause ran past the deadline, return the previous attempt's error, which
+            // is more useful than a timeout.
             if now >= deadline
                 && let Some(error) = last_error
             {
@@ -397,7 +404,8 @@ impl Client {
             match policy.decide(&error, effect, attempt, remaining, jitter) {
                 Decision::Wait(pause) => sleep(pause).await,
                 Decision::Stop => {
-                    // If this attempt timed out before it reached a node, return the previous attempt's error, which is more useful.
+                    // If this attempt timed out before it reached a node, return the previous
+                    // attempt's error, which is more useful.
                     let error = last_error.filter(|_| is_late(&error)).unwrap_or(error);
                     let error = final_error(error, uncertain_before);
                     return Err(Error::of_request(error, request_id));
@@ -429,8 +437,8 @@ async fn in_time<T>(
     }
 }
 
-/// Returns `error`, made uncertain if an earlier attempt may have been applied. That attempt's write could be the cause
-/// of `error`, for example of a failed condition.
+/// Returns `error`, made uncertain if an earlier attempt may have been applied. That attempt's
+/// write could be the cause of `error`, for example of a failed condition.
 fn final_error(
     error: stator_model::Error,
     uncertain_before: Option<stator_model::Error>,

@@ -9,8 +9,9 @@ use crate::{Client, Error, ModelError, Result};
 const VARIABLE: &str = "STATOR_ENDPOINTS";
 
 impl Client {
-    /// Creates a client of the cluster whose nodes have these endpoints. It connects on first use, and learns the other nodes of the cluster
-    /// from the first one that answers. [`GrpcTransport::builder`] has more settings.
+    /// Creates a client of the cluster whose nodes have these endpoints. It connects on first use,
+    /// and learns the other nodes of the cluster from the first one that answers.
+    /// [`GrpcTransport::builder`] has more settings.
     ///
     /// ```
     /// use stator_client::Client;
@@ -26,8 +27,8 @@ impl Client {
         Ok(Self::new(GrpcTransport::builder().endpoints(endpoints).build()?))
     }
 
-    /// Creates a client of the cluster whose endpoints are in the environment variable `STATOR_ENDPOINTS`, which the command `stator` reads,
-    /// too.
+    /// Creates a client of the cluster whose endpoints are in the environment variable
+    /// `STATOR_ENDPOINTS`, which the command `stator` reads, too.
     ///
     /// ```no_run
     /// use stator_client::Client;
@@ -55,7 +56,8 @@ impl Client {
     }
 }
 
-/// Node endpoints, given as one string or several. Each string is `http://HOST:PORT`, `HOST:PORT`, or a comma-separated list of these.
+/// Node endpoints, given as one string or several. Each string is `http://HOST:PORT`, `HOST:PORT`,
+/// or a comma-separated list of these.
 ///
 /// ```
 /// use stator_client::Client;
@@ -118,8 +120,8 @@ impl<T: AsRef<str>> IntoEndpoints for &Vec<T> {
     }
 }
 
-/// Splits a comma-separated list of endpoints, and normalizes each to `http://HOST:PORT`. Routes use this form, so a
-/// node has the same name in both places.
+/// Splits a comma-separated list of endpoints, and normalizes each to `http://HOST:PORT`. Routes
+/// use this form, so a node has the same name in both places.
 pub(crate) fn parse_endpoints(endpoints: &str) -> impl Iterator<Item = String> {
     let is_given = |endpoint: &&str| !endpoint.trim().is_empty();
     endpoints.split(',').filter(is_given).map(with_scheme)
@@ -127,7 +129,8 @@ pub(crate) fn parse_endpoints(endpoints: &str) -> impl Iterator<Item = String> {
 
 fn with_scheme(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
-    // Add no scheme to a host without a port, so that validation refuses it. With `http://` it would mean port 80, which nodes do not use.
+    // Add no scheme to a host without a port, so that validation refuses it. With `http://` it
+    // would mean port 80, which nodes do not use.
     let scheme = if endpoint.contains("://") || !endpoint.contains(':') { "" } else { "http://" };
     let rest = endpoint.strip_suffix('/').filter(|rest| !rest.ends_with('/'));
     format!("{scheme}{}", rest.unwrap_or(endpoint))

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use stator_model::error::{Applied, Cause, ErrorKind};
 
-/// Whether the error means that the deadline passed before any node was reached. Some nodes may not have been tried.
+/// Whether the error means that the deadline passed before any node was reached. Some nodes may not
+/// have been tried.
 pub(crate) fn is_late(error: &stator_model::Error) -> bool {
     error.kind() == ErrorKind::DeadlineExceeded && error.reason() == Some(&Cause::NoNodeReached)
 }
@@ -16,11 +17,12 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// An error of the database or of the client.
 ///
-/// It dereferences to the model's [`Error`](stator_model::Error), which has the [`kind`](stator_model::Error::kind), the
-/// [`code`](stator_model::Error::code) and the text.
+/// It dereferences to the model's [`Error`](stator_model::Error), which has the
+/// [`kind`](stator_model::Error::kind), the [`code`](stator_model::Error::code) and the text.
 ///
-/// Distinguish two cases. A request that **failed** has changed nothing and never will. An **uncertain** request may have been applied, or
-/// may be applied later. In that case, read the item, or send a write that is correct either way.
+/// Distinguish two cases. A request that **failed** has changed nothing and never will. An
+/// **uncertain** request may have been applied, or may be applied later. In that case, read the
+/// item, or send a write that is correct either way.
 ///
 /// ```
 /// use stator_client::Error;
@@ -95,8 +97,9 @@ impl Error {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::DeadlineExceeded)
     }
 
-    /// Whether no node was reached at all, because the endpoints are wrong or no node runs there. If only
-    /// [`is_unavailable`](Self::is_unavailable) is true, the cluster runs, but has too few nodes or is too slow.
+    /// Whether no node was reached at all, because the endpoints are wrong or no node runs there.
+    /// If only [`is_unavailable`](Self::is_unavailable) is true, the cluster runs, but has too few
+    /// nodes or is too slow.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
         self.reason() == Some(&Cause::NoNodeReached)

@@ -36,8 +36,8 @@ pub enum Since {
 }
 
 impl Client {
-    /// Follows the changes of a table until its stream is disabled. Changes of one item arrive once and in order. Changes of different items
-    /// arrive in any order.
+    /// Follows the changes of a table until its stream is disabled. Changes of one item arrive once
+    /// and in order. Changes of different items arrive in any order.
     ///
     /// ```
     /// # #[tokio::main]
@@ -62,14 +62,16 @@ impl Client {
     /// To receive existing items, too, use [`Client::watch`].
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table has no stream. The returned stream ends with the first permanent error.
+    /// `ResourceNotFoundException` if the table has no stream. The returned stream ends with the
+    /// first permanent error.
     pub async fn follow(&self, table_name: impl Into<String>, since: Since) -> Result<Changes> {
         let table_name = table_name.into();
         let stream_arn = self.latest_stream(&table_name).await?;
         let mut readers = Vec::new();
         for shard in self.shards(&stream_arn).await? {
             let mut reader = ShardReader::new(self, &stream_arn, &shard.shard_id);
-            // Fix the start position here, so that `since` refers to the time of this call and not to the time of the first read.
+            // Fix the start position here, so that `since` refers to the time of this call and not
+            // to the time of the first read.
             match since {
                 Since::Now => reader.begin_now().await?,
                 Since::Oldest => reader.begin_oldest().await?,
@@ -82,8 +84,9 @@ impl Client {
     /// Continues to follow a table from the position in a [`Changes::token`].
     ///
     /// # Errors
-    /// `ValidationException` if the token is not a position in this table's changes, `ResourceNotFoundException` if the stream does not
-    /// exist. If changes after the position were deleted, the returned stream starts with `TrimmedDataAccessException`.
+    /// `ValidationException` if the token is not a position in this table's changes,
+    /// `ResourceNotFoundException` if the stream does not exist. If changes after the position were
+    /// deleted, the returned stream starts with `TrimmedDataAccessException`.
     pub async fn follow_from(&self, table_name: &str, token: &str) -> Result<Changes> {
         let invalid_token = || {
             let text =
@@ -149,7 +152,8 @@ type Change = (ItemChange, Option<String>);
 /// The changes of a table, in the order of arrival. See [`Client::follow`].
 pub struct Changes {
     stream_arn: String,
-    /// The shards, each with the sequence number at which to continue. `None` is the oldest available change.
+    /// The shards, each with the sequence number at which to continue. `None` is the oldest
+    /// available change.
     positions: Vec<(String, Option<String>)>,
     /// The changes, each with the index of its shard and the position after it.
     changes: BoxStream<'static, Result<(usize, Change)>>,
@@ -168,7 +172,8 @@ impl Changes {
         Self { stream_arn, positions, changes: until_error.boxed() }
     }
 
-    /// The position after the last received change, as text. [`Client::follow_from`] continues there, also in another process.
+    /// The position after the last received change, as text. [`Client::follow_from`] continues
+    /// there, also in another process.
     ///
     /// ```
     /// # #[tokio::main]
@@ -223,7 +228,8 @@ pub(crate) struct ShardReader {
     client: Client,
     stream_arn: String,
     shard_id: String,
-    /// The iterator type and sequence number with which to request an iterator if `iterator` is `None`.
+    /// The iterator type and sequence number with which to request an iterator if `iterator` is
+    /// `None`.
     start: (ShardIteratorType, Option<String>),
     /// The iterator with which to continue.
     iterator: Option<String>,
@@ -262,7 +268,8 @@ impl ShardReader {
         Ok(())
     }
 
-    /// Fixes the start position at the oldest available change, so that reading fails if that change is deleted first.
+    /// Fixes the start position at the oldest available change, so that reading fails if that
+    /// change is deleted first.
     ///
     /// # Errors
     /// The errors of GetShardIterator and GetRecords.
@@ -334,8 +341,8 @@ impl ShardReader {
             Ok(Records { records, next_shard_iterator }) => {
                 self.is_over = next_shard_iterator.is_none();
                 if self.is_over {
-                    // Store a position past every possible change, so that a resume token stays valid after the shard's
-                    // changes are deleted.
+                    // Store a position past every possible change, so that a resume token stays
+                    // valid after the shard's changes are deleted.
                     let end = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
                     self.start = (ShardIteratorType::AtSequenceNumber, Some(end.to_string()));
                 }
@@ -380,8 +387,8 @@ fn sequence_number_in(iterator: &str) -> Option<SequenceNumber> {
     iterator.parse::<ShardIterator>().ok().map(|iterator| iterator.next)
 }
 
-/// Whether to retry a failed read of a shard. Unavailable, throttled and uncertain reads are always retried. Internal
-/// errors are counted in `failures`, and retried until it reaches `FAILURES_MAX`.
+/// Whether to retry a failed read of a shard. Unavailable, throttled and uncertain reads are always
+/// retried. Internal errors are counted in `failures`, and retried until it reaches `FAILURES_MAX`.
 pub(crate) fn is_temporary(error: &Error, failures: &mut u32) -> bool {
     if error.kind() == ErrorKind::InternalServerError {
         *failures += 1;

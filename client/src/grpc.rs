@@ -1,16 +1,21 @@
-//! The transport over gRPC. It sends a request to the node that leads the item's partition, or to any other node if necessary.
+//! The transport over gRPC. It sends a request to the node that leads the item's partition, or to
+//! any other node if necessary.
 //!
-//! Every node accepts every request, so routes only save a hop. The transport requests the routes of a table in the background after the
-//! first answer from that table. It updates them when an answer says that it was forwarded, when an error contains a newer route, when a
-//! node or the table is missing, and every 30 seconds while they are in use.
+//! Every node accepts every request, so routes only save a hop. The transport requests the routes
+//! of a table in the background after the first answer from that table. It updates them when an
+//! answer says that it was forwarded, when an error contains a newer route, when a node or the
+//! table is missing, and every 30 seconds while they are in use.
 //!
-//! Small requests for one item use a [lane](stator_proto::lane), a plain connection to the same node, if there is one.
+//! Small requests for one item use a [lane](stator_proto::lane), a plain connection to the same
+//! node, if there is one.
 //!
 //! # Which node receives a request
-//! First the leader of the item's partition (for an eventually consistent read, any of its replicas), then the partition's other replicas,
-//! then the configured nodes in turn, then all other nodes that the routes name. So a client outlives the nodes that it started with.
-//! Nodes that were recently unreachable come last. The next node is tried only if the request **certainly**
-//! did not reach the previous one, because no connection was made. For all other errors the [retry policy](crate::retry) decides.
+//! First the leader of the item's partition (for an eventually consistent read, any of its
+//! replicas), then the partition's other replicas, then the configured nodes in turn, then all
+//! other nodes that the routes name. So a client outlives the nodes that it started with. Nodes
+//! that were recently unreachable come last. The next node is tried only if the request
+//! **certainly** did not reach the previous one, because no connection was made. For all other
+//! errors the [retry policy](crate::retry) decides.
 
 mod builder;
 mod cluster;
@@ -57,7 +62,8 @@ impl GrpcTransport {
     /// Loads the routes of a table before its first request.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node is reachable.
+    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node
+    /// is reachable.
     pub async fn load_routes(&self, table_name: &str) -> Result<()> {
         self.shared.load_routes(table_name).await
     }
@@ -65,7 +71,8 @@ impl GrpcTransport {
     /// Describes the state of the cluster, as one of its nodes knows it.
     ///
     /// # Errors
-    /// `UnavailableException` if no node is reachable, `DeadlineExceededException` if the nodes do not answer in time.
+    /// `UnavailableException` if no node is reachable, `DeadlineExceededException` if the nodes do
+    /// not answer in time.
     pub async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse> {
         self.describe_cluster_within(Duration::from_secs(3)).await
     }
@@ -73,18 +80,19 @@ impl GrpcTransport {
     /// The Raft group ids of a table's partitions, in the order of their ranges.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node is reachable.
+    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node
+    /// is reachable.
     pub async fn partitions(&self, table_name: &str) -> Result<Vec<u64>> {
         let routes = self.shared.request_routes(table_name, Duration::from_secs(3)).await?;
         Ok(routes.partitions.iter().map(|partition| partition.group).collect())
     }
 
-    /// Compares the replicas of a partition, given by its Raft group id, item by item. This reads the whole partition, and may take up to
-    /// `timeout`, ten minutes at most.
+    /// Compares the replicas of a partition, given by its Raft group id, item by item. This reads
+    /// the whole partition, and may take up to `timeout`, ten minutes at most.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the partition does not exist, `UnavailableException` if no node is reachable or the partition has no
-    /// leader.
+    /// `ResourceNotFoundException` if the partition does not exist, `UnavailableException` if no
+    /// node is reachable or the partition has no leader.
     pub async fn verify_partition(
         &self,
         group: u64,
@@ -159,8 +167,8 @@ impl Shared {
         let deadline = Instant::from_std(options.deadline);
         let mut reasons = Vec::new();
         let mut silent = None;
-        // Try each candidate in order. If none is reached, try the last node that did not answer on its lane once more
-        // over gRPC, which waits until the deadline.
+        // Try each candidate in order. If none is reached, try the last node that did not answer on
+        // its lane once more over gRPC, which waits until the deadline.
         let candidates = self.nodes.candidates(preference.endpoints());
         let mut candidates = candidates.map(|node| (node, true));
         while let Some((node, by_lane)) = candidates.next().or_else(|| silent.take()) {
@@ -192,7 +200,8 @@ impl Shared {
         Err(no_node_reached(&reasons))
     }
 
-    /// Updates the node's health and the cached routes from a response, and returns the response's answer or error.
+    /// Updates the node's health and the cached routes from a response, and returns the response's
+    /// answer or error.
     fn received(
         self: &Arc<Self>,
         response: NodeResponse,
@@ -213,8 +222,9 @@ impl Shared {
                 if received.from_stator && received.error.applied() == Applied::No {
                     node.report_success();
                 } else {
-                    // Avoid this node for a while: the connection broke, a proxy sent the error, or the node reported
-                    // an uncertain write, which suggests that it cannot reach the other nodes.
+                    // Avoid this node for a while: the connection broke, a proxy sent the error, or
+                    // the node reported an uncertain write, which suggests that it cannot reach the
+                    // other nodes.
                     node.report_failure();
                 }
                 if let Some(table_name) = preference.table_name() {
@@ -225,7 +235,8 @@ impl Shared {
         }
     }
 
-    /// Corrects the cached routes if an error shows that the table does not exist or that the leader has changed.
+    /// Corrects the cached routes if an error shows that the table does not exist or that the
+    /// leader has changed.
     fn update_routes(
         self: &Arc<Self>,
         table_name: &str,
@@ -288,7 +299,8 @@ impl Shared {
         self.call_any_node(node_timeout, call).await
     }
 
-    /// Sends a request to one node after another until one answers. Waits up to `node_timeout` for each node.
+    /// Sends a request to one node after another until one answers. Waits up to `node_timeout` for
+    /// each node.
     async fn call_any_node<T, F>(
         &self,
         node_timeout: Duration,
@@ -331,8 +343,8 @@ impl Shared {
     }
 }
 
-/// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the tokio runtime shut down
-/// while the routes were being loaded.
+/// Clears a table's `refreshing` flag on drop. Otherwise the flag would stay set forever if the
+/// tokio runtime shut down while the routes were being loaded.
 struct RefreshGuard {
     shared: Arc<Shared>,
     table_name: String,

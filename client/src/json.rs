@@ -5,8 +5,8 @@ use stator_proto::json::{item_from_dynamodb_json, item_to_dynamodb_json, parse};
 
 use crate::error::Result;
 
-/// Converts an item or a key to DynamoDB JSON, such as `{"id":{"N":"7"}}`. [`item_from_json`] converts it back
-/// without loss: numbers keep all digits, and binary is base64.
+/// Converts an item or a key to DynamoDB JSON, such as `{"id":{"N":"7"}}`. [`item_from_json`]
+/// converts it back without loss: numbers keep all digits, and binary is base64.
 ///
 /// ```
 /// # #[tokio::main]

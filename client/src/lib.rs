@@ -1,8 +1,9 @@
 //! The Rust client of Stator, a replicated key-value database modelled on DynamoDB.
 //!
 //! [`Client`] builds requests with a fluent API and sends them through a [`Transport`]: over gRPC ([`GrpcTransport`]) or to a node in the
-//! same process. It retries reads, and writes that were certainly not applied ([`retry`]). Every other failure is returned as an [`Error`],
-//! which says whether a write failed or may have been applied.
+//! same process. It retries reads, and writes that were certainly not applied ([`retry`]). Every
+//! other failure is returned as an [`Error`], which says whether a write failed or may have been
+//! applied.
 //!
 //! ```
 //! # #[tokio::main]
@@ -47,8 +48,10 @@
 //! - [`client`]: the client. [`request`]: the request builders, paginators and batches.
 //! - [`api`]: typed requests, for [`Client::execute`] and for your own transports.
 //! - [`transport`] and [`grpc`]: how requests are sent. [`retry`]: when they are sent again.
-//! - [`follow`]: the changes of a table. [`watch`]: the items of a table, then their changes. [`consumer`]: workers that share the changes.
-//! - [`serde_item`]: items from and to your own types. [`item_to_json`]: items and keys as text, such as a page token.
+//! - [`follow`]: the changes of a table. [`watch`]: the items of a table, then their changes.
+//!   [`consumer`]: workers that share the changes.
+//! - [`serde_item`]: items from and to your own types. [`item_to_json`]: items and keys as text,
+//!   such as a page token.
 //!
 //! # Limits
 //! - Connections are not encrypted.

@@ -1,7 +1,8 @@
 //! Request builders, such as `client.put_item().table_name("t").item("id", 7).send().await`.
 //!
-//! A builder fills in a typed request of [`stator_model::api`]. The database validates the request when it is sent. A setter that is named
-//! after a list or map adds an element to it. A setter that starts with `set_` replaces the whole value.
+//! A builder fills in a typed request of [`stator_model::api`]. The database validates the request
+//! when it is sent. A setter that is named after a list or map adds an element to it. A setter that
+//! starts with `set_` replaces the whole value.
 
 pub mod batch;
 pub mod item;
@@ -30,7 +31,8 @@ macro_rules! builder {
                 }
             }
 
-            /// Sets the timeout of the call, which includes all attempts. The default is the client's timeout.
+            /// Sets the timeout of the call, which includes all attempts. The default is the
+            /// client's timeout.
             pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
                 self.settings.timeout = Some(timeout);
                 self
@@ -117,27 +119,31 @@ macro_rules! setters {
             self
         }
 
-        /// Sets whether a failed condition returns the item, as the error's [`item`](stator_model::Error::item).
+        /// Sets whether a failed condition returns the item, as the error's
+        /// [`item`](stator_model::Error::item).
         pub fn return_old_on_condition_failure(mut self, answer: bool) -> Self {
             self.request.return_old_on_condition_failure = answer;
             self
         }
 
-        /// Sets whether to return the size of the item collection: all items with this partition key, and their entries in local indexes.
+        /// Sets whether to return the size of the item collection: all items with this partition
+        /// key, and their entries in local indexes.
         pub fn return_item_collection_metrics(mut self, answer: bool) -> Self {
             self.request.return_item_collection_metrics = answer;
             self
         }
 
-        /// Sets whether to retry this write if it may have been applied. That is safe if applying it twice does no harm, even with other
-        /// writes in between. The default is the client's retry policy.
+        /// Sets whether to retry this write if it may have been applied. That is safe if applying
+        /// it twice does no harm, even with other writes in between. The default is the client's
+        /// retry policy.
         pub fn resend_uncertain(mut self, resend: bool) -> Self {
             self.settings.resend_uncertain = Some(resend);
             self
         }
     };
     (@capacity) => {
-        /// Sets whether the output contains the consumed capacity, in total or also for each index. By default, it is omitted.
+        /// Sets whether the output contains the consumed capacity, in total or also for each index.
+        /// By default, it is omitted.
         pub fn return_consumed_capacity(
             mut self,
             level: stator_model::api::ReturnConsumedCapacity,
@@ -154,8 +160,9 @@ macro_rules! setters {
         }
     };
     (@consistent_read) => {
-        /// Sets whether the read must include all earlier acknowledged writes. The default is true, unlike in DynamoDB's clients, except for
-        /// global indexes, whose reads are always eventually consistent. Any replica can serve an eventually consistent read.
+        /// Sets whether the read must include all earlier acknowledged writes. The default is true,
+        /// unlike in DynamoDB's clients, except for global indexes, whose reads are always
+        /// eventually consistent. Any replica can serve an eventually consistent read.
         pub fn consistent_read(mut self, consistent: bool) -> Self {
             self.request.consistent_read = consistent.into();
             self
@@ -174,7 +181,8 @@ macro_rules! setters {
             self
         }
 
-        /// Sets whether to return all attributes of the matching items, some attributes, or only the number of items.
+        /// Sets whether to return all attributes of the matching items, some attributes, or only
+        /// the number of items.
         pub fn select(mut self, select: stator_model::api::Select) -> Self {
             self.request.select = Some(select);
             self

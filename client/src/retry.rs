@@ -1,11 +1,11 @@
 //! When a failed request is sent again, and after which pause.
 //!
-//! The client retries reads, and writes that were certainly not applied. It retries a write with an unknown outcome
-//! only if the caller allows it, because even a plain put is not idempotent: a repeated put can overwrite another
-//! client's later write.
+//! The client retries reads, and writes that were certainly not applied. It retries a write with an
+//! unknown outcome only if the caller allows it, because even a plain put is not idempotent: a
+//! repeated put can overwrite another client's later write.
 //!
-//! Pauses grow exponentially and are random ("full jitter"), so that clients that failed together do not retry together. If a pause would
-//! exceed the deadline, the error is returned at once.
+//! Pauses grow exponentially and are random ("full jitter"), so that clients that failed together
+//! do not retry together. If a pause would exceed the deadline, the error is returned at once.
 
 use std::time::Duration;
 
@@ -55,12 +55,13 @@ mod tests;
 pub struct RetryPolicy {
     /// The maximum number of attempts, including the first one.
     pub attempts_max: u32,
-    /// The upper bound of the random pause before the first retry. The bound doubles with each further retry.
+    /// The upper bound of the random pause before the first retry. The bound doubles with each
+    /// further retry.
     pub pause_base: Duration,
     /// The longest pause between two attempts, unless the database asks for a longer one.
     pub pause_max: Duration,
-    /// How long one attempt of a read may take before another node is tried. Attempts of writes have no such limit, because the outcome of
-    /// an abandoned write is unknown.
+    /// How long one attempt of a read may take before another node is tried. Attempts of writes
+    /// have no such limit, because the outcome of an abandoned write is unknown.
     pub read_attempt_timeout: Duration,
     /// Whether to retry writes that may have been applied. They may then be applied twice.
     pub resend_uncertain_writes: bool,
@@ -108,8 +109,8 @@ impl RetryPolicy {
         self
     }
 
-    /// Decides whether and when to retry a failed request. `attempt` counts from 1, `remaining` is the time until the
-    /// deadline, and `jitter` is a random number from 0 to 1.
+    /// Decides whether and when to retry a failed request. `attempt` counts from 1, `remaining` is
+    /// the time until the deadline, and `jitter` is a random number from 0 to 1.
     #[must_use]
     pub fn decide(
         &self,
@@ -128,7 +129,8 @@ impl RetryPolicy {
         // If the error asks for a pause, wait at least half of it.
         let with_jitter = |pause: Duration| pause / 2 + pause.mul_f64(jitter.clamp(0.0, 1.0));
         let pause = match error.retry() {
-            // Retry the first failure without a pause, because another node may succeed at once. Back off after later failures.
+            // Retry the first failure without a pause, because another node may succeed at once.
+            // Back off after later failures.
             Retry::Now | Retry::Elsewhere if attempt == 1 => Duration::ZERO,
             Retry::Now | Retry::Elsewhere => growing,
             Retry::After(pause) => with_jitter(pause).max(growing),
@@ -138,7 +140,8 @@ impl RetryPolicy {
         if pause < remaining { Decision::Wait(pause) } else { Decision::Stop }
     }
 
-    /// Whether to retry although the error says `Retry::Never`: true if the outcome is uncertain or a read timed out.
+    /// Whether to retry although the error says `Retry::Never`: true if the outcome is uncertain or
+    /// a read timed out.
     fn should_try_another_node(&self, error: &Error, reads: bool) -> bool {
         match error.kind() {
             ErrorKind::Uncertain => true,

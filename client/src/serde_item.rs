@@ -14,10 +14,12 @@
 //! | fields marked with [`serde_sets`] | `SS`, `NS`, `BS` |
 //! | fields marked with [`serde_number`] | `N` of a [`Number`](stator_model::Number), with all digits |
 //!
-//! To omit a `None` instead of writing `NULL`, mark the field with `#[serde(skip_serializing_if = "Option::is_none")]`. A missing attribute
-//! and `NULL` both read as `None`. A set reads as any sequence, and a list as any set type.
+//! To omit a `None` instead of writing `NULL`, mark the field with
+//! `#[serde(skip_serializing_if = "Option::is_none")]`. A missing attribute and `NULL` both read as
+//! `None`. A set reads as any sequence, and a list as any set type.
 //!
-//! Serializing and deserializing both enforce the database's limit on the nesting depth of lists and maps.
+//! Serializing and deserializing both enforce the database's limit on the nesting depth of lists
+//! and maps.
 
 mod de;
 mod path_error;
@@ -66,9 +68,11 @@ const NUMBER: &str = "$stator::Number";
 /// ```
 ///
 /// # Errors
-/// `ValidationException` if the value is not a map or struct, or contains something that no attribute can hold.
+/// `ValidationException` if the value is not a map or struct, or contains something that no
+/// attribute can hold.
 pub fn to_item<T: Serialize + ?Sized>(value: &T) -> Result<Item> {
-    // The item's own map does not count as nesting. Start at `TOP_LEVEL - 1`, so that its attributes are at `TOP_LEVEL`.
+    // The item's own map does not count as nesting. Start at `TOP_LEVEL - 1`, so that its
+    // attributes are at `TOP_LEVEL`.
     match value.serialize(ser::ValueSerializer::at(TOP_LEVEL - 1))? {
         AttributeValue::M(item) => Ok(item),
         other => Err(invalid(format!(
@@ -89,8 +93,8 @@ pub fn to_attribute_value<T: Serialize + ?Sized>(value: &T) -> Result<AttributeV
 /// Converts an item into a value.
 ///
 /// # Errors
-/// `ValidationException` if the item does not fit the type. The text names the attribute, for example `invalid type: string "x", expected
-/// u32 (attribute size.width)`.
+/// `ValidationException` if the item does not fit the type. The text names the attribute, for
+/// example `invalid type: string "x", expected u32 (attribute size.width)`.
 pub fn from_item<T: DeserializeOwned>(item: Item) -> Result<T> {
     Ok(T::deserialize(de::ValueDeserializer::at(AttributeValue::M(item), TOP_LEVEL - 1))?)
 }

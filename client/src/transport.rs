@@ -18,8 +18,9 @@ pub struct CallOptions {
 
 /// Sends requests to a database.
 ///
-/// A transport must not retry requests that may have been applied. [`Client`](crate::Client) decides about retries, from the error's
-/// [`applied`](stator_model::Error::applied) and [`retry`](stator_model::Error::retry).
+/// A transport must not retry requests that may have been applied. [`Client`](crate::Client)
+/// decides about retries, from the error's [`applied`](stator_model::Error::applied) and
+/// [`retry`](stator_model::Error::retry).
 ///
 /// ```
 /// use std::sync::Arc;
@@ -46,14 +47,16 @@ pub struct CallOptions {
 /// # }
 /// ```
 pub trait Transport: Send + Sync + 'static {
-    /// Sends one request and waits for its answer until the deadline. The `Answer` variant must match the `Request` variant.
+    /// Sends one request and waits for its answer until the deadline. The `Answer` variant must
+    /// match the `Request` variant.
     fn call<'a>(
         &'a self,
         request: &'a Request,
         options: CallOptions,
     ) -> BoxFuture<'a, Result<Answer>>;
 
-    /// Sends one request like [`call`](Transport::call), and also returns the capacity that it consumed, by table.
+    /// Sends one request like [`call`](Transport::call), and also returns the capacity that it
+    /// consumed, by table.
     ///
     /// The default implementation returns no capacity. New transports implement
     /// [`call_with`](Transport::call_with) instead.

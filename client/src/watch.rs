@@ -18,7 +18,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(320);
 
 impl Client {
-    /// Watches a table that has a stream, to keep a cache, a search index or another copy up to date.
+    /// Watches a table that has a stream, to keep a cache, a search index or another copy up to
+    /// date.
     ///
     /// ```
     /// # #[tokio::main]
@@ -52,8 +53,8 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// A write during the initial read of the items can appear twice: in the item, and later as a change. So apply each
-    /// change by replacing the whole item.
+    /// A write during the initial read of the items can appear twice: in the item, and later as a
+    /// change. So apply each change by replacing the whole item.
     pub fn watch(&self, table_name: impl Into<String>, from: WatchFrom) -> Watching {
         let request = Watch { table_name: table_name.into(), from, place: None };
         let has_all_items = from != WatchFrom::Items;
@@ -93,7 +94,8 @@ pub struct Watched {
 }
 
 impl Watching {
-    /// Resumes watching at a position from [`Watching::place`], which may come from another process.
+    /// Resumes watching at a position from [`Watching::place`], which may come from another
+    /// process.
     #[must_use]
     pub fn from_place(mut self, place: impl Into<String>) -> Self {
         self.request.place = Some(place.into());
@@ -107,12 +109,14 @@ impl Watching {
         self.request.place.as_deref()
     }
 
-    /// Waits for new items or changes, or for the end of the existing items. Returns `None` at the end of the table's stream.
+    /// Waits for new items or changes, or for the end of the existing items. Returns `None` at the
+    /// end of the table's stream.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist or has no stream, `ValidationException` if the
-    /// position does not belong to this table, `TrimmedDataAccessException` if the next changes were deleted. After
-    /// an error, the method can be called again.
+    /// `ResourceNotFoundException` if the table does not exist or has no stream,
+    /// `ValidationException` if the position does not belong to this table,
+    /// `TrimmedDataAccessException` if the next changes were deleted. After an error, the method
+    /// can be called again.
     pub async fn next(&mut self) -> Result<Option<Watched>> {
         while !self.is_over {
             match self.client.call(self.request.clone(), CallSettings::default()).await {

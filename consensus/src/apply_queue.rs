@@ -4,15 +4,16 @@
 //!   durable ≤ applied ≤ queued ≤ committed (and persisted here)
 //! ```
 //!
-//! The bytes that are queued for the applier and not yet applied are limited, because the applier may stall (R11) and
-//! because a campaign loads all committed, unapplied entries into memory (R12).
+//! The bytes that are queued for the applier and not yet applied are limited, because the applier
+//! may stall (R11) and because a campaign loads all committed, unapplied entries into memory (R12).
 
 use std::collections::VecDeque;
 
 /// Maximum bytes of committed entries that a follower puts off.
 const DEFERRED_BYTES_MAX: usize = 64 << 10;
 
-/// Tracks how far a replica's entries are committed, queued, applied and flushed, and which apply jobs are in flight.
+/// Tracks how far a replica's entries are committed, queued, applied and flushed, and which apply
+/// jobs are in flight.
 #[derive(Debug)]
 pub(crate) struct ApplyQueue {
     committed: u64,
@@ -22,18 +23,21 @@ pub(crate) struct ApplyQueue {
     /// Last index and size in bytes of each job.
     jobs: VecDeque<(u64, usize)>,
     bytes: usize,
-    /// Bytes of committed entries that are not queued yet. Excludes entries committed before the last restart.
+    /// Bytes of committed entries that are not queued yet. Excludes entries committed before the
+    /// last restart.
     unqueued: usize,
     /// Whether the last job has queued all committed entries, so that `unqueued` lacks nothing.
     was_emptied: bool,
     /// Whether the unqueued entries were put off.
     is_deferred: bool,
-    /// Whether the snapshot that the log starts from is lost. Nothing can be applied until another one arrives.
+    /// Whether the snapshot that the log starts from is lost. Nothing can be applied until another
+    /// one arrives.
     lacks_snapshot: bool,
 }
 
 impl ApplyQueue {
-    /// Creates the queue of a replica whose entries are applied up to `applied` and committed up to `committed`.
+    /// Creates the queue of a replica whose entries are applied up to `applied` and committed up to
+    /// `committed`.
     pub(crate) const fn new(applied: u64, committed: u64) -> Self {
         Self {
             committed,
@@ -49,14 +53,14 @@ impl ApplyQueue {
         }
     }
 
-    /// Creates the queue of a replica that needs a snapshot: its log starts after index `mark`, but its engine has not
-    /// reached that index.
+    /// Creates the queue of a replica that needs a snapshot: its log starts after index `mark`, but
+    /// its engine has not reached that index.
     pub(crate) fn without_snapshot(applied: u64, mark: u64, committed: u64) -> Self {
         Self { queued: mark, lacks_snapshot: true, ..Self::new(applied, committed) }
     }
 
-    /// Records that the snapshot that the log starts from is lost. Forgets the queued jobs, which the applier has
-    /// already dropped.
+    /// Records that the snapshot that the log starts from is lost. Forgets the queued jobs, which
+    /// the applier has already dropped.
     pub(crate) fn lose_snapshot(&mut self) {
         self.lacks_snapshot = true;
         self.jobs.clear();
@@ -92,7 +96,8 @@ impl ApplyQueue {
         self.bytes
     }
 
-    /// Bytes of memory that will be free once all committed entries are applied. Zero while nothing can be applied.
+    /// Bytes of memory that will be free once all committed entries are applied. Zero while nothing
+    /// can be applied.
     pub(crate) const fn backlog(&self) -> usize {
         if self.lacks_snapshot { 0 } else { self.bytes + self.unqueued }
     }
@@ -105,7 +110,8 @@ impl ApplyQueue {
         }
     }
 
-    /// Whether all committed entries are queued, except for a few that were put off, and the queue is within its limit.
+    /// Whether all committed entries are queued, except for a few that were put off, and the queue
+    /// is within its limit.
     pub(crate) const fn is_nearly_applied(&self, bytes_max: usize) -> bool {
         let has_few_left = self.is_deferred && self.unqueued <= DEFERRED_BYTES_MAX;
         (self.queued == self.committed || has_few_left) && self.bytes <= bytes_max
@@ -154,8 +160,8 @@ impl ApplyQueue {
         self.durable = self.durable.max(index.min(self.applied));
     }
 
-    /// Resets the queue to a snapshot that ends at `index`. Forgets the queued jobs, because the snapshot covers their
-    /// entries.
+    /// Resets the queue to a snapshot that ends at `index`. Forgets the queued jobs, because the
+    /// snapshot covers their entries.
     pub(crate) fn reset(&mut self, index: u64) {
         self.committed = index;
         self.queued = index;

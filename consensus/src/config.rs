@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use stator_storage::mutation::{Mutation, planted};
 
-/// How much faster or slower than true time a clock may run, in percent. NTP daemons correct a clock by changing its
-/// rate; chrony changes it by up to 8.33 %.
+/// How much faster or slower than true time a clock may run, in percent. NTP daemons correct a
+/// clock by changing its rate; chrony changes it by up to 8.33 %.
 const SLEW_MAX_PERCENT: u32 = 10;
 
 /// Settings of a host. Lease and election lengths must be the same in the whole cluster (R2).
@@ -15,65 +15,71 @@ pub struct Config {
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// Maximum number of groups per tick that notify their followers of a commit immediately. Followers of the
-    /// remaining groups learn of it from the next entry or heartbeat.
+    /// Maximum number of groups per tick that notify their followers of a commit immediately.
+    /// Followers of the remaining groups learn of it from the next entry or heartbeat.
     pub commit_broadcasts_max: u64,
-    /// A host that has logged more entries than this in the last tick is busy. It broadcasts no commits, and its followers apply entries in batches.
-    /// A host with more than four times as many awake groups is crowded. It leaves out some heartbeats and lease renewals.
+    /// A host that has logged more entries than this in the last tick is busy. It broadcasts no
+    /// commits, and its followers apply entries in batches. A host with more than four times as
+    /// many awake groups is crowded. It leaves out some heartbeats and lease renewals.
     pub busy_entries: u64,
-    /// The time between two batches of entries that the followers of a busy host apply. The last batch waits for a tick.
+    /// The time between two batches of entries that the followers of a busy host apply. The last
+    /// batch waits for a tick.
     pub follower_apply_every: Duration,
-    /// Ticks without a message from the leader after which the first-ranked replica campaigns. Each further rank waits
-    /// two ticks more.
+    /// Ticks without a message from the leader after which the first-ranked replica campaigns. Each
+    /// further rank waits two ticks more.
     pub election_ticks: usize,
-    /// Safety margin for clock drift: a lease is at least this much shorter than the time for which followers refuse to
-    /// vote. See also [`Config::usable_lease`].
+    /// Safety margin for clock drift: a lease is at least this much shorter than the time for which
+    /// followers refuse to vote. See also [`Config::usable_lease`].
     pub drift_margin: Duration,
     /// Whether leaders serve strong reads under a lease. Otherwise, each strong read asks a quorum.
     pub leases: bool,
-    /// Ticks after which an unanswered read index request is repeated, because raft-rs can drop requests silently.
+    /// Ticks after which an unanswered read index request is repeated, because raft-rs can drop
+    /// requests silently.
     pub read_retry_ticks: u64,
     /// Ticks without work after which a group goes to sleep; 0 disables sleep.
     pub sleep_ticks: u64,
     /// Target size of a Raft entry in bytes. Requests that do not fit go into the next entry.
     pub entry_bytes_max: usize,
-    /// Maximum bytes per group of entries that are proposed and not yet applied, and of their outcomes.
-    pub in_flight_bytes_max: usize,
-    /// Maximum bytes, over all groups of a host, of waiting requests, of proposed but unapplied entries, and of their
+    /// Maximum bytes per group of entries that are proposed and not yet applied, and of their
     /// outcomes.
+    pub in_flight_bytes_max: usize,
+    /// Maximum bytes, over all groups of a host, of waiting requests, of proposed but unapplied
+    /// entries, and of their outcomes.
     pub host_in_flight_bytes_max: usize,
-    /// Maximum number of requests in a group that wait for evaluation. Applies separately to reads that wait for a
-    /// quorum.
+    /// Maximum number of requests in a group that wait for evaluation. Applies separately to reads
+    /// that wait for a quorum.
     pub waiting_max: usize,
     /// Maximum bytes of waiting requests in a group.
     pub waiting_bytes_max: usize,
     /// Maximum bytes of entries in one message.
     pub message_bytes_max: u64,
-    /// Maximum bytes that a host reads from the on-disk log for lagging followers in one turn. The last read may exceed
-    /// the limit.
+    /// Maximum bytes that a host reads from the on-disk log for lagging followers in one turn. The
+    /// last read may exceed the limit.
     pub read_back_bytes_max: u64,
     /// Maximum number of messages with entries in flight to one follower.
     pub messages_in_flight_max: usize,
     /// Maximum bytes of committed entries in one apply job.
     pub apply_bytes_max: u64,
-    /// A group queues no more entries for the applier while its apply queue holds more than this many bytes.
+    /// A group queues no more entries for the applier while its apply queue holds more than this
+    /// many bytes.
     pub apply_backlog_bytes_max: usize,
-    /// Maximum bytes of committed, unapplied entries over all followers of a host. Above it, they refuse new entries.
+    /// Maximum bytes of committed, unapplied entries over all followers of a host. Above it, they
+    /// refuse new entries.
     pub host_apply_backlog_bytes_max: usize,
     /// Bytes of entries that a group caches in memory, for followers that lag a little.
     pub cache_bytes_max: usize,
-    /// Maximum bytes of cached entries over all groups of a host. Above it, groups keep only entries that are not yet
-    /// synced or not yet queued for the applier.
+    /// Maximum bytes of cached entries over all groups of a host. Above it, groups keep only
+    /// entries that are not yet synced or not yet queued for the applier.
     pub host_cache_bytes_max: usize,
     /// A replica truncates its log once at least this many entries can be removed.
     pub truncate_entries: u64,
-    /// After receiving this many message bytes in a turn, the host refuses further entries from other nodes. The log
-    /// frees space only between turns, so one turn must not fill it.
+    /// After receiving this many message bytes in a turn, the host refuses further entries from
+    /// other nodes. The log frees space only between turns, so one turn must not fill it.
     pub turn_message_bytes_max: usize,
     /// Ticks without progress after which an outgoing snapshot is cancelled.
     pub snapshot_ticks: u64,
-    /// Bytes of entries by which the log may grow while it is kept for an outgoing snapshot. Beyond that, it is
-    /// truncated anyway.
+    /// Bytes of entries by which the log may grow while it is kept for an outgoing snapshot. Beyond
+    /// that, it is truncated anyway.
     pub snapshot_log_bytes_max: usize,
 }
 
@@ -175,10 +181,11 @@ impl Config {
         Ok(())
     }
 
-    /// Lowers the limits on entries in flight to fit a log of `log_bytes` bytes, but not below `in_flight_bytes_min`.
+    /// Lowers the limits on entries in flight to fit a log of `log_bytes` bytes, but not below
+    /// `in_flight_bytes_min`.
     ///
-    /// Uncommitted entries cannot be truncated. Without these limits, a few leaders could fill every node's log with
-    /// them, and no group could commit.
+    /// Uncommitted entries cannot be truncated. Without these limits, a few leaders could fill
+    /// every node's log with them, and no group could commit.
     #[must_use]
     pub fn within_log(self, log_bytes: u64, in_flight_bytes_min: usize) -> Self {
         let of_log = |part| usize::try_from(log_bytes / part).unwrap_or(usize::MAX);
@@ -204,17 +211,18 @@ impl Config {
         self.promise_length().saturating_sub(self.drift_margin)
     }
 
-    /// How long a leader can rely on a follower not to vote. This is one tick less than the election timeout, because
-    /// raft-rs counts from a tick boundary.
+    /// How long a leader can rely on a follower not to vote. This is one tick less than the
+    /// election timeout, because raft-rs counts from a tick boundary.
     fn promise_length(&self) -> Duration {
         self.election_timeout().saturating_sub(self.tick)
     }
 
-    /// How long a leader may serve reads under a lease, by its own clock, from the moment before it requested the
-    /// lease.
+    /// How long a leader may serve reads under a lease, by its own clock, from the moment before it
+    /// requested the lease.
     ///
-    /// The leader's clock may run slow while a follower's runs fast. A lease of length L then lasts L / 0.9 of true
-    /// time, and a promise of length P lasts P / 1.1. So L is at most P * 0.9 / 1.1: 613 ms of the 750 ms by default.
+    /// The leader's clock may run slow while a follower's runs fast. A lease of length L then lasts
+    /// L / 0.9 of true time, and a promise of length P lasts P / 1.1. So L is at most P * 0.9 /
+    /// 1.1: 613 ms of the 750 ms by default.
     #[must_use]
     pub fn usable_lease(&self) -> Duration {
         if planted(Mutation::SlewIgnored) {

@@ -1,7 +1,7 @@
 //! The leader's lease: strong reads without asking other nodes (R2, R3, R5).
 //!
-//! `Lease` belongs to the host. [`ReplicaView`] is the part that it shares with readers, which run on their clients'
-//! tasks:
+//! `Lease` belongs to the host. [`ReplicaView`] is the part that it shares with readers, which run
+//! on their clients' tasks:
 //!
 //! ```text
 //! now := clock, after the request arrived
@@ -11,8 +11,8 @@
 //! ```
 //!
 //! # Invariants
-//! - A lease ends no later than the shortest promise of the quorum that granted it, because it counts from before the
-//!   request.
+//! - A lease ends no later than the shortest promise of the quorum that granted it, because it
+//!   counts from before the request.
 //! - A lease is valid only after the replica has applied the read index that granted it.
 //! - Once a leadership transfer may have started, the leader has no lease for the rest of its term.
 
@@ -34,8 +34,8 @@ pub struct ReplicaView {
     generation: AtomicU64,
     /// Entries up to this index are visible in the engine.
     applied: AtomicU64,
-    /// Entries up to this index must be applied before the replica can be read. Until then, an installed snapshot is
-    /// inconsistent (R18).
+    /// Entries up to this index must be applied before the replica can be read. Until then, an
+    /// installed snapshot is inconsistent (R18).
     readable_from: AtomicU64,
     /// Whether the engine's data is incomplete, because it is being replaced or restored.
     broken: AtomicBool,
@@ -63,7 +63,8 @@ impl ReplicaView {
         (now_ns < self.until_ns.load(SeqCst) && self.is_readable()).then_some(ticket)
     }
 
-    /// Whether the lease and the data have been valid since [`ReplicaView::begin`], so that the result may be returned.
+    /// Whether the lease and the data have been valid since [`ReplicaView::begin`], so that the
+    /// result may be returned.
     #[must_use]
     pub fn holds(&self, ticket: ReadTicket, now_ns: u64) -> bool {
         now_ns < self.until_ns.load(SeqCst)
@@ -72,8 +73,8 @@ impl ReplicaView {
             && self.is_readable()
     }
 
-    /// Begins a read that needs no lease: an eventually consistent one, or one that a read index has confirmed. Returns
-    /// `None` while the replica's data is being replaced.
+    /// Begins a read that needs no lease: an eventually consistent one, or one that a read index
+    /// has confirmed. Returns `None` while the replica's data is being replaced.
     #[must_use]
     pub fn begin_unleased(&self) -> Option<ReadTicket> {
         let ticket = ReadTicket { term: 0, generation: self.generation.load(SeqCst) };
@@ -115,7 +116,8 @@ impl ReplicaView {
         self.serves.load(SeqCst)
     }
 
-    /// The last configuration that this replica knows to be committed. `None` until the replica has started.
+    /// The last configuration that this replica knows to be committed. `None` until the replica has
+    /// started.
     #[must_use]
     pub fn configuration(&self) -> Option<Arc<Configuration>> {
         self.configuration.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -139,9 +141,10 @@ impl ReplicaView {
         self.applied.store(index, SeqCst);
     }
 
-    /// Blocks reads and evaluations until [`ReplicaView::data_restored`] is called and entry `readable_from` is
-    /// applied. Call this before replacing the data; reads in progress must restart. Pass the sender's applied index at
-    /// the last chunk for a snapshot (R18), or the previous applied index for a reopened engine.
+    /// Blocks reads and evaluations until [`ReplicaView::data_restored`] is called and entry
+    /// `readable_from` is applied. Call this before replacing the data; reads in progress must
+    /// restart. Pass the sender's applied index at the last chunk for a snapshot (R18), or the
+    /// previous applied index for a reopened engine.
     pub fn replace_data(&self, readable_from: u64) {
         self.broken.store(true, SeqCst);
         self.readable_from.fetch_max(readable_from, SeqCst);
@@ -188,16 +191,16 @@ impl Lease {
         self.view.term.store(term, SeqCst);
     }
 
-    /// Extends the lease, counting from `requested_ns`. Call this once a quorum has confirmed the leadership of `term`
-    /// and the read index is applied.
+    /// Extends the lease, counting from `requested_ns`. Call this once a quorum has confirmed the
+    /// leadership of `term` and the read index is applied.
     pub(crate) fn grant(&mut self, term: u64, requested_ns: u64) {
         if self.enabled && !self.is_forbidden && term == self.term {
             self.extend(requested_ns.saturating_add(self.length_ns));
         }
     }
 
-    /// Grants a lease that never expires. This is safe for a group's only voter, because no other replica can lead. End
-    /// it before a second voter is proposed (R29).
+    /// Grants a lease that never expires. This is safe for a group's only voter, because no other
+    /// replica can lead. End it before a second voter is proposed (R29).
     pub(crate) fn grant_forever(&mut self, term: u64) {
         if !self.is_forbidden && term == self.term {
             self.extend(u64::MAX);

@@ -44,8 +44,8 @@ impl Drain for ToTracing {
                 tracing::enabled!(target: "stator::raft", tracing::Level::ERROR)
             }
             Level::Warning => tracing::enabled!(target: "stator::raft", tracing::Level::WARN),
-            // Map "info" and below to debug: raft-rs logs each vote and many messages as "info", which is noise for
-            // operators.
+            // Map "info" and below to debug: raft-rs logs each vote and many messages as "info",
+            // which is noise for operators.
             _ => tracing::enabled!(target: "stator::raft", tracing::Level::DEBUG),
         }
     }
@@ -97,8 +97,8 @@ mod tests {
     fn raft_lines_are_logged_down_to_the_subscribers_level() {
         use tracing::Level;
 
-        // Register a second subscriber. With only one, `tracing` may disable a log line because another test's thread,
-        // which has no subscriber, reached it first.
+        // Register a second subscriber. With only one, `tracing` may disable a log line because
+        // another test's thread, which has no subscriber, reached it first.
         let levels = Arc::default();
         let _second = tracing::Dispatch::new(Listener { down_to: Level::ERROR, levels });
         let logged_down_to = |down_to| {

@@ -1,7 +1,9 @@
-//! The configurations that a replica knows: the one in effect, and later ones in its log (R25, R26).
+//! The configurations that a replica knows: the one in effect, and later ones in its log (R25,
+//! R26).
 //!
-//! A configuration takes effect when the replica learns that its entry is committed, without waiting for the engine. raft-rs sees these
-//! entries as ordinary ones: it would wait for the engine, and silently drop a change that it dislikes.
+//! A configuration takes effect when the replica learns that its entry is committed, without
+//! waiting for the engine. raft-rs sees these entries as ordinary ones: it would wait for the
+//! engine, and silently drop a change that it dislikes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -50,7 +52,8 @@ impl Members {
         }
     }
 
-    /// Forgets the entries that a new leader has overwritten. `is_in_log` takes an index and a term.
+    /// Forgets the entries that a new leader has overwritten. `is_in_log` takes an index and a
+    /// term.
     pub(crate) fn retain(&mut self, is_in_log: impl Fn(u64, u64) -> bool) {
         self.pending.retain(|(term, configuration)| is_in_log(configuration.index, *term));
     }
@@ -94,8 +97,9 @@ pub(crate) fn is_same(state: &ConfState, configuration: &Configuration) -> bool 
 
 /// Changes the configuration of raft-rs to `target`.
 ///
-/// A leader only moves to the next configuration of its log, which is one step. A follower without data may skip some, and passes
-/// through made-up ones on the way. That is harmless, because a follower counts no votes or acknowledgements.
+/// A leader only moves to the next configuration of its log, which is one step. A follower without
+/// data may skip some, and passes through made-up ones on the way. That is harmless, because a
+/// follower counts no votes or acknowledgements.
 pub(crate) fn switch(node: &mut RawNode<Store>, target: &Configuration) -> raft::Result<()> {
     leave_joint(node)?;
     let old_voters = ids(target.with_role(Role::is_old_voter));
@@ -112,7 +116,8 @@ pub(crate) fn switch(node: &mut RawNode<Store>, target: &Configuration) -> raft:
     enter_joint(node, &ids(target.with_role(Role::is_new_voter))).map(drop)
 }
 
-/// Enters a joint configuration that leads to these voters, and makes the other voters learners. Returns false if the voters are the same.
+/// Enters a joint configuration that leads to these voters, and makes the other voters learners.
+/// Returns false if the voters are the same.
 fn enter_joint(node: &mut RawNode<Store>, new: &BTreeSet<u64>) -> raft::Result<bool> {
     let old = BTreeSet::from_iter(node.raft.prs().conf().to_conf_state().voters);
     if old == *new {

@@ -1,10 +1,11 @@
 //! Checks messages from peers before Raft processes them.
 //!
-//! raft-rs trusts its peers: a single heartbeat with a commit index beyond the log makes it panic. Peers are other
-//! processes, perhaps of another version or faulty, so each message is checked against the group's state. A message
-//! that no correct replica sends is dropped and logged. Proposals, reads and transfer requests from peers are always
-//! refused: the write set of a deposed leader has absolute values and would overwrite newer data (R1), and leaders
-//! start transfers themselves (R3).
+//! raft-rs trusts its peers: a single heartbeat with a commit index beyond the log makes it panic.
+//! Peers are other processes, perhaps of another version or faulty, so each message is checked
+//! against the group's state. A message that no correct replica sends is dropped and logged.
+//! Proposals, reads and transfer requests from peers are always refused: the write set of a deposed
+//! leader has absolute values and would overwrite newer data (R1), and leaders start transfers
+//! themselves (R3).
 
 use bytes::Bytes;
 use protobuf::Message as _;
@@ -16,7 +17,8 @@ use crate::members;
 use crate::store::Store;
 use crate::types::{Class, Configuration, GroupSpec, PeerMessage, ReplicaId};
 
-/// No correct replica reaches this index or term. Larger values would overflow arithmetic inside raft-rs.
+/// No correct replica reaches this index or term. Larger values would overflow arithmetic inside
+/// raft-rs.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// raft-rs puts this in the context of vote requests that follow a leadership transfer.
@@ -74,8 +76,8 @@ pub(crate) fn admit(
 
 /// Checks that the entries are consecutive and do not contradict committed entries.
 fn check_append(message: &Message, raft: &Raft<Store>) -> CheckResult {
-    // Reject `log_term` 0. raft-rs reports term 0 for every index beyond its log, so such an append would match there
-    // and leave a gap.
+    // Reject `log_term` 0. raft-rs reports term 0 for every index beyond its log, so such an append
+    // would match there and leave a gap.
     if message.log_term == 0 {
         return Err("the entry before its first one has no term");
     }
@@ -101,8 +103,8 @@ fn check_append(message: &Message, raft: &Raft<Store>) -> CheckResult {
     Ok(())
 }
 
-/// Rejects an entry that differs from the committed one at the same index. Messages of earlier terms pass, because Raft
-/// ignores their content.
+/// Rejects an entry that differs from the committed one at the same index. Messages of earlier
+/// terms pass, because Raft ignores their content.
 fn check_committed(
     message: &Message,
     raft: &Raft<Store>,
@@ -135,8 +137,8 @@ fn check_append_response(message: &mut Message, raft: &Raft<Store>) -> CheckResu
         return Err("it requests a snapshot, and is not a rejection");
     }
     if is_for_current_term {
-        // Cap the requested snapshot index at the end of the leader's log. A follower with a full log may have further
-        // entries from an old term, but they can never be committed.
+        // Cap the requested snapshot index at the end of the leader's log. A follower with a full
+        // log may have further entries from an old term, but they can never be committed.
         message.request_snapshot = message.request_snapshot.min(last);
     }
     if is_for_current_term && !message.reject && message.index > last {
@@ -145,8 +147,8 @@ fn check_append_response(message: &mut Message, raft: &Raft<Store>) -> CheckResu
     Ok(())
 }
 
-/// Rejects a vote that arrives while the candidate has unsynced entries, which would make raft-rs panic. Vote requests
-/// are sent only after the sync, so such a vote is invalid.
+/// Rejects a vote that arrives while the candidate has unsynced entries, which would make raft-rs
+/// panic. Vote requests are sent only after the sync, so such a vote is invalid.
 fn check_vote_response(message: &Message, raft: &Raft<Store>) -> CheckResult {
     let log = &raft.raft_log;
     let is_for_current_term = message.term == raft.term && raft.state == StateRole::Candidate;
@@ -176,8 +178,8 @@ fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> Ch
     if metadata.index > NUMBER_MAX || metadata.term > message.term {
         return Err("a number in its snapshot is out of bounds");
     }
-    // Reject a stale snapshot that ends inside this log. Once raft-rs has requested a snapshot, it replaces the log
-    // with any that arrives, even one from an earlier transfer.
+    // Reject a stale snapshot that ends inside this log. Once raft-rs has requested a snapshot, it
+    // replaces the log with any that arrives, even one from an earlier transfer.
     let log = &raft.raft_log;
     if raft.pending_request_snapshot != raft::INVALID_INDEX
         && metadata.index < log.last_index()
@@ -188,8 +190,8 @@ fn check_snapshot(message: &Message, spec: &GroupSpec, raft: &Raft<Store>) -> Ch
     check_committed(message, raft, (metadata.index, metadata.term))
 }
 
-/// Whether the message asks for this replica's vote. Requests that follow a leadership transfer do not count; they come
-/// without a pre-vote.
+/// Whether the message asks for this replica's vote. Requests that follow a leadership transfer do
+/// not count; they come without a pre-vote.
 pub(crate) fn requests_vote(message: &Message) -> bool {
     match message.get_msg_type() {
         MessageType::MsgRequestPreVote => true,

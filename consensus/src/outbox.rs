@@ -1,8 +1,8 @@
 //! Output of a replica that must wait until the log has synced (R6).
 //!
-//! Each raft-rs `Ready` is numbered, and their output is released strictly in that order. A `Ready` that writes nothing
-//! still waits for earlier ones, because it may acknowledge entries that they are writing. raft-rs is notified of the
-//! sync before the output is released.
+//! Each raft-rs `Ready` is numbered, and their output is released strictly in that order. A `Ready`
+//! that writes nothing still waits for earlier ones, because it may acknowledge entries that they
+//! are writing. raft-rs is notified of the sync before the output is released.
 
 use std::collections::VecDeque;
 
@@ -15,8 +15,8 @@ pub(crate) struct PendingReady<O> {
     pub(crate) turn: u64,
     /// The index of the last entry that the `Ready` wrote, if any.
     pub(crate) last_index: Option<u64>,
-    /// Whether the `Ready` changed the term or the vote. Nothing may be sent in the new term until the change is
-    /// synced.
+    /// Whether the `Ready` changed the term or the vote. Nothing may be sent in the new term until
+    /// the change is synced.
     pub(crate) changes_vote: bool,
     pub(crate) output: O,
 }
@@ -31,8 +31,8 @@ impl<O> Outbox<O> {
         Self { pending: VecDeque::new() }
     }
 
-    /// The turn that the newest pending `Ready` waits for. A later `Ready` that writes nothing must wait for the same
-    /// turn.
+    /// The turn that the newest pending `Ready` waits for. A later `Ready` that writes nothing must
+    /// wait for the same turn.
     pub(crate) fn last_turn(&self) -> Option<u64> {
         self.pending.back().map(|ready| ready.turn)
     }
@@ -51,9 +51,9 @@ impl<O> Outbox<O> {
         self.pending.push_back(ready);
     }
 
-    /// Records that `turn` overwrites the log from `from_index` on, and makes each pending `Ready` with entries there
-    /// wait for `turn`. Otherwise those entries could count as synced after a partial overwrite has removed them from
-    /// disk.
+    /// Records that `turn` overwrites the log from `from_index` on, and makes each pending `Ready`
+    /// with entries there wait for `turn`. Otherwise those entries could count as synced after a
+    /// partial overwrite has removed them from disk.
     pub(crate) fn overwrite(&mut self, from_index: u64, turn: u64) {
         let wrote =
             |ready: &PendingReady<O>| ready.last_index.is_some_and(|last| last >= from_index);

@@ -1,8 +1,10 @@
-//! Outcomes of writes that wait until their entries are applied, ordered by index, within one term of leadership (R6).
+//! Outcomes of writes that wait until their entries are applied, ordered by index, within one term
+//! of leadership (R6).
 
 use std::collections::VecDeque;
 
-/// A proposed entry: the clients that wait for it, and the bytes that it counts against the in-flight limit.
+/// A proposed entry: the clients that wait for it, and the bytes that it counts against the
+/// in-flight limit.
 #[derive(Debug)]
 struct PendingEntry<W> {
     index: u64,

@@ -1,8 +1,9 @@
 //! Reads entries back from the node's log, with a limit per turn for followers.
 //!
-//! When a node comes back, many groups notice it in the same turn. If each read everything that may be in flight to a
-//! follower, this would use too much memory and delay all groups. So each group reads once in a turn, and all groups
-//! share a limit. A group that reaches the limit reads later, at the next heartbeat or answer of the follower.
+//! When a node comes back, many groups notice it in the same turn. If each read everything that may
+//! be in flight to a follower, this would use too much memory and delay all groups. So each group
+//! reads once in a turn, and all groups share a limit. A group that reaches the limit reads later,
+//! at the next heartbeat or answer of the follower.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use stator_storage::machine::GroupId;
 
 /// Reads entries back from the node's log. Only entries that were reported persisted are requested.
 pub trait LogReader: Send + Sync + 'static {
-    /// The entries of a group in a range of indexes, at least one, then as many as fit in `bytes_max`.
+    /// The entries of a group in a range of indexes, at least one, then as many as fit in
+    /// `bytes_max`.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -39,14 +41,15 @@ impl LimitedLogReader {
         Arc::new(Self { log, turn: AtomicU64::new(0), bytes_left: AtomicU64::new(0) })
     }
 
-    /// Begins a turn in which `bytes_max` may be read for followers. The last message may exceed it.
+    /// Begins a turn in which `bytes_max` may be read for followers. The last message may exceed
+    /// it.
     pub(crate) fn begin_turn(&self, turn: u64, bytes_max: u64) {
         self.turn.store(turn, Ordering::Relaxed);
         self.bytes_left.store(bytes_max, Ordering::Relaxed);
     }
 
-    /// Returns the current turn if a group may read the log for a follower. Returns `None` if the group's `last` read
-    /// was in this turn, or the turn's byte budget is used up.
+    /// Returns the current turn if a group may read the log for a follower. Returns `None` if the
+    /// group's `last` read was in this turn, or the turn's byte budget is used up.
     pub(crate) fn turn_for_follower(&self, last: u64) -> Option<u64> {
         let turn = self.turn.load(Ordering::Relaxed);
         (turn != last && self.bytes_left.load(Ordering::Relaxed) > 0).then_some(turn)

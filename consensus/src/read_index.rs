@@ -1,8 +1,9 @@
 //! Read index: asks a quorum whether this replica still leads, for all readers that wait (R5).
 //!
-//! At most one request is in flight per group. Readers that arrive later wait for the next one, because a confirmation
-//! is valid only for readers that arrived before the request. raft-rs drops requests silently, so an unanswered one is
-//! repeated after a few ticks. It gets a new context, because a duplicated old answer could confirm a reused one.
+//! At most one request is in flight per group. Readers that arrive later wait for the next one,
+//! because a confirmation is valid only for readers that arrived before the request. raft-rs drops
+//! requests silently, so an unanswered one is repeated after a few ticks. It gets a new context,
+//! because a duplicated old answer could confirm a reused one.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +20,8 @@ pub(crate) struct ReadIndexRequest {
 }
 
 impl ReadIndexRequest {
-    /// Identifies the request in its answer. It is unique even across restarts, because a replica leads a term only
-    /// once.
+    /// Identifies the request in its answer. It is unique even across restarts, because a replica
+    /// leads a term only once.
     pub(crate) fn context(&self) -> Vec<u8> {
         let counter = if planted(Mutation::ContextReused) { 0 } else { self.counter };
         [self.term.to_be_bytes(), counter.to_be_bytes()].concat()
@@ -96,8 +97,8 @@ impl<W> ReadIndexQueue<W> {
         !self.next.is_empty()
     }
 
-    /// Creates the next request, unless one is in flight and not overdue. When a request is repeated, its readers wait
-    /// for the new one, whose confirmation is valid for them, too.
+    /// Creates the next request, unless one is in flight and not overdue. When a request is
+    /// repeated, its readers wait for the new one, whose confirmation is valid for them, too.
     pub(crate) fn next_request(
         &mut self,
         term: u64,
@@ -120,8 +121,9 @@ impl<W> ReadIndexQueue<W> {
         Some(request)
     }
 
-    /// Marks the readers of the request in flight as confirmed, if `context` matches that request. Each then waits
-    /// until both `index` and the index that `on_confirmed` returns for it are applied.
+    /// Marks the readers of the request in flight as confirmed, if `context` matches that request.
+    /// Each then waits until both `index` and the index that `on_confirmed` returns for it are
+    /// applied.
     pub(crate) fn confirm(
         &mut self,
         context: &[u8],

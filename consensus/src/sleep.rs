@@ -1,9 +1,10 @@
 //! Puts idle groups to sleep, so that they cost almost nothing.
 //!
-//! When a group has been idle for a while and its followers have the whole log, the leader puts the followers and then
-//! itself to sleep. Sleeping replicas do not tick. At each heartbeat interval, a node sends one ping to each other
-//! node, in place of the heartbeats of its sleeping leaders. If the pings stop, the other nodes wake the groups led
-//! there. Any message, request or read wakes a replica. Missed ticks are not repeated (R9).
+//! When a group has been idle for a while and its followers have the whole log, the leader puts the
+//! followers and then itself to sleep. Sleeping replicas do not tick. At each heartbeat interval, a
+//! node sends one ping to each other node, in place of the heartbeats of its sleeping leaders. If
+//! the pings stop, the other nodes wake the groups led there. Any message, request or read wakes a
+//! replica. Missed ticks are not repeated (R9).
 
 use std::collections::BTreeMap;
 
@@ -68,7 +69,8 @@ impl SleepMessage {
 struct Peer {
     /// The number of this host's groups that have a replica on the peer.
     groups: usize,
-    /// The tick of the peer's last message or ping; `None` once the peer has been reported as silent.
+    /// The tick of the peer's last message or ping; `None` once the peer has been reported as
+    /// silent.
     last_contact: Option<u64>,
 }
 
@@ -114,7 +116,8 @@ impl Peers {
         self.peers.keys().copied()
     }
 
-    /// The nodes that have been silent for `silence_ticks`. Each is reported once until it is heard from again.
+    /// The nodes that have been silent for `silence_ticks`. Each is reported once until it is heard
+    /// from again.
     pub(crate) fn take_silent(&mut self, tick: u64, silence_ticks: u64) -> Vec<NodeId> {
         let mut silent = Vec::new();
         for (node, peer) in &mut self.peers {

@@ -1,11 +1,12 @@
-//! A group's log as raft-rs sees it. It has the terms of all entries after the truncation mark, and the newest entries
-//! in memory. Older entries are read back from the node's log, for a follower that lags or for the applier after a
-//! restart.
+//! A group's log as raft-rs sees it. It has the terms of all entries after the truncation mark, and
+//! the newest entries in memory. Older entries are read back from the node's log, for a follower
+//! that lags or for the applier after a restart.
 //!
 //! # Invariants
-//! - Entries stay in memory until they are synced and queued for the applier. So only synced entries are read from
-//!   disk, and the applier needs such reads only after a restart.
-//! - An entry that is read back must have the index and term recorded here. Otherwise it is refused.
+//! - Entries stay in memory until they are synced and queued for the applier. So only synced
+//!   entries are read from disk, and the applier needs such reads only after a restart.
+//! - An entry that is read back must have the index and term recorded here. Otherwise it is
+//!   refused.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -20,7 +21,8 @@ use stator_storage::machine::{Committed, GroupId};
 use crate::read_back::LimitedLogReader;
 use crate::types::Configuration;
 
-/// Maximum number of placeholder entries (index and term, no data) returned to raft-rs for one `Ready`.
+/// Maximum number of placeholder entries (index and term, no data) returned to raft-rs for one
+/// `Ready`.
 const LISTED_MAX: usize = 4096;
 
 pub(crate) struct Store {
@@ -38,12 +40,13 @@ pub(crate) struct Store {
     /// The tail of the log, cached in memory.
     cache: VecDeque<Entry>,
     cache_bytes: usize,
-    /// True while raft-rs builds a `Ready`. Uncached entries are then returned without their data, which avoids disk
-    /// reads.
+    /// True while raft-rs builds a `Ready`. Uncached entries are then returned without their data,
+    /// which avoids disk reads.
     listing: bool,
     /// A snapshot that is ready to be sent, and its receiver.
     offer: Option<(u64, Snapshot)>,
-    /// The encoded configuration of the last offered snapshot. Empty if it has the founding members.
+    /// The encoded configuration of the last offered snapshot. Empty if it has the founding
+    /// members.
     offered_configuration: Bytes,
     /// The follower for which raft-rs requested a snapshot when none was prepared.
     snapshot_needed_by: Cell<Option<u64>>,
@@ -124,8 +127,8 @@ impl Store {
         }
     }
 
-    /// Drops the content of the oldest cached entries, up to index `free`, until the cache is within `bytes_max`. Their
-    /// terms are kept.
+    /// Drops the content of the oldest cached entries, up to index `free`, until the cache is
+    /// within `bytes_max`. Their terms are kept.
     pub(crate) fn shrink_cache(&mut self, bytes_max: usize, free: u64) {
         while self.cache_bytes > bytes_max && self.evict_oldest(free) {}
     }
@@ -164,7 +167,8 @@ impl Store {
         self.offer = offer;
     }
 
-    /// Sets the configuration as of the offered snapshot. raft-rs's own form lacks the ranks and the index.
+    /// Sets the configuration as of the offered snapshot. raft-rs's own form lacks the ranks and
+    /// the index.
     pub(crate) fn offer_configuration(&mut self, configuration: Option<&Configuration>) {
         self.offered_configuration = configuration.map(Configuration::encode).unwrap_or_default();
     }
@@ -173,17 +177,20 @@ impl Store {
         self.offered_configuration.clone()
     }
 
-    /// Returns and clears the id of the follower for which raft-rs requested a snapshot when none was prepared.
+    /// Returns and clears the id of the follower for which raft-rs requested a snapshot when none
+    /// was prepared.
     pub(crate) fn take_snapshot_needed_by(&self) -> Option<u64> {
         self.snapshot_needed_by.take()
     }
 
-    /// Sets whether uncached entries are returned without their data. Enable this while raft-rs builds a `Ready`.
+    /// Sets whether uncached entries are returned without their data. Enable this while raft-rs
+    /// builds a `Ready`.
     pub(crate) fn set_listing(&mut self, listing: bool) {
         self.listing = listing;
     }
 
-    /// The committed entries in `low..high` for the applier: at least one, then as many as fit in `bytes_max`.
+    /// The committed entries in `low..high` for the applier: at least one, then as many as fit in
+    /// `bytes_max`.
     pub(crate) fn committed(
         &self,
         low: u64,
@@ -239,8 +246,9 @@ impl Store {
         Ok(read)
     }
 
-    /// Calls [`Store::range`] for a lagging follower. Returns `LogTemporarilyUnavailable` if the turn's read budget is
-    /// used up or the read fails. Corruption is passed on instead, so raft-rs panics and the replica stops.
+    /// Calls [`Store::range`] for a lagging follower. Returns `LogTemporarilyUnavailable` if the
+    /// turn's read budget is used up or the read fails. Corruption is passed on instead, so raft-rs
+    /// panics and the replica stops.
     fn range_for_follower(&self, low: u64, high: u64, bytes_max: u64) -> raft::Result<Vec<Entry>> {
         let later = || raft::Error::Store(StorageError::LogTemporarilyUnavailable);
         let turn = self.reader.turn_for_follower(self.last_read_turn.get()).ok_or_else(later)?;
@@ -268,8 +276,9 @@ impl Store {
         let mut next = low;
         while next < cached_from.min(high) {
             if self.listing {
-                // Return placeholders instead of reading the disk: the host loads committed entries itself when the
-                // applier has capacity. This avoids loading a long unapplied log after a restart.
+                // Return placeholders instead of reading the disk: the host loads committed entries
+                // itself when the applier has capacity. This avoids loading a long unapplied log
+                // after a restart.
                 if batch.taken.len() >= LISTED_MAX {
                     return Ok(batch.taken);
                 }
@@ -348,7 +357,8 @@ impl Storage for Store {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
         let bytes_max = max_size.into().unwrap_or(u64::MAX);
-        // Apply the per-turn read limit only to reads for a follower (`can_async`): raft-rs cannot retry other reads.
+        // Apply the per-turn read limit only to reads for a follower (`can_async`): raft-rs cannot
+        // retry other reads.
         if context.can_async() && low < self.cached_from() {
             return self.range_for_follower(low, high, bytes_max);
         }

@@ -12,13 +12,14 @@ pub struct GroupSpec {
     pub group: GroupId,
     /// The group's replica on this node.
     pub replica: ReplicaId,
-    /// All replicas when this one was created, including it, ordered by rank. The first one campaigns at once when the
-    /// group is new, and later ones wait longer before they campaign.
+    /// All replicas when this one was created, including it, ordered by rank. The first one
+    /// campaigns at once when the group is new, and later ones wait longer before they campaign.
     pub members: Vec<Member>,
 }
 
 impl GroupSpec {
-    /// The node that a replica of this group is on. `members` has all founding replicas that this one can meet.
+    /// The node that a replica of this group is on. `members` has all founding replicas that this
+    /// one can meet.
     #[must_use]
     pub fn node_of(&self, replica: ReplicaId) -> Option<NodeId> {
         let founder = || self.members.iter().find(|member| member.replica == replica);
@@ -35,7 +36,8 @@ impl GroupSpec {
 /// The priority of a message. Each class has its own part of a peer's queue (R9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Heartbeats, votes and their answers: few and small, but leaders lose their leadership without them.
+    /// Heartbeats, votes and their answers: few and small, but leaders lose their leadership
+    /// without them.
     Control,
     /// Entries and their acknowledgements.
     Entries,
@@ -60,7 +62,8 @@ pub struct PeerMessage {
     pub payload: Bytes,
 }
 
-/// Why a group did not serve a request. Each reason implies whether the request may have been applied.
+/// Why a group did not serve a request. Each reason implies whether the request may have been
+/// applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Refusal {
@@ -72,8 +75,8 @@ pub enum Refusal {
     Throttled,
     /// Not applied: the deadline passed while the request waited.
     Expired,
-    /// Possibly applied, now or later: the request was proposed, but this replica stopped leading before it saw the
-    /// result.
+    /// Possibly applied, now or later: the request was proposed, but this replica stopped leading
+    /// before it saw the result.
     Uncertain,
     /// Not applied: the replica stopped on a fault before it accepted the request.
     Stopped(String),

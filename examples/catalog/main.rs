@@ -6,8 +6,9 @@
 //! cargo run --release --example catalog -- --embedded --data-dir ./catalogue packages.txt
 //! ```
 //!
-//! The catalogue has the format of `apt-cache dumpavail`. It is a given file, or the output of that program, or the list
-//! of installed packages. `source` opens it and `packages` reads it. `tour` shows how to use a table.
+//! The catalogue has the format of `apt-cache dumpavail`. It is a given file, or the output of that
+//! program, or the list of installed packages. `source` opens it and `packages` reads it. `tour`
+//! shows how to use a table.
 
 #![allow(clippy::print_stdout)]
 
@@ -25,7 +26,8 @@ use stator::{Client, GrpcTransport};
 /// Loads the packages of a Debian archive into a table and looks around in it.
 #[derive(Parser)]
 struct Args {
-    /// The catalogue. By default, the output of `apt-cache dumpavail`, or else the installed packages of dpkg
+    /// The catalogue. By default, the output of `apt-cache dumpavail`, or else the installed
+    /// packages of dpkg
     file: Option<PathBuf>,
     /// Use a database in this process.
     #[arg(long, conflicts_with = "endpoints", required_unless_present = "endpoints")]

@@ -1,5 +1,5 @@
-//! Reads packages in the format of Debian's tools: stanzas of `Field: value` lines, separated by empty lines. A line
-//! that starts with a space continues the field before it.
+//! Reads packages in the format of Debian's tools: stanzas of `Field: value` lines, separated by
+//! empty lines. A line that starts with a space continues the field before it.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead};
@@ -14,7 +14,8 @@ pub(crate) struct Package {
     fields: BTreeMap<String, String>,
 }
 
-/// Reads all packages. If a package is repeated with the same section and name, the first one counts.
+/// Reads all packages. If a package is repeated with the same section and name, the first one
+/// counts.
 pub(crate) fn read(from: impl BufRead) -> io::Result<Vec<Package>> {
     let mut found = BTreeMap::new();
     let mut order = Vec::new();
@@ -69,8 +70,9 @@ impl Package {
         Some(Self { section: section.unwrap_or_else(|| "unknown".to_owned()), name, fields })
     }
 
-    /// The package as an item. The section is the partition key, for that is where one looks for software of a kind; the name is the
-    /// sort key, so that `libssl` finds all that begins with it.
+    /// The package as an item. The section is the partition key, for that is where one looks for
+    /// software of a kind; the name is the sort key, so that `libssl` finds all that begins with
+    /// it.
     pub(crate) fn to_item(&self) -> Item {
         let mut item = self.key();
         for (field, attribute) in [

@@ -10,8 +10,8 @@ pub(crate) const INDEX: &str = "apt-cache";
 /// The file in which dpkg stores the installed packages.
 pub(crate) const INSTALLED: &str = "/var/lib/dpkg/status";
 
-/// Opens the given file. Without one, reads the package index from a program or, if that is not available, the
-/// installed packages.
+/// Opens the given file. Without one, reads the package index from a program or, if that is not
+/// available, the installed packages.
 pub(crate) fn open(
     file: Option<&Path>,
     index: &str,

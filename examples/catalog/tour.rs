@@ -1,5 +1,5 @@
-//! Uses the catalogue: loads it, reads by key, queries by prefix, changes items on a condition, and counts them in
-//! parallel.
+//! Uses the catalogue: loads it, reads by key, queries by prefix, changes items on a condition, and
+//! counts them in parallel.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -105,8 +105,8 @@ async fn make_table(client: &Client, table: &str) -> stator::Result<()> {
     client.wait_until_active(table).await
 }
 
-/// Loads the packages in concurrent batches. A batch with an unknown outcome is written again, because there is no
-/// other writer.
+/// Loads the packages in concurrent batches. A batch with an unknown outcome is written again,
+/// because there is no other writer.
 async fn load(
     client: &Client,
     table: &str,
@@ -131,7 +131,8 @@ async fn load(
     Ok(())
 }
 
-/// The largest section, and a prefix that several of its packages share: that of the one in the middle.
+/// The largest section, and a prefix that several of its packages share: that of the one in the
+/// middle.
 fn place_of_interest(packages: &[Package]) -> (String, String) {
     let mut sections: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for package in packages {

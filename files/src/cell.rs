@@ -20,7 +20,8 @@ pub(crate) struct Members {
     pub(crate) are_plain: bool,
     /// Whether all members of a cell have types.
     pub(crate) are_typed: bool,
-    /// Whether a cell whose members have types is refused if one is invalid, and not read as plain JSON.
+    /// Whether a cell whose members have types is refused if one is invalid, and not read as plain
+    /// JSON.
     pub(crate) must_be_valid: bool,
 }
 

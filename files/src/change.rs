@@ -1,7 +1,8 @@
 //! Converts the JSON objects in a file to changes of a table.
 //!
-//! An object is either an item or a wrapper, such as `{"Item": {...}}` or `{"PutRequest": {...}}`. A wrapper cannot be
-//! mistaken for a plain JSON item: its members are objects, and the key attributes of such an item never are.
+//! An object is either an item or a wrapper, such as `{"Item": {...}}` or `{"PutRequest": {...}}`.
+//! A wrapper cannot be mistaken for a plain JSON item: its members are objects, and the key
+//! attributes of such an item never are.
 
 use std::borrow::Cow;
 
@@ -42,7 +43,8 @@ impl<'a, 's> Converter<'a, 's> {
         self.sink.push(change, line, || object)
     }
 
-    /// Converts an object. It can be an item in plain or DynamoDB JSON, a record of an export, or a request of a batch.
+    /// Converts an object. It can be an item in plain or DynamoDB JSON, a record of an export, or a
+    /// request of a batch.
     fn change(&mut self, object: &Value) -> Result<Change, String> {
         if let Some(item) = member(object, "Item", &["ConsumedCapacity"]) {
             return self.item(item).map(Change::Put);
@@ -65,8 +67,8 @@ impl<'a, 's> Converter<'a, 's> {
         self.item(object).map(Change::Put)
     }
 
-    /// Converts an object to an item. It is read as DynamoDB JSON if every value has a type tag, as in `{"S": "a"}`,
-    /// and otherwise as plain JSON.
+    /// Converts an object to an item. It is read as DynamoDB JSON if every value has a type tag, as
+    /// in `{"S": "a"}`, and otherwise as plain JSON.
     fn item(&mut self, object: &Value) -> Result<Item, String> {
         let Some((plain, _)) = members(object).find(|(_, value)| type_of(value).is_none()) else {
             return item::from_dynamodb_json(object);
@@ -78,7 +80,8 @@ impl<'a, 's> Converter<'a, 's> {
         item::from_plain_json(&self.keep_digits(object))
     }
 
-    /// Turns the numbers that the user wants as strings into their text, so that `1.10` keeps its zero.
+    /// Turns the numbers that the user wants as strings into their text, so that `1.10` keeps its
+    /// zero.
     fn keep_digits<'v>(&self, object: &'v Value) -> Cow<'v, Value> {
         let mut kept = Cow::Borrowed(object);
         for (name, kind) in &self.sink.columns.types {
@@ -89,8 +92,9 @@ impl<'a, 's> Converter<'a, 's> {
         kept
     }
 
-    /// Checks a plain JSON item for values that look like DynamoDB JSON, such as `{"S": "x"}`. In a key this is an error, and elsewhere a
-    /// warning. `plain` is the name of an attribute without a type, which the message gives as the reason.
+    /// Checks a plain JSON item for values that look like DynamoDB JSON, such as `{"S": "x"}`. In a
+    /// key this is an error, and elsewhere a warning. `plain` is the name of an attribute without a
+    /// type, which the message gives as the reason.
     fn check_types(&mut self, item: &Value, plain: &str) -> Result<(), String> {
         for (name, value) in members(item) {
             let Some(kind) = type_of(value) else { continue };
@@ -115,8 +119,8 @@ fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object.as_object().into_iter().flatten()
 }
 
-/// Returns the object under `name` in a wrapper such as `{"Item": {...}}`. Returns `None` if `object` has members
-/// besides `name` and `others`.
+/// Returns the object under `name` in a wrapper such as `{"Item": {...}}`. Returns `None` if
+/// `object` has members besides `name` and `others`.
 fn member<'a>(object: &'a Value, name: &str, others: &[&str]) -> Option<&'a Value> {
     // Do not unwrap `{"Item": {"S": "a"}}`: it is an item whose key attribute is named `Item`.
     let is_key = |value: &Value| {

@@ -11,7 +11,8 @@ pub(crate) type Bytes = Box<dyn Read + Send>;
 
 const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
-/// The last three bytes of the magic number of a skippable zstd frame. Some programs start a file with such a frame.
+/// The last three bytes of the magic number of a skippable zstd frame. Some programs start a file
+/// with such a frame.
 const ZSTD_SKIPPED: &[u8] = b"\x2a\x4d\x18";
 
 /// Unpacks a file.
@@ -35,7 +36,8 @@ pub(crate) fn unpack(mut from: Bytes) -> io::Result<Bytes> {
     })
 }
 
-/// Wraps a decompressor, and rewrites its errors to say that the compressed data is damaged or truncated.
+/// Wraps a decompressor, and rewrites its errors to say that the compressed data is damaged or
+/// truncated.
 struct Unpacked<R>(R);
 
 impl<R: Read> Read for Unpacked<R> {

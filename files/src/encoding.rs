@@ -1,7 +1,8 @@
 //! Converts text to UTF-8.
 //!
-//! UTF-8 and UTF-16 are recognized, with or without a byte order mark. The user must name any other code page, because a wrong guess would silently
-//! change letters. The code page applies only to files whose first non-ASCII character is not UTF-8, so one command can load files of both kinds.
+//! UTF-8 and UTF-16 are recognized, with or without a byte order mark. The user must name any other
+//! code page, because a wrong guess would silently change letters. The code page applies only to
+//! files whose first non-ASCII character is not UTF-8, so one command can load files of both kinds.
 
 use std::io::{self, Cursor, Read};
 
@@ -55,11 +56,13 @@ impl Utf8 {
             return Err(io::Error::other(why));
         }
         let (encoding, mark) = Encoding::for_bom(&start).unwrap_or_else(|| {
-            // Without a byte order mark, UTF-16 is recognized by its first character, which is nearly always ASCII.
+            // Without a byte order mark, UTF-16 is recognized by its first character, which is
+            // nearly always ASCII.
             let encoding = match start[..] {
                 [1..=0x7f, 0, ..] => UTF_16LE,
                 [0, 1..=0x7f, ..] => UTF_16BE,
-                // Apply a code page such as ISO-2022-JP from the start: it uses only ASCII bytes, so it cannot be detected later.
+                // Apply a code page such as ISO-2022-JP from the start: it uses only ASCII bytes,
+                // so it cannot be detected later.
                 _ => code_page.filter(|page| !page.is_ascii_compatible()).unwrap_or(UTF_8),
             };
             (encoding, 0)
@@ -88,11 +91,13 @@ impl Utf8 {
         count
     }
 
-    /// Switches the decoder to the user's code page if the first non-ASCII character is not valid UTF-8.
+    /// Switches the decoder to the user's code page if the first non-ASCII character is not valid
+    /// UTF-8.
     fn select(&mut self) -> io::Result<()> {
         let Some(page) = self.code_page.filter(|_| self.is_ascii) else { return Ok(()) };
         let Some(at) = self.input.iter().position(|byte| !byte.is_ascii()) else { return Ok(()) };
-        // Read on until the first non-ASCII character is complete. In UTF-8, it has at most four bytes.
+        // Read on until the first non-ASCII character is complete. In UTF-8, it has at most four
+        // bytes.
         while self.input.len() < at + 4 && self.fill()? > 0 {}
         self.is_ascii = false;
         if self.input[at..].utf8_chunks().next().is_some_and(|chunk| chunk.valid().is_empty()) {

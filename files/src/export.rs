@@ -1,6 +1,8 @@
-//! Finds the data files of a DynamoDB export to S3. The export is a folder with a manifest that lists them.
+//! Finds the data files of a DynamoDB export to S3. The export is a folder with a manifest that
+//! lists them.
 //!
-//! The data files are in `data/`, relative to the manifest, or in `../data/` for an incremental export.
+//! The data files are in `data/`, relative to the manifest, or in `../data/` for an incremental
+//! export.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -10,7 +12,8 @@ use serde::Deserialize;
 
 pub(crate) const MANIFEST: &str = "manifest-files.json";
 const SUMMARY: &str = "manifest-summary.json";
-/// The maximum depth of the manifest below the given folder. It is usually in `PREFIX/AWSDynamoDB/ID`.
+/// The maximum depth of the manifest below the given folder. It is usually in
+/// `PREFIX/AWSDynamoDB/ID`.
 const DEPTH_MAX: usize = 4;
 /// The maximum length of a line in the manifest.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -85,7 +88,8 @@ pub(crate) fn listed_files(manifest: &Path) -> Result<Vec<DataFile>, String> {
             continue;
         }
         let entry: Entry = serde_json::from_slice(&line).map_err(|why| refused(&why))?;
-        // Only the file name is used, so that a manifest cannot refer to files outside of the folder.
+        // Only the file name is used, so that a manifest cannot refer to files outside of the
+        // folder.
         let key = Path::new(&entry.data_file_s3_key);
         let name = key.file_name().ok_or_else(|| refused(&"a data file has no name"))?;
         let candidates = [manifest.join("data"), manifest.join("../data"), manifest.to_owned()];

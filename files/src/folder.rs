@@ -212,7 +212,8 @@ fn listed(folder: &Path, json: &[u8]) -> Result<Vec<PathBuf>, String> {
     let manifest: Manifest = serde_json::from_slice(json)
         .map_err(|why| format!("it is not a manifest of Data Pipeline or EMR: {why}"))?;
     let path = |Entry { url }: Entry| {
-        // Only the file name is used, so that a manifest cannot refer to files outside of the folder.
+        // Only the file name is used, so that a manifest cannot refer to files outside of the
+        // folder.
         let path = Path::new(&url).file_name().map(|name| folder.join(name));
         path.filter(|path| path.is_file()).ok_or_else(|| {
             format!("the data file {url} is missing. Copy the whole export, as with `aws s3 cp --recursive`")

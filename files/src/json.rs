@@ -22,14 +22,16 @@ pub(crate) enum Layout {
     Object,
     /// The value is an array whose elements have the given layout.
     List(&'static Layout),
-    /// The value is an object. The function returns the layout of each member by name, or `None` to skip the member.
+    /// The value is an object. The function returns the layout of each member by name, or `None` to
+    /// skip the member.
     Members(fn(&str) -> Option<&'static Layout>),
-    /// The value is a marker, such as `LastEvaluatedKey`. `read` only reports whether it is present and not null.
+    /// The value is a marker, such as `LastEvaluatedKey`. `read` only reports whether it is present
+    /// and not null.
     Mark,
 }
 
-/// A callback for each item or change. It also receives the name of the enclosing JSON member, such as the table name in a batch.
-/// The object is `None` if it has more values than fit into an item.
+/// A callback for each item or change. It also receives the name of the enclosing JSON member, such
+/// as the table name in a batch. The object is `None` if it has more values than fit into an item.
 pub(crate) type Each<'a> = &'a mut dyn FnMut(&str, Option<Object>) -> Result<(), String>;
 
 /// Why a JSON file cannot be read.
@@ -52,8 +54,8 @@ impl From<Fault> for String {
     }
 }
 
-/// Reads a sequence of JSON values, and passes each item or change in them to `each`. Returns whether the last value
-/// has a non-null marker ([`Layout::Mark`]), such as `LastEvaluatedKey`.
+/// Reads a sequence of JSON values, and passes each item or change in them to `each`. Returns
+/// whether the last value has a non-null marker ([`Layout::Mark`]), such as `LastEvaluatedKey`.
 pub(crate) fn read(text: Text, layout: &'static Layout, each: Each<'_>) -> Result<bool, Fault> {
     let allowance = Some(Allowance::of(&text));
     read_values(serde_json::Deserializer::from_reader(text), allowance, layout, each)
@@ -91,8 +93,8 @@ fn read_values<'de>(
     }
 }
 
-/// Formats a JSON syntax error. For an unexpected word, adds a hint about common ones such as `NaN`, because the parser
-/// does not quote the word.
+/// Formats a JSON syntax error. For an unexpected word, adds a hint about common ones such as
+/// `NaN`, because the parser does not quote the word.
 fn invalid(why: &str) -> String {
     let is_word = why.starts_with("expected value") || why.starts_with("expected ident");
     let advice = if is_word { ". JSON has no NaN, Infinity, None or True" } else { "" };
@@ -104,7 +106,8 @@ struct State<'a> {
     each: Each<'a>,
     member: String,
     is_marked: bool,
-    /// The error that `each` returned. It is stored here because passing it through `serde_json` would change its text.
+    /// The error that `each` returned. It is stored here because passing it through `serde_json`
+    /// would change its text.
     error: Option<String>,
 }
 

@@ -1,6 +1,7 @@
 //! Reads files of items, whose format is recognized by their content, and writes CSV.
 //!
-//! [`Source::open`] recognizes a file, and [`Source::read`] passes each change in it to the caller. The data takes these steps:
+//! [`Source::open`] recognizes a file, and [`Source::read`] passes each change in it to the caller.
+//! The data takes these steps:
 //!
 //! 1. `compression` unpacks gzip and zstd.
 //! 2. `encoding` turns UTF-16 and code pages into UTF-8, and refuses what is not valid text.
@@ -17,7 +18,8 @@
 //! - Memory is bounded: by 1 MiB for the sample, 32 MiB for the text of one item or of a model of
 //!   NoSQL Workbench, and the window of the compression. JSON with more values than fit into an
 //!   item is not parsed.
-//! - Nothing is guessed silently. A file that can be read in two ways is refused with the cause and the fix.
+//! - Nothing is guessed silently. A file that can be read in two ways is refused with the cause and
+//!   the fix.
 
 mod cell;
 mod change;
@@ -133,7 +135,8 @@ pub struct Columns {
 }
 
 impl Source {
-    /// Recognizes a file. Returns `None` if it is empty. `code_page` applies to text that is not Unicode.
+    /// Recognizes a file. Returns `None` if it is empty. `code_page` applies to text that is not
+    /// Unicode.
     ///
     /// # Errors
     /// The file cannot be read or decoded, or its format is not supported.
@@ -193,8 +196,8 @@ impl Source {
         definition.map_err(shortened)
     }
 
-    /// Parses the first change from the buffered start of the file, so that the caller can check it before loading.
-    /// Returns `None` if the buffer holds no complete change.
+    /// Parses the first change from the buffered start of the file, so that the caller can check it
+    /// before loading. Returns `None` if the buffer holds no complete change.
     ///
     /// # Errors
     /// The errors of [`Source::read`].
@@ -223,8 +226,8 @@ impl Source {
         }
     }
 
-    /// Reads the file to its end, and passes each change to `each`. Returns notes for the user about omitted rows and values that may have been
-    /// misread.
+    /// Reads the file to its end, and passes each change to `each`. Returns notes for the user
+    /// about omitted rows and values that may have been misread.
     ///
     /// # Errors
     /// The file cannot be read, its content is invalid, or `each` returns an error.
@@ -256,7 +259,8 @@ impl Source {
     }
 }
 
-/// A reader that is placed after the sample. It fails every read and sets its flag, to show that the parser ran past the sample.
+/// A reader that is placed after the sample. It fails every read and sets its flag, to show that
+/// the parser ran past the sample.
 struct Cut(Arc<AtomicBool>);
 
 impl Read for Cut {

@@ -2,7 +2,8 @@
 
 use std::io::{self, Read};
 
-/// The maximum size of a sample. Format detection reads the first JSON object, which is normally smaller unless it wraps many items.
+/// The maximum size of a sample. Format detection reads the first JSON object, which is normally
+/// smaller unless it wraps many items.
 const BYTES_MAX: usize = 1 << 20;
 /// The minimum number of bytes to read to find the header and separator of a CSV file.
 const TABLE_BYTES: usize = 64 << 10;
@@ -18,7 +19,8 @@ pub(crate) struct Sample {
     cut: Vec<u8>,
     /// Whether the text is a JSON array.
     pub(crate) is_array: bool,
-    /// The members of the first JSON object, as far as the sample contains them: the name, and the first byte of the value.
+    /// The members of the first JSON object, as far as the sample contains them: the name, and the
+    /// first byte of the value.
     pub(crate) members: Vec<(String, u8)>,
     /// Whether the sample contains the complete first JSON object.
     pub(crate) has_object: bool,
@@ -27,7 +29,8 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Reads only as much as is necessary to recognize the file, because a pipe may deliver the rest slowly.
+    /// Reads only as much as is necessary to recognize the file, because a pipe may deliver the
+    /// rest slowly.
     pub(crate) fn take(from: &mut impl Read) -> io::Result<Self> {
         let (mut bytes, mut chunk) = (Vec::new(), vec![0; TABLE_BYTES]);
         loop {
@@ -77,21 +80,23 @@ impl Sample {
         self.members.iter().any(|(member, first)| member == name && *first == start)
     }
 
-    /// Whether the first JSON object has at least one member, and all its member names are in `names`.
+    /// Whether the first JSON object has at least one member, and all its member names are in
+    /// `names`.
     pub(crate) fn has_only(&self, names: &[&str]) -> bool {
         !self.members.is_empty() && self.members.iter().all(|(name, _)| names.contains(&&**name))
     }
 }
 
-/// Returns the members of the JSON object at the start of `text`, and whether the object is complete. Scans by hand,
-/// because a JSON parser would refuse truncated text.
+/// Returns the members of the JSON object at the start of `text`, and whether the object is
+/// complete. Scans by hand, because a JSON parser would refuse truncated text.
 fn members(text: &str) -> (Vec<(String, u8)>, bool) {
     let mut members = Vec::new();
     if !text.starts_with('{') {
         return (members, false);
     }
     let (mut depth, mut quote, mut is_escaped) = (0_usize, None, false);
-    // `string` is the last top-level string. A colon moves it to `name`, where it stays until the member's value starts.
+    // `string` is the last top-level string. A colon moves it to `name`, where it stays until the
+    // member's value starts.
     let (mut string, mut name) = (None, None);
     for (at, byte) in text.bytes().enumerate() {
         if let Some(start) = quote {

@@ -1,4 +1,5 @@
-//! Reads the same items in every format, encoding and compression, and checks the errors for unsupported files.
+//! Reads the same items in every format, encoding and compression, and checks the errors for
+//! unsupported files.
 
 mod cells;
 mod dialects;
@@ -195,7 +196,8 @@ fn each_encoding_and_compression_has_the_same_items() {
     let zstd = |bytes: &[u8]| compress_to_vec(bytes, CompressionLevel::Fastest);
     for (name, text) in as_json(&songs()) {
         let (start, end) = text.as_bytes().split_at(text.len() / 2);
-        // A zstd file with a skippable frame, followed by two frames that each hold half of the text.
+        // A zstd file with a skippable frame, followed by two frames that each hold half of the
+        // text.
         let frames = [b"\x50\x2a\x4d\x18\x03\0\0\0abc".to_vec(), zstd(start), zstd(end)].concat();
         for bytes in [
             format!("\u{feff}{text}").into_bytes(),
@@ -230,7 +232,8 @@ fn a_code_page_leaves_utf_8_as_it_is() {
     let read_page = |bytes: &[u8], chunk| {
         read_as(Slow(Cursor::new(bytes.to_vec()), chunk), &columns(&[]), page)
     };
-    // Vary the read size and the position of `é`, so that the character is sometimes split between two reads.
+    // Vary the read size and the position of `é`, so that the character is sometimes split between
+    // two reads.
     for (chunk, starts) in [(1, 0..3), (7, 0..9), (1 << 20, 16_360..16_390)] {
         for start in starts {
             let text = format!("artist,year,title\na,1,{}é\nb,2,€", "x".repeat(start));
@@ -351,7 +354,8 @@ fn any_value() -> impl Strategy<Value = AttributeValue> {
     })
 }
 
-/// Generates items with the key attributes `artist` and `year`, and other attributes whose names could confuse format detection.
+/// Generates items with the key attributes `artist` and `year`, and other attributes whose names
+/// could confuse format detection.
 fn any_items() -> impl Strategy<Value = Vec<Item>> {
     let names = prop_oneof!["[a-c]", "Item", "Items", "Keys", "S", "M", "stator_dump"];
     let item = (btree_map(names, any_value(), 0..4), "[a-z]{1,3}", any::<i32>());

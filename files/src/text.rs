@@ -56,13 +56,15 @@ pub(crate) fn lines(
     Ok(())
 }
 
-/// A reader that fails if more than `RECORD_BYTES_MAX` bytes are read between two calls of [`Allowance::renew`].
+/// A reader that fails if more than `RECORD_BYTES_MAX` bytes are read between two calls of
+/// [`Allowance::renew`].
 pub(crate) struct Bounded {
     from: Bytes,
     left: Arc<AtomicU64>,
 }
 
-/// A handle that resets the per-item byte limit of a `Text` after a parser has taken ownership of the `Text`.
+/// A handle that resets the per-item byte limit of a `Text` after a parser has taken ownership of
+/// the `Text`.
 pub(crate) struct Allowance(Arc<AtomicU64>);
 
 impl Allowance {

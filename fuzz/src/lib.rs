@@ -5,7 +5,8 @@ pub mod targets;
 
 pub use libfuzzer_sys;
 
-/// Defines a target's binary. `protobuf behind N` adds a protobuf-aware mutator for the input after its first N bytes.
+/// Defines a target's binary. `protobuf behind N` adds a protobuf-aware mutator for the input after
+/// its first N bytes.
 #[macro_export]
 macro_rules! target {
     ($name:ident) => {

@@ -1,6 +1,8 @@
-//! A protobuf-aware mutator. It keeps length prefixes correct, so that mutated inputs still decode and reach deep code.
+//! A protobuf-aware mutator. It keeps length prefixes correct, so that mutated inputs still decode
+//! and reach deep code.
 //!
-//! It has no schema: any bytes that parse as a message are treated as one. Mistaking a string for a message is harmless.
+//! It has no schema: any bytes that parse as a message are treated as one. Mistaking a string for a
+//! message is harmless.
 #![allow(unreachable_pub, reason = "the fuzz binaries use these items")]
 
 /// The maximum nesting depth to parse.
@@ -24,7 +26,8 @@ enum Value {
     Message(Vec<Field>),
 }
 
-/// Mutates the message in `data[first..size]`. Returns the new size of the input, at most `size_max`.
+/// Mutates the message in `data[first..size]`. Returns the new size of the input, at most
+/// `size_max`.
 pub fn mutate(
     data: &mut [u8],
     (size, size_max): (usize, usize),
@@ -48,8 +51,8 @@ pub fn mutate(
     first + message.len()
 }
 
-/// Joins leading fields of `one` with trailing fields of `other`, and returns the size. For sequences of calls, this continues
-/// one sequence with another.
+/// Joins leading fields of `one` with trailing fields of `other`, and returns the size. For
+/// sequences of calls, this continues one sequence with another.
 pub fn cross(one: &[u8], other: &[u8], into: &mut [u8], first: usize, seed: u32) -> usize {
     let mut rng = Rng(u64::from(seed) << 1 | 1);
     let fields = |data: &[u8]| data.get(first..).and_then(|message| parse(message, 0));

@@ -1,9 +1,12 @@
 //! The machine that nodes and clients run on: clocks, random numbers and sockets.
 //!
-//! By default, this is the real machine. A simulation [enters](enter) its own [`Machine`] on its thread. Everything that the thread then opens belongs to that
-//! machine, just as tokio's clock belongs to the runtime of the thread. So several simulated nodes can share a thread, and no function needs a parameter for the machine.
+//! By default, this is the real machine. A simulation [enters](enter) its own [`Machine`] on its
+//! thread. Everything that the thread then opens belongs to that machine, just as tokio's clock
+//! belongs to the runtime of the thread. So several simulated nodes can share a thread, and no
+//! function needs a parameter for the machine.
 //!
-//! The machine is only looked up when something is opened or started. Reads and writes of real sockets cost one comparison more than tokio's.
+//! The machine is only looked up when something is opened or started. Reads and writes of real
+//! sockets cost one comparison more than tokio's.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher as _, RandomState};
@@ -77,7 +80,8 @@ impl Drop for Entered {
 pub fn random() -> u64 {
     match simulated() {
         Some(machine) => machine.random(),
-        // Use a new `RandomState` as the source of randomness: the standard library seeds it from the operating system.
+        // Use a new `RandomState` as the source of randomness: the standard library seeds it from
+        // the operating system.
         None => RandomState::new().hash_one(0_u64),
     }
 }

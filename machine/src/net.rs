@@ -16,7 +16,8 @@ pub trait SimulatedSocket: AsyncRead + AsyncWrite + Send + Sync + Unpin {
     /// Waits for bytes to read, or for the end of the connection.
     fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Reads the bytes that have arrived, without waiting. If `is_peek` is true, the next read returns them again.
+    /// Reads the bytes that have arrived, without waiting. If `is_peek` is true, the next read
+    /// returns them again.
     ///
     /// # Errors
     /// `WouldBlock` if no bytes have arrived.
@@ -302,7 +303,8 @@ impl TcpListener {
     /// Waits for a connection, and returns it with the address of the client.
     ///
     /// # Errors
-    /// The operating system cannot accept the connection, for example because too many files are open.
+    /// The operating system cannot accept the connection, for example because too many files are
+    /// open.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match &self.0 {
             Listener::Real(listener) => {

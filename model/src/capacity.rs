@@ -9,8 +9,8 @@
 //! | index entry that is new, deleted or changed | its size, in steps of 1 KB                                     |
 //! | index entry that moves    | the old and the new entry                                                        |
 //!
-//! A read of an index counts the sizes of its entries. If a read of a local index requests attributes that the index lacks, each item also
-//! costs a read by key.
+//! A read of an index counts the sizes of its entries. If a read of a local index requests
+//! attributes that the index lacks, each item also costs a read by key.
 //!
 //! # Invariants
 //! - Counts are half units, so that they are exact.
@@ -46,12 +46,14 @@ const fn write_units(bytes: u64) -> u64 {
     if bytes == 0 { 1 } else { bytes.div_ceil(WRITE_UNIT_BYTES) }
 }
 
-/// Converts read units to half units. An eventually consistent read costs half as much as a strongly consistent one.
+/// Converts read units to half units. An eventually consistent read costs half as much as a
+/// strongly consistent one.
 const fn at_rate(units: u64, consistent_read: bool) -> u64 {
     units.saturating_mul(if consistent_read { HALF_UNITS_PER_UNIT } else { 1 })
 }
 
-/// The capacity that a request, or a part of it, consumed in one table and its indexes, in half units.
+/// The capacity that a request, or a part of it, consumed in one table and its indexes, in half
+/// units.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// The half units consumed in the table, excluding its indexes.
@@ -60,7 +62,8 @@ pub struct Usage {
     pub local_indexes: BTreeMap<String, u64>,
     /// The half units consumed in each global index, by index name.
     pub global_indexes: BTreeMap<String, u64>,
-    /// The amount read so far for an unfinished Query or Scan page. `complete_page` converts it to half units.
+    /// The amount read so far for an unfinished Query or Scan page. `complete_page` converts it to
+    /// half units.
     pub page: PageUsage,
 }
 
@@ -85,19 +88,22 @@ pub enum PageSource<'a> {
 }
 
 impl Usage {
-    /// Returns the usage of reading one item by key. `size` is the item's size in bytes, or `None` if the item does not exist.
+    /// Returns the usage of reading one item by key. `size` is the item's size in bytes, or `None`
+    /// if the item does not exist.
     #[must_use]
     pub fn of_read(size: Option<u64>, consistent_read: bool) -> Self {
         Self { table: at_rate(read_units(size.unwrap_or(0)), consistent_read), ..Self::default() }
     }
 
-    /// Returns the usage of reading part of a Query or Scan page. It is not rounded up until `complete_page` is called.
+    /// Returns the usage of reading part of a Query or Scan page. It is not rounded up until
+    /// `complete_page` is called.
     #[must_use]
     pub fn of_page(page: PageUsage) -> Self {
         Self { page, ..Self::default() }
     }
 
-    /// Returns the usage of a write, ignoring indexes. `old` and `new` are the item's sizes before and after the write, or `None` for an absent item.
+    /// Returns the usage of a write, ignoring indexes. `old` and `new` are the item's sizes before
+    /// and after the write, or `None` for an absent item.
     #[must_use]
     pub fn of_sizes(old: Option<u64>, new: Option<u64>) -> Self {
         Self {
@@ -106,7 +112,8 @@ impl Usage {
         }
     }
 
-    /// Returns the usage of a write that changes an item from `old` to `new`, including the changes to indexes.
+    /// Returns the usage of a write that changes an item from `old` to `new`, including the changes
+    /// to indexes.
     ///
     /// # Errors
     /// `InternalServerError` or `ValidationException` if an item is malformed.
@@ -154,7 +161,8 @@ impl Usage {
         }
     }
 
-    /// Rounds the bytes of a finished page up to read units, and charges them to the table or index in `source`.
+    /// Rounds the bytes of a finished page up to read units, and charges them to the table or index
+    /// in `source`.
     pub fn complete_page(&mut self, source: PageSource<'_>, consistent_read: bool) {
         let page = std::mem::take(&mut self.page);
         let units = at_rate(read_units(page.bytes), consistent_read);
@@ -172,7 +180,8 @@ impl Usage {
         });
     }
 
-    /// Converts the usage of a finished request to the report for the client. Returns `None` if `level` requests no report.
+    /// Converts the usage of a finished request to the report for the client. Returns `None` if
+    /// `level` requests no report.
     #[must_use]
     pub fn consumed(
         self,
@@ -225,7 +234,8 @@ impl Entry {
         item: &EncodedItem,
     ) -> Result<Option<Self>> {
         let entry_key = match index.key_of(key, item) {
-            // An item written before the index existed can have an invalid index key. Such an item has no index entry.
+            // An item written before the index existed can have an invalid index key. Such an item
+            // has no index entry.
             Err(error) if error.kind() == ErrorKind::Validation => None,
             entry_key => entry_key?,
         };
@@ -239,7 +249,8 @@ impl Entry {
     }
 }
 
-/// Returns the write units for changing an item's index entry from `old` to `new`. If the index key changes, both entries are charged.
+/// Returns the write units for changing an item's index entry from `old` to `new`. If the index key
+/// changes, both entries are charged.
 fn entry_units(
     old: Option<Result<Option<Entry>>>,
     new: Option<Result<Option<Entry>>>,

@@ -1,9 +1,10 @@
 //! The encoding of items: the protobuf message `stator.v1.Item`, read and written by hand.
 //!
-//! An item is passed from the client through the log to the engine, and back to a client, as the same bytes. Most of
-//! the time they are not decoded. Generated code lacks three properties that this needs. Equal items have equal
-//! bytes, so that comparing replicas and detecting a write without effect need no decoding. An item can be checked
-//! without allocating a tree. Decoded binaries are slices of the message. The messages are:
+//! An item is passed from the client through the log to the engine, and back to a client, as the
+//! same bytes. Most of the time they are not decoded. Generated code lacks three properties that
+//! this needs. Equal items have equal bytes, so that comparing replicas and detecting a write
+//! without effect need no decoding. An item can be checked without allocating a tree. Decoded
+//! binaries are slices of the message. The messages are:
 //!
 //! ```text
 //! Item           { map<string, AttributeValue> attributes = 1; }
@@ -14,24 +15,27 @@
 //! ```
 //!
 //! # The canonical form
-//! Names and sets are sorted, names by their UTF-8 bytes. Sets are not empty. Numbers have canonical text. A map
-//! entry contains its key and then its value, even if they are empty. Varints have the minimal length. There is
-//! nothing else. [`EncodedItem::encode`] writes this form, and nodes store it.
+//! Names and sets are sorted, names by their UTF-8 bytes. Sets are not empty. Numbers have
+//! canonical text. A map entry contains its key and then its value, even if they are empty. Varints
+//! have the minimal length. There is nothing else. [`EncodedItem::encode`] writes this form, and
+//! nodes store it.
 //!
 //! # Accepted input
-//! Fields can be in any order, numbers can have any notation, and varints can be padded to ten bytes. The decoder
-//! refuses these inputs, which protobuf accepts:
-//! - Unknown fields. Protobuf skips them, so a node that is older than the client would silently lose data.
-//! - Duplicate names, and duplicate fields in a map entry. Protobuf keeps the last one, so the sender would silently
+//! Fields can be in any order, numbers can have any notation, and varints can be padded to ten
+//! bytes. The decoder refuses these inputs, which protobuf accepts:
+//! - Unknown fields. Protobuf skips them, so a node that is older than the client would silently
 //!   lose data.
-//! - Items that DynamoDB refuses, such as one with an empty name, an empty set, or a value with several types.
+//! - Duplicate names, and duplicate fields in a map entry. Protobuf keeps the last one, so the
+//!   sender would silently lose data.
+//! - Items that DynamoDB refuses, such as one with an empty name, an empty set, or a value with
+//!   several types.
 //!
 //! # Invariants
-//! - `encode(decode(x)) == x` if and only if x is canonical. [`EncodedItem::canonicalize`] converts every valid item
-//!   to canonical form.
+//! - `encode(decode(x)) == x` if and only if x is canonical. [`EncodedItem::canonicalize`] converts
+//!   every valid item to canonical form.
 //! - Decoding does not panic and does not recurse deeper than
-//!   [`limits::NESTING_LEVELS_MAX`](crate::limits::NESTING_LEVELS_MAX), whatever the bytes are. Encoding recurses as
-//!   deep as the value is nested.
+//!   [`limits::NESTING_LEVELS_MAX`](crate::limits::NESTING_LEVELS_MAX), whatever the bytes are.
+//!   Encoding recurses as deep as the value is nested.
 
 mod decode;
 mod encode;
@@ -79,7 +83,8 @@ mod field {
     pub(super) const M: u8 = 10;
 }
 
-/// An encoded item: protobuf bytes of `stator.v1.Item`. They may be unchecked, and not in canonical form.
+/// An encoded item: protobuf bytes of `stator.v1.Item`. They may be unchecked, and not in canonical
+/// form.
 ///
 /// ```
 /// use stator_model::{AttributeValue, EncodedItem, Item};
@@ -118,15 +123,15 @@ impl EncodedItem {
     /// Decodes the item. The names may be in any order. Binaries are slices of the encoded bytes.
     ///
     /// # Errors
-    /// `ValidationException` if the bytes are not a valid item, or if DynamoDB would refuse the item: an empty
-    /// attribute value, an empty set, a set with duplicates, a number out of range, or too many nesting levels. The
-    /// size is not checked.
+    /// `ValidationException` if the bytes are not a valid item, or if DynamoDB would refuse the
+    /// item: an empty attribute value, an empty set, a set with duplicates, a number out of range,
+    /// or too many nesting levels. The size is not checked.
     pub fn decode(&self) -> Result<Item> {
         decode::Decoder::new(&self.0).entries(&self.0, TOP_LEVEL)
     }
 
-    /// Checks everything that [`decode`](Self::decode) checks, and returns the item's size. For canonical bytes, this
-    /// takes one pass and allocates nothing.
+    /// Checks everything that [`decode`](Self::decode) checks, and returns the item's size. For
+    /// canonical bytes, this takes one pass and allocates nothing.
     ///
     /// # Errors
     /// The errors of `decode`.
@@ -219,7 +224,8 @@ fn corrupt_item_error(error: Error) -> Error {
 /// Returns the primary key of an encoded item, without decoding the other attributes.
 ///
 /// # Errors
-/// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is empty or too long.
+/// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is
+/// empty or too long.
 pub fn key_of_encoded(schema: &KeySchema, item: &EncodedItem) -> Result<Key> {
     Key::of_attributes(schema, |name| item.attribute(name))
 }

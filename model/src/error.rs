@@ -1,7 +1,8 @@
 //! The error type of all operations, within a process and over the network.
 //!
-//! An error has a [kind](ErrorKind), which is DynamoDB's exception, often a more precise [code](ErrorCode), and a text. It also says whether
-//! a write may have been [applied](Applied), and whether to [retry](Retry). The text is DynamoDB's where DynamoDB has one.
+//! An error has a [kind](ErrorKind), which is DynamoDB's exception, often a more precise
+//! [code](ErrorCode), and a text. It also says whether a write may have been [applied](Applied),
+//! and whether to [retry](Retry). The text is DynamoDB's where DynamoDB has one.
 
 use std::fmt;
 use std::time::Duration;
@@ -170,7 +171,8 @@ impl Error {
         Self::new(ErrorKind::Validation, message)
     }
 
-    /// Creates the error for a write whose condition is false. `item` is the existing item, if the request asked to have it returned.
+    /// Creates the error for a write whose condition is false. `item` is the existing item, if the
+    /// request asked to have it returned.
     #[must_use]
     pub fn conditional_check_failed(item: Option<EncodedItem>) -> Self {
         let mut error =
@@ -252,8 +254,8 @@ impl Error {
         self.0.kind
     }
 
-    /// Returns the error code, which is more specific than the [`kind`](Self::kind). `None` if the cause has no code, or if
-    /// the node is too old to send one.
+    /// Returns the error code, which is more specific than the [`kind`](Self::kind). `None` if the
+    /// cause has no code, or if the node is too old to send one.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         self.0.code

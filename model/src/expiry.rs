@@ -1,6 +1,6 @@
-//! Expiry times of items. As in DynamoDB, the attribute must be a number of seconds since the Unix epoch. Its
-//! fraction is ignored. An item whose time is more than five years in the past does not expire, because such a time
-//! is probably a mistake.
+//! Expiry times of items. As in DynamoDB, the attribute must be a number of seconds since the Unix
+//! epoch. Its fraction is ignored. An item whose time is more than five years in the past does not
+//! expire, because such a time is probably a mistake.
 
 use crate::codec::EncodedItem;
 use crate::error::Result;
@@ -18,7 +18,8 @@ pub fn expires_at(item: &EncodedItem, attribute: &str) -> Result<Option<u64>> {
     Ok(value.as_ref().and_then(AttributeValue::as_n).and_then(|at| at.truncated().to_u64()))
 }
 
-/// Whether an item with the expiry time `at` has expired. Both times are in seconds since the Unix epoch.
+/// Whether an item with the expiry time `at` has expired. Both times are in seconds since the Unix
+/// epoch.
 #[must_use]
 pub const fn has_expired(at: u64, now: u64) -> bool {
     at <= now && !is_mistaken(at, now)

@@ -1,16 +1,18 @@
 //! Primary keys, and the encoding under which items are stored.
 //!
-//! The encoding of a [`Key`] consists of the encoded partition key, followed by the encoded sort key. It preserves
-//! order: strings are ordered by their UTF-8 bytes, binaries by unsigned bytes, and numbers by value. So the items
-//! with the same partition key are adjacent, in the order of the sort key, and a query reads one range of bytes.
-//! `encoding` describes the encoding of strings and binaries, and `range` computes the ranges of queries.
+//! The encoding of a [`Key`] consists of the encoded partition key, followed by the encoded sort
+//! key. It preserves order: strings are ordered by their UTF-8 bytes, binaries by unsigned bytes,
+//! and numbers by value. So the items with the same partition key are adjacent, in the order of the
+//! sort key, and a query reads one range of bytes. `encoding` describes the encoding of strings and
+//! binaries, and `range` computes the ranges of queries.
 //!
 //! The hash of the partition key ([`hash64`]) decides which partition stores the item.
 //!
 //! # Invariants
-//! - The values in a `Key` were checked against a key schema: they have the right types, are not empty, and comply
-//!   with [`limits`](crate::limits).
-//! - Every key has exactly one encoding. The encoding does not contain the types, so decoding needs the key schema.
+//! - The values in a `Key` were checked against a key schema: they have the right types, are not
+//!   empty, and comply with [`limits`](crate::limits).
+//! - Every key has exactly one encoding. The encoding does not contain the types, so decoding needs
+//!   the key schema.
 
 mod encoding;
 mod index;
@@ -69,8 +71,8 @@ impl Key {
     /// Extracts the primary key from a whole item, as for PutItem. Other attributes are ignored.
     ///
     /// # Errors
-    /// `ValidationException` if a key attribute is missing or has the wrong type, or if its value is empty or too
-    /// long.
+    /// `ValidationException` if a key attribute is missing or has the wrong type, or if its value
+    /// is empty or too long.
     pub fn of_item(schema: &KeySchema, item: &Item) -> Result<Self> {
         Self::of_attributes(schema, |name| Ok(item.get(name)))
     }
@@ -89,10 +91,12 @@ impl Key {
         })
     }
 
-    /// Builds a key from a map that must contain the key attributes and nothing else, as in GetItem, DeleteItem and `ExclusiveStartKey`.
+    /// Builds a key from a map that must contain the key attributes and nothing else, as in
+    /// GetItem, DeleteItem and `ExclusiveStartKey`.
     ///
     /// # Errors
-    /// `ValidationException` if the names or types differ from the key schema, or if a value is empty or too long.
+    /// `ValidationException` if the names or types differ from the key schema, or if a value is
+    /// empty or too long.
     pub fn of_key_attributes(schema: &KeySchema, key: &Item) -> Result<Self> {
         // A global index and its table can share key attributes. Count each attribute only once.
         let others = schema.behind.iter();
@@ -120,8 +124,8 @@ impl Key {
         rest.is_empty().then(|| Self::new(bytes, partition_len))
     }
 
-    /// Decodes the key into its attributes. Pass the schema with which the key was created; with a different schema,
-    /// attributes can be missing from the result.
+    /// Decodes the key into its attributes. Pass the schema with which the key was created; with a
+    /// different schema, attributes can be missing from the result.
     #[must_use]
     pub fn to_attributes(&self, schema: &KeySchema) -> Item {
         let mut rest = &self.bytes[..];
@@ -136,7 +140,8 @@ impl Key {
             .collect()
     }
 
-    /// The encoding of the whole key: at most 6,148 bytes. In a global index, it also contains the key of the item.
+    /// The encoding of the whole key: at most 6,148 bytes. In a global index, it also contains the
+    /// key of the item.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
@@ -148,8 +153,8 @@ impl Key {
         &self.bytes[..self.partition_len as usize]
     }
 
-    /// The encoding after the partition key. In a table, this is the sort key, or nothing if the table has no sort
-    /// key.
+    /// The encoding after the partition key. In a table, this is the sort key, or nothing if the
+    /// table has no sort key.
     #[must_use]
     pub fn sort_bytes(&self) -> &[u8] {
         &self.bytes[self.partition_len as usize..]
@@ -161,7 +166,8 @@ impl Key {
         self.hash
     }
 
-    /// Wraps a valid encoded key and hashes its first `partition_len` bytes. Keys are short, so the length fits in 32 bits.
+    /// Wraps a valid encoded key and hashes its first `partition_len` bytes. Keys are short, so the
+    /// length fits in 32 bits.
     fn new(bytes: Bytes, partition_len: usize) -> Self {
         let hash = hash64(&bytes[..partition_len]);
         Self { bytes, partition_len: partition_len as u32, hash }
@@ -191,8 +197,8 @@ fn attributes_after_partition(
     sort.chain(schema.behind.iter().zip(KeyPart::BOTH))
 }
 
-/// Returns the encoded partition key of a query, which is the common prefix of all matching keys. `values` contains a
-/// value for each of its attributes.
+/// Returns the encoded partition key of a query, which is the common prefix of all matching keys.
+/// `values` contains a value for each of its attributes.
 ///
 /// # Errors
 /// `ValidationException` if a value has the wrong type, is empty or is too long.
@@ -204,7 +210,8 @@ pub fn partition_prefix(schema: &KeySchema, values: &[AttributeValue]) -> Result
     Ok(out.into())
 }
 
-/// Checks a key value and appends its encoding to `out`. It always applies the length limit of partition keys, even to a sort key.
+/// Checks a key value and appends its encoding to `out`. It always applies the length limit of
+/// partition keys, even to a sort key.
 ///
 /// # Errors
 /// `ValidationException` if the value has the wrong type, is empty or is too long.

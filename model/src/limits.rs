@@ -1,4 +1,5 @@
-//! All limits of the data model. They are DynamoDB's unless the comment says otherwise. 1 KB is 1,024 bytes.
+//! All limits of the data model. They are DynamoDB's unless the comment says otherwise. 1 KB is
+//! 1,024 bytes.
 
 use crate::error::{Error, Result};
 
@@ -8,9 +9,10 @@ pub const ITEM_BYTES_MAX: usize = 400 * 1024;
 pub const PARTITION_KEY_BYTES_MAX: usize = 2048;
 /// The maximum length of a sort key's value, in bytes.
 pub const SORT_KEY_BYTES_MAX: usize = 1024;
-/// The maximum number of nesting levels. A top-level attribute's value has level 1. As in DynamoDB, a scalar can be inside
-/// 31 maps, but not inside 32. Even an empty list or map is refused at the last level, because gRPC decoders accept at most
-/// 100 nested messages, which is exactly 31 maps inside a batch.
+/// The maximum number of nesting levels. A top-level attribute's value has level 1. As in DynamoDB,
+/// a scalar can be inside 31 maps, but not inside 32. Even an empty list or map is refused at the
+/// last level, because gRPC decoders accept at most 100 nested messages, which is exactly 31 maps
+/// inside a batch.
 pub const NESTING_LEVELS_MAX: usize = 32;
 /// The level of a top-level attribute's value.
 pub const TOP_LEVEL: usize = 1;
@@ -34,7 +36,8 @@ pub const EXPRESSION_OPERATORS_MAX: usize = 300;
 pub const IN_OPERANDS_MAX: usize = 100;
 /// The maximum length of a PartiQL statement, in characters.
 pub const STATEMENT_CHARS_MAX: usize = 8192;
-/// The maximum size of the items that a page of Query or Scan reads, before the filter, in bytes: 1 MB.
+/// The maximum size of the items that a page of Query or Scan reads, before the filter, in bytes: 1
+/// MB.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of segments of a parallel scan.
 pub const SCAN_SEGMENTS_MAX: u32 = 1_000_000;
@@ -44,13 +47,14 @@ pub const BATCH_GET_KEYS_MAX: usize = 100;
 pub const BATCH_WRITE_REQUESTS_MAX: usize = 25;
 /// The maximum size of a batch request or batch answer, in bytes: 16 MB.
 pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The maximum size of the items that a BatchGetItem reads from one partition, before the projection, in bytes: 1 MB.
+/// The maximum size of the items that a BatchGetItem reads from one partition, before the
+/// projection, in bytes: 1 MB.
 pub const BATCH_GET_PARTITION_BYTES_MAX: usize = 1024 * 1024;
 /// The maximum number of table names in a page of ListTables.
 pub const LIST_TABLES_MAX: usize = 100;
-/// The maximum length of an encoded item, in bytes. If a stream records both the old and the new item, it applies to their
-/// sum. This limit is Stator's own, and only affects items with an unusually long encoding, such as a list of numbers like
-/// 1E125.
+/// The maximum length of an encoded item, in bytes. If a stream records both the old and the new
+/// item, it applies to their sum. This limit is Stator's own, and only affects items with an
+/// unusually long encoding, such as a list of numbers like 1E125.
 pub const LOGGED_WRITE_BYTES_MAX: usize = 4 * ITEM_BYTES_MAX;
 /// The maximum number of records in a page of GetRecords.
 pub const GET_RECORDS_MAX: usize = 1000;
@@ -64,15 +68,18 @@ pub const STREAM_RETENTION_MS: u64 = 24 * 60 * 60 * 1000;
 pub const LOCAL_INDEXES_MAX: usize = 5;
 /// The maximum number of global secondary indexes of a table.
 pub const GLOBAL_INDEXES_MAX: usize = 20;
-/// The maximum total size of the items with one partition key in a table with local indexes, in bytes: 10 GB.
+/// The maximum total size of the items with one partition key in a table with local indexes, in
+/// bytes: 10 GB.
 pub const ITEM_COLLECTION_BYTES_MAX: u64 = 10 << 30;
-/// The maximum number of attributes in a global index's partition key. The same limit applies separately to its sort key.
+/// The maximum number of attributes in a global index's partition key. The same limit applies
+/// separately to its sort key.
 pub const INDEX_KEY_ATTRIBUTES_MAX: usize = 4;
 /// The maximum number of regions that a table can be in.
 pub const REGIONS_MAX: usize = 5;
 /// The maximum length of a region's name, in bytes.
 pub const REGION_NAME_BYTES_MAX: usize = 31;
-/// The maximum length of the replication position that a receiver stores for a sender, in bytes. It is large enough to contain any item key.
+/// The maximum length of the replication position that a receiver stores for a sender, in bytes. It
+/// is large enough to contain any item key.
 pub const PLACE_BYTES_MAX: usize = 8 << 10;
 /// The maximum number of items accepted in one replication request. Senders use smaller batches.
 pub const MERGED_ITEMS_MAX: usize = 4096;
@@ -80,16 +87,17 @@ pub const MERGED_ITEMS_MAX: usize = 4096;
 pub const INCLUDED_ATTRIBUTES_MAX: usize = 20;
 /// The maximum number of attributes that all indexes of a table include together, besides the keys.
 pub const INCLUDED_ATTRIBUTES_IN_ALL_MAX: usize = 100;
-/// The maximum number of tables in a cluster. DynamoDB has the same default for an account and region.
+/// The maximum number of tables in a cluster. DynamoDB has the same default for an account and
+/// region.
 pub const TABLES_MAX: usize = 2500;
-/// The maximum number of partitions of a table. This limit is Stator's own: each partition uses memory on three nodes, and
-/// one item of the catalog describes all of them.
+/// The maximum number of partitions of a table. This limit is Stator's own: each partition uses
+/// memory on three nodes, and one item of the catalog describes all of them.
 pub const TABLE_PARTITIONS_MAX: u32 = 1024;
 /// The default number of partitions of a new table in a cluster, as in DynamoDB.
 pub const TABLE_PARTITIONS_DEFAULT: u32 = 4;
 
-/// Returns the nesting level inside a list or map at this level. Every recursion over values calls this before it
-/// descends.
+/// Returns the nesting level inside a list or map at this level. Every recursion over values calls
+/// this before it descends.
 ///
 /// # Errors
 /// `ValidationException` if `level` has already reached `NESTING_LEVELS_MAX`.

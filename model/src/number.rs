@@ -1,22 +1,23 @@
 //! Exact decimal numbers of 38 significant digits, as in DynamoDB.
 //!
-//! A number consists of a sign, an integer coefficient of at most 38 digits, and a power of ten. The *magnitude* is
-//! the power of ten of the first digit, from -130 to 125. So absolute values range from 1E-130 to
-//! 9.9999999999999999999999999999999999999E+125. Numbers with more digits or another magnitude are refused, never
-//! rounded. Sums and differences are exact, or an error.
+//! A number consists of a sign, an integer coefficient of at most 38 digits, and a power of ten.
+//! The *magnitude* is the power of ten of the first digit, from -130 to 125. So absolute values
+//! range from 1E-130 to 9.9999999999999999999999999999999999999E+125. Numbers with more digits or
+//! another magnitude are refused, never rounded. Sums and differences are exact, or an error.
 //!
 //! - `text`: parsing, and the canonical text.
 //! - `bytes`: the encoding in keys, which preserves order.
 //!
 //! # Invariants
-//! - Each value has one representation: the last digit of the coefficient is not zero, and zero is `+0E0`. So the
-//!   derived equality and hashing compare values: `1`, `1.0` and `1e0` are equal, and so are `0` and `-0`.
+//! - Each value has one representation: the last digit of the coefficient is not zero, and zero is
+//!   `+0E0`. So the derived equality and hashing compare values: `1`, `1.0` and `1e0` are equal,
+//!   and so are `0` and `-0`.
 //! - The coefficient is below 10^38, and the magnitude is in range.
 //!
 //! # Caveats
-//! For zero, DynamoDB checks the magnitude of the written form: `0e126` overflows, `0.0e126` does not, and `0e-131`
-//! underflows. This module does the same, with the exponent minus the number of digits after the point as the
-//! magnitude.
+//! For zero, DynamoDB checks the magnitude of the written form: `0e126` overflows, `0.0e126` does
+//! not, and `0e-131` underflows. This module does the same, with the exponent minus the number of
+//! digits after the point as the magnitude.
 
 mod bytes;
 mod text;
@@ -123,8 +124,8 @@ impl Number {
     /// Adds two numbers.
     ///
     /// # Errors
-    /// `ValidationException` if the exact sum is out of range or needs more than 38 significant digits. In both
-    /// cases, the text is DynamoDB's text for an overflow.
+    /// `ValidationException` if the exact sum is out of range or needs more than 38 significant
+    /// digits. In both cases, the text is DynamoDB's text for an overflow.
     pub fn checked_add(&self, other: &Self) -> Result<Self> {
         self.exact_sum(other).map_err(|reason| {
             match reason {
@@ -170,7 +171,8 @@ impl Number {
     /// Converts the number to an integer. `None` if it has a fraction or does not fit.
     #[must_use]
     pub fn to_i128(&self) -> Option<i128> {
-        // With a negative exponent there is a fraction, because the last digit of the coefficient is not zero.
+        // With a negative exponent there is a fraction, because the last digit of the coefficient
+        // is not zero.
         let exponent = u32::try_from(self.exponent).ok()?;
         let absolute: i128 = scale_up(self.coefficient, exponent)?.try_into().ok()?;
         Some(if self.negative { -absolute } else { absolute })
@@ -194,20 +196,21 @@ impl Number {
     #[must_use]
     pub fn to_f64(&self) -> f64 {
         let sign = if self.negative { "-" } else { "" };
-        // The standard library's parser rounds correctly. Every number is in the range of f64, so parsing cannot
-        // fail.
+        // The standard library's parser rounds correctly. Every number is in the range of f64, so
+        // parsing cannot fail.
         format!("{sign}{}e{}", self.coefficient, self.exponent).parse().unwrap_or(f64::NAN)
     }
 
-    /// The number's size in bytes, as DynamoDB counts it. Zero has size 1. Other numbers have size 1, plus 1 for each
-    /// pair of digits, plus 1 for a minus sign. Pairs are digits of base 100: `12.3` is `12 30`, and `1.2` is `01
-    /// 20`.
+    /// The number's size in bytes, as DynamoDB counts it. Zero has size 1. Other numbers have size
+    /// 1, plus 1 for each pair of digits, plus 1 for a minus sign. Pairs are digits of base 100:
+    /// `12.3` is `12 30`, and `1.2` is `01 20`.
     #[must_use]
     pub fn size(&self) -> usize {
         if self.is_zero() { 1 } else { 1 + self.pairs() + usize::from(self.negative) }
     }
 
-    /// Counts the number's base-100 digits, excluding leading and trailing zeros. Returns 1 for zero.
+    /// Counts the number's base-100 digits, excluding leading and trailing zeros. Returns 1 for
+    /// zero.
     fn pairs(&self) -> usize {
         let first = self.magnitude().div_euclid(2);
         let last = i32::from(self.exponent).div_euclid(2);
@@ -234,8 +237,8 @@ impl Number {
         let (high, low) =
             if self.exponent >= other.exponent { (self, other) } else { (other, self) };
         let apart = high.exponent.abs_diff(low.exponent);
-        // Scale `high` to the exponent of `low`. If this overflows 128 bits, the sum needs more than 38 significant digits,
-        // because it ends with the nonzero last digit of `low`.
+        // Scale `high` to the exponent of `low`. If this overflows 128 bits, the sum needs more
+        // than 38 significant digits, because it ends with the nonzero last digit of `low`.
         let high_coefficient =
             scale_up(high.coefficient, u32::from(apart)).ok_or(OutOfRange::Precision)?;
         let (negative, coefficient) = if high.negative == low.negative {
@@ -311,8 +314,8 @@ impl From<u32> for Number {
     }
 }
 
-/// Converts to the shortest decimal that parses as the same `f64`: `0.1` becomes 0.1, not its exact value with 55
-/// digits.
+/// Converts to the shortest decimal that parses as the same `f64`: `0.1` becomes 0.1, not its exact
+/// value with 55 digits.
 impl TryFrom<f64> for Number {
     type Error = Error;
 
@@ -340,7 +343,8 @@ fn strip_zeros(mut coefficient: u128) -> (u128, i32) {
     if coefficient == 0 {
         return (0, 0);
     }
-    // Remove 32 zeros if possible, then 16, and so on. There are at most 38 zeros, so one pass is enough.
+    // Remove 32 zeros if possible, then 16, and so on. There are at most 38 zeros, so one pass is
+    // enough.
     for step in [32, 16, 8, 4, 2, 1] {
         let power = 10u128.pow(step);
         if coefficient.is_multiple_of(power) {

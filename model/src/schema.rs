@@ -45,15 +45,17 @@ pub struct KeySchema {
     pub more: MoreKeys,
     /// Local secondary indexes: other attributes that order the items.
     pub local_indexes: Vec<LocalIndex>,
-    /// In the schema of a global index, the primary key attributes of the base table; otherwise empty. They are appended to
-    /// the index key to make each entry's key unique.
+    /// In the schema of a global index, the primary key attributes of the base table; otherwise
+    /// empty. They are appended to the index key to make each entry's key unique.
     pub behind: Vec<KeyAttribute>,
 }
 
-/// The additional attributes of a global index whose partition key or sort key has several. An item that lacks any of them is not in the index.
+/// The additional attributes of a global index whose partition key or sort key has several. An item
+/// that lacks any of them is not in the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MoreKeys {
-    /// The partition key's attributes after the first. All attributes of the partition key are hashed together.
+    /// The partition key's attributes after the first. All attributes of the partition key are
+    /// hashed together.
     pub partition: Vec<KeyAttribute>,
     /// The sort key's attributes after the first. Each breaks ties in the preceding attributes.
     pub sort: Vec<KeyAttribute>,
@@ -90,8 +92,8 @@ impl KeySchema {
         self.partition_keys().chain(self.sort_keys())
     }
 
-    /// Returns the schema that determines the order of a read: the partition key with the sort key of `index`, or with the
-    /// table's sort key if `index` is `None`.
+    /// Returns the schema that determines the order of a read: the partition key with the sort key
+    /// of `index`, or with the table's sort key if `index` is `None`.
     #[must_use]
     pub fn ordered_by(&self, index: Option<&LocalIndex>) -> Self {
         let Some(index) = index else {
@@ -107,7 +109,8 @@ impl KeySchema {
     }
 }
 
-/// A local secondary index: another sort key for the items with the same partition key. An item without this attribute is not in the index.
+/// A local secondary index: another sort key for the items with the same partition key. An item
+/// without this attribute is not in the index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LocalIndex {
     /// The index's name.
@@ -118,8 +121,8 @@ pub struct LocalIndex {
     pub projection: IndexProjection,
 }
 
-/// A global secondary index, which finds items by other keys, whatever their partition key. An item without one of the key attributes is not
-/// in the index.
+/// A global secondary index, which finds items by other keys, whatever their partition key. An item
+/// without one of the key attributes is not in the index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct GlobalIndex {
     /// The index's name.
@@ -135,7 +138,8 @@ pub struct GlobalIndex {
 }
 
 impl GlobalIndex {
-    /// Creates an index that projects all attributes, with `attribute` as its partition key and no sort key.
+    /// Creates an index that projects all attributes, with `attribute` as its partition key and no
+    /// sort key.
     #[must_use]
     pub fn new(name: impl Into<String>, attribute: impl Into<String>, key_type: KeyType) -> Self {
         let partition = KeyAttribute { name: attribute.into(), key_type };
@@ -148,7 +152,8 @@ impl GlobalIndex {
         }
     }
 
-    /// Adds an attribute to the partition key, which can have up to four. A query must give a value for each of them.
+    /// Adds an attribute to the partition key, which can have up to four. A query must give a value
+    /// for each of them.
     ///
     /// ```
     /// use stator_model::schema::{GlobalIndex, KeyType};
@@ -166,7 +171,8 @@ impl GlobalIndex {
         self
     }
 
-    /// Adds an attribute to the sort key, which can have up to four. Each breaks ties in the preceding attributes.
+    /// Adds an attribute to the sort key, which can have up to four. Each breaks ties in the
+    /// preceding attributes.
     #[must_use]
     pub fn sorted_by(mut self, attribute: impl Into<String>, key_type: KeyType) -> Self {
         let attribute = KeyAttribute { name: attribute.into(), key_type };
@@ -311,7 +317,8 @@ pub enum StreamView {
     OldImage,
     /// The item both before and after the change.
     NewAndOldImages,
-    /// The item before and after the change, plus versions that lost a conflict between regions. DynamoDB has no such view.
+    /// The item before and after the change, plus versions that lost a conflict between regions.
+    /// DynamoDB has no such view.
     ImagesAndConflicts,
 }
 

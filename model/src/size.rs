@@ -1,5 +1,5 @@
-//! The sizes of items, as DynamoDB counts them. Limits, pages and capacity use these sizes, not the length of an
-//! encoding.
+//! The sizes of items, as DynamoDB counts them. Limits, pages and capacity use these sizes, not the
+//! length of an encoding.
 //!
 //! | value           | size in bytes                                                |
 //! |-----------------|--------------------------------------------------------------|
@@ -11,8 +11,8 @@
 //! | list            | 3, plus 1 and the value for each element                     |
 //! | map             | 3, plus 1, the name and the value for each entry             |
 //!
-//! The size of an item is the sum of its attribute names and values. DynamoDB adds 100 bytes per item to the billed
-//! storage, but limits do not include them.
+//! The size of an item is the sum of its attribute names and values. DynamoDB adds 100 bytes per
+//! item to the billed storage, but limits do not include them.
 //!
 //! [`Number::size`]: crate::number::Number::size
 
@@ -34,10 +34,12 @@ pub fn item_size(item: &Item) -> usize {
     item.iter().map(|(name, value)| name.len() + value_size(value)).sum()
 }
 
-/// Returns the size of a value in bytes, without the attribute name. The value can be nested to any depth.
+/// Returns the size of a value in bytes, without the attribute name. The value can be nested to any
+/// depth.
 #[must_use]
 pub fn value_size(value: &AttributeValue) -> usize {
-    // Values can be nested deeper than the limit, so this uses an explicit stack instead of recursion.
+    // Values can be nested deeper than the limit, so this uses an explicit stack instead of
+    // recursion.
     let mut pending = Vec::new();
     let mut next = Some(value);
     let mut size = 0;

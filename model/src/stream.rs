@@ -31,8 +31,8 @@ pub struct StreamArn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ShardId(pub u64);
 
-/// The position of a record in its shard. It is formatted as 31 digits, so the strings sort in record order. Clients cannot
-/// parse it as a 64-bit integer.
+/// The position of a record in its shard. It is formatted as 31 digits, so the strings sort in
+/// record order. Clients cannot parse it as a 64-bit integer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SequenceNumber {
     /// The index of the Raft entry that made the change.
@@ -41,8 +41,9 @@ pub struct SequenceNumber {
     pub ordinal: u32,
 }
 
-/// A timestamp used instead of a sequence number, in milliseconds since the Unix epoch. An iterator of the type `AT_SEQUENCE_NUMBER` then
-/// starts at the first record that was made at this time or later.
+/// A timestamp used instead of a sequence number, in milliseconds since the Unix epoch. An iterator
+/// of the type `AT_SEQUENCE_NUMBER` then starts at the first record that was made at this time or
+/// later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StartTime(pub u64);
 
@@ -64,9 +65,11 @@ pub struct ShardIterator {
 pub struct WatchPlace {
     /// The stream of the watched table.
     pub stream: StreamArn,
-    /// The encoded key of the last existing item returned, or empty before the first item. `None` once the watch returns only changes.
+    /// The encoded key of the last existing item returned, or empty before the first item. `None`
+    /// once the watch returns only changes.
     pub copying: Option<Vec<u8>>,
-    /// The shards that can still have changes, each with its next position, in the order in which they will be read.
+    /// The shards that can still have changes, each with its next position, in the order in which
+    /// they will be read.
     pub shards: Vec<(ShardId, SequenceNumber)>,
 }
 

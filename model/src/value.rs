@@ -6,13 +6,14 @@ use bytes::Bytes;
 
 use crate::number::Number;
 
-/// An item: a map from attribute names to values. It is sorted by name, so that equal items have equal encodings.
+/// An item: a map from attribute names to values. It is sorted by name, so that equal items have
+/// equal encodings.
 pub type Item = BTreeMap<String, AttributeValue>;
 
 /// The value of an attribute, which has one of DynamoDB's ten types.
 ///
-/// Equality compares values: `1`, `1.0` and `1e0` are the same number, and the order of elements in a set does not
-/// matter.
+/// Equality compares values: `1`, `1.0` and `1e0` are the same number, and the order of elements in
+/// a set does not matter.
 ///
 /// ```
 /// use stator_model::AttributeValue;
@@ -227,8 +228,9 @@ macro_rules! from_wide_numbers {
         $(
             #[doc = $what]
             ///
-            /// A value that does not fit becomes an empty number set, so that the request that contains it is refused with
-            /// `ValidationException`. To check a value beforehand, parse a [`Number`].
+            /// A value that does not fit becomes an empty number set, so that the request that
+            /// contains it is refused with `ValidationException`. To check a value beforehand,
+            /// parse a [`Number`].
             impl From<$number> for AttributeValue {
                 fn from(value: $number) -> Self {
                     format!($format, value).parse().map_or(NO_NUMBER, Self::N)

@@ -1,19 +1,21 @@
 //! Writes that were checked against a table's key schema and are ready to run.
 //!
-//! `PutItem`, `UpdateItem`, `DeleteItem` and the writes of a `BatchWriteItem` all become a [`PreparedWrite`]: the
-//! key, the condition and the action. Preparation parses the expressions once, on the caller's task. The leader of
-//! the partition then evaluates one write after the other: from the old item it computes a [`Decision`]. Neither step
-//! does IO.
+//! `PutItem`, `UpdateItem`, `DeleteItem` and the writes of a `BatchWriteItem` all become a
+//! [`PreparedWrite`]: the key, the condition and the action. Preparation parses the expressions
+//! once, on the caller's task. The leader of the partition then evaluates one write after the
+//! other: from the old item it computes a [`Decision`]. Neither step does IO.
 //!
-//! - `prepare`: prepares requests. `evaluate`: computes decisions. `index_key`: error messages for invalid index keys.
+//! - `prepare`: prepares requests. `evaluate`: computes decisions. `index_key`: error messages for
+//!   invalid index keys.
 //!
 //! # Invariants
-//! - A put without a condition decodes neither the old item nor the new one, if the new one is canonical.
-//! - The evaluation always receives the old item, because a write that does not change the item must not appear in a
-//!   stream. So even an unconditional put reads the old item, unless the caller knows that the items differ: see
-//!   [`PreparedWrite::leaves`].
-//! - An item in a decision is canonical, is within the size limit, and has the key of the write. Items are stored in
-//!   this form, so comparing bytes is enough to compare items.
+//! - A put without a condition decodes neither the old item nor the new one, if the new one is
+//!   canonical.
+//! - The evaluation always receives the old item, because a write that does not change the item
+//!   must not appear in a stream. So even an unconditional put reads the old item, unless the
+//!   caller knows that the items differ: see [`PreparedWrite::leaves`].
+//! - An item in a decision is canonical, is within the size limit, and has the key of the write.
+//!   Items are stored in this form, so comparing bytes is enough to compare items.
 
 mod evaluate;
 mod index_key;
@@ -51,7 +53,8 @@ pub struct PreparedWrite {
 pub enum Action {
     /// Replaces the item with this one, which is in canonical form.
     Put(EncodedItem),
-    /// Applies an update expression. With `None`, an existing item stays unchanged, and a missing item is created with only its key.
+    /// Applies an update expression. With `None`, an existing item stays unchanged, and a missing
+    /// item is created with only its key.
     Update(Option<Update>),
     /// Deletes the item.
     Delete,

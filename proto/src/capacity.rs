@@ -1,7 +1,7 @@
 //! The consumed capacity in the messages of `stator.v1`.
 //!
-//! The typed requests and answers have no capacity fields, so the conversions skip them. The traits here read and set
-//! these fields directly on the protobuf messages.
+//! The typed requests and answers have no capacity fields, so the conversions skip them. The traits
+//! here read and set these fields directly on the protobuf messages.
 
 use stator_model::api::{ConsumedCapacity, ReturnConsumedCapacity};
 use stator_model::error::Result;
@@ -19,13 +19,15 @@ pub trait CapacityRequest {
         Ok(ReturnConsumedCapacity::None)
     }
 
-    /// Sets how much detail about the consumed capacity to ask for. Does nothing if the message has no such field.
+    /// Sets how much detail about the consumed capacity to ask for. Does nothing if the message has
+    /// no such field.
     fn set_capacity_level(&mut self, _level: ReturnConsumedCapacity) {}
 }
 
 /// An answer message. Answers to reads and writes of items can report the consumed capacity.
 pub trait CapacityResponse {
-    /// Takes the consumed capacity out of the message, one entry per table. Empty if it was not requested.
+    /// Takes the consumed capacity out of the message, one entry per table. Empty if it was not
+    /// requested.
     fn take_consumed_capacity(&mut self) -> Vec<ConsumedCapacity> {
         Vec::new()
     }
@@ -48,7 +50,8 @@ macro_rules! requests {
     )* };
 }
 
-/// Implements `CapacityResponse` for answers that report the capacity of `one` table or of `several`.
+/// Implements `CapacityResponse` for answers that report the capacity of `one` table or of
+/// `several`.
 macro_rules! responses {
     (one: $($one:ident)*; several: $($several:ident)*;) => {
         $(impl CapacityResponse for v1::$one {

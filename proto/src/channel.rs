@@ -1,8 +1,8 @@
 //! The connections of gRPC clients.
 //!
-//! Each cancelled request can leave an unread frame on the node or on the client. After a few thousand such frames,
-//! `h2` closes the connection, which fails all other requests on it. So a [`Channel`] switches to a new connection
-//! before that happens.
+//! Each cancelled request can leave an unread frame on the node or on the client. After a few
+//! thousand such frames, `h2` closes the connection, which fails all other requests on it. So a
+//! [`Channel`] switches to a new connection before that happens.
 
 use std::io;
 use std::pin::Pin;
@@ -19,16 +19,19 @@ use tonic::codegen::http::{Request, Response, Uri};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint, Error};
 
-/// The number of cancelled requests after which a connection is replaced. `h2` charges up to 256 bytes for each unread
-/// small frame, and closes the connection when the total exceeds half of the flow-control window.
+/// The number of cancelled requests after which a connection is replaced. `h2` charges up to 256
+/// bytes for each unread small frame, and closes the connection when the total exceeds half of the
+/// flow-control window.
 const CANCELLED_MAX: usize = 2000;
 
-/// A connection for the generated gRPC clients, shared by its clones. It reconnects when it breaks, and after [many
-/// cancelled requests](self). In the second case, pending requests finish on the old connection.
+/// A connection for the generated gRPC clients, shared by its clones. It reconnects when it breaks,
+/// and after [many cancelled requests](self). In the second case, pending requests finish on the
+/// old connection.
 #[derive(Debug)]
 pub struct Channel {
     latest: Arc<Latest>,
-    /// The connection for the next request. It is `None` until first use, so that an unused clone does not keep a replaced connection open.
+    /// The connection for the next request. It is `None` until first use, so that an unused clone
+    /// does not keep a replaced connection open.
     connection: Option<Connection>,
 }
 
@@ -84,12 +87,13 @@ impl Clone for Channel {
 }
 
 fn with_limits(endpoint: Endpoint) -> Endpoint {
-    // Disable the limit on stream errors: h2 counts late answers to cancelled requests as errors, and by default closes
-    // the connection after 1024.
+    // Disable the limit on stream errors: h2 counts late answers to cancelled requests as errors,
+    // and by default closes the connection after 1024.
     let endpoint = endpoint.http2_max_local_error_reset_streams(None);
     match stator_machine::simulated() {
         None => endpoint,
-        // In a simulation, stop h2 from remembering cancelled streams. It expires them by the real clock, which is not deterministic.
+        // In a simulation, stop h2 from remembering cancelled streams. It expires them by the real
+        // clock, which is not deterministic.
         Some(_) => endpoint.http2_max_concurrent_reset_streams(0),
     }
 }
@@ -158,7 +162,8 @@ impl Service<Request<Body>> for Channel {
     }
 }
 
-/// A request that waits for its response. It counts as cancelled if it is dropped before the response arrives, or its deadline passes.
+/// A request that waits for its response. It counts as cancelled if it is dropped before the
+/// response arrives, or its deadline passes.
 #[derive(Debug)]
 pub struct PendingResponse {
     response: ResponseFuture,
@@ -169,7 +174,8 @@ impl Future for PendingResponse {
     type Output = Result<Response<Body>, Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // On a timeout or another error, `?` returns with `cancelled` still set, so `drop` counts the request as cancelled.
+        // On a timeout or another error, `?` returns with `cancelled` still set, so `drop` counts
+        // the request as cancelled.
         let response = ready!(Pin::new(&mut self.response).poll(cx))?;
         self.cancelled = None;
         Poll::Ready(Ok(response))

@@ -1,12 +1,13 @@
-//! Converts between the messages of `stator.v1` and the requests and answers of [`stator_model::api`]. There is one
-//! file for each group of operations.
+//! Converts between the messages of `stator.v1` and the requests and answers of
+//! [`stator_model::api`]. There is one file for each group of operations.
 //!
-//! `TryFrom` converts a received request to its typed form. It refuses what the typed form cannot express, such as a
-//! missing item or an unknown enum value, with DynamoDB's texts. The request's `validate` checks everything else.
-//! `TryFrom` also converts received answers, whose errors are internal ones. The other conversions are `From`.
+//! `TryFrom` converts a received request to its typed form. It refuses what the typed form cannot
+//! express, such as a missing item or an unknown enum value, with DynamoDB's texts. The request's
+//! `validate` checks everything else. `TryFrom` also converts received answers, whose errors are
+//! internal ones. The other conversions are `From`.
 //!
-//! No conversion panics, whatever the bytes are. Items stay encoded. Keys and the values of placeholders are decoded,
-//! and the codec limits their depth.
+//! No conversion panics, whatever the bytes are. Items stay encoded. Keys and the values of
+//! placeholders are decoded, and the codec limits their depth.
 
 /// Converts between messages and types with the same fields.
 macro_rules! convert_same_fields {

@@ -1,6 +1,7 @@
 //! Converts between [`Error`] and its protobuf form, [`ErrorDetail`].
 //!
-//! Nodes send this message to each other. Clients receive it inside a gRPC status, see [`crate::status`].
+//! Nodes send this message to each other. Clients receive it inside a gRPC status, see
+//! [`crate::status`].
 
 use std::time::Duration;
 
@@ -62,8 +63,9 @@ pub fn to_detail(error: &Error, route: Option<RouteHint>) -> ErrorDetail {
     }
 }
 
-/// Converts a message to an error. If this version does not know a value, it assumes the worst case: an unknown
-/// exception is an internal error, and the request may have been applied unless the message says that it was not.
+/// Converts a message to an error. If this version does not know a value, it assumes the worst
+/// case: an unknown exception is an internal error, and the request may have been applied unless
+/// the message says that it was not.
 #[must_use]
 pub fn from_detail(detail: &ErrorDetail) -> Error {
     let applied = match detail.applied() {

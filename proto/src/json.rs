@@ -1,14 +1,17 @@
 //! Converts items from and to JSON, in two formats.
 //!
-//! - *DynamoDB JSON* contains the type of each value: `{"id": {"N": "7"}}`. It can represent every item without loss.
-//! - *Plain JSON* is easier to write: `{"id": 7}`. Sets become arrays and binaries become base64 strings, so the
-//!   conversion loses their types. In the other direction, strings, numbers, arrays, objects, booleans and null
-//!   become `S`, `N`, `L`, `M`, `BOOL` and `NULL`.
+//! - *DynamoDB JSON* contains the type of each value: `{"id": {"N": "7"}}`. It can represent every
+//!   item without loss.
+//! - *Plain JSON* is easier to write: `{"id": 7}`. Sets become arrays and binaries become base64
+//!   strings, so the conversion loses their types. In the other direction, strings, numbers,
+//!   arrays, objects, booleans and null become `S`, `N`, `L`, `M`, `BOOL` and `NULL`.
 //!
-//! Numbers keep all 38 digits in both directions, because `serde_json` stores them as text (`arbitrary_precision`).
+//! Numbers keep all 38 digits in both directions, because `serde_json` stores them as text
+//! (`arbitrary_precision`).
 //!
-//! Parsing refuses the same items as the item codec, with the same error messages, and [`deeper`] limits the nesting
-//! depth. Attribute names in plain JSON are checked later, when the request is validated.
+//! Parsing refuses the same items as the item codec, with the same error messages, and [`deeper`]
+//! limits the nesting depth. Attribute names in plain JSON are checked later, when the request is
+//! validated.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +42,8 @@ mod tests;
 /// Parses JSON. Numbers keep the written digits.
 ///
 /// # Errors
-/// `ValidationException` with the position of the error. Duplicate keys in an object are an error, because keeping
-/// only one would silently lose data.
+/// `ValidationException` with the position of the error. Duplicate keys in an object are an error,
+/// because keeping only one would silently lose data.
 pub fn parse(text: &[u8]) -> Result<Value> {
     let refused = |error| Error::validation(format!("Not JSON: {error}"));
     let value = serde_json::from_slice(text).map_err(refused)?;
@@ -94,7 +97,8 @@ pub fn value_from_dynamodb_json(json: &Value) -> Result<AttributeValue> {
     item.remove(name).ok_or_else(|| Error::internal("The decoded value is missing"))
 }
 
-/// Checks attributes with the item codec: numbers, sets and names. Parsing the JSON only checked its structure.
+/// Checks attributes with the item codec: numbers, sets and names. Parsing the JSON only checked
+/// its structure.
 fn validated(attributes: BTreeMap<String, v1::AttributeValue>) -> Result<Item> {
     let bytes = v1::Item { attributes }.encode_to_vec();
     EncodedItem::from_bytes(Bytes::from(bytes)).decode()
@@ -200,7 +204,8 @@ pub fn value_to_plain_json(value: &AttributeValue) -> Value {
 /// Converts plain JSON, which must be an object, to an item.
 ///
 /// # Errors
-/// `ValidationException` if the JSON is not an object or is nested too deeply, or if a number does not fit.
+/// `ValidationException` if the JSON is not an object or is nested too deeply, or if a number does
+/// not fit.
 pub fn item_from_plain_json(json: &Value) -> Result<Item> {
     plain_entries(json.as_object().ok_or_else(|| unexpected(json, "an object"))?, TOP_LEVEL)
 }

@@ -1,21 +1,22 @@
 //! The protocol of lanes: plain TCP connections for small requests for one item.
 //!
-//! HTTP/2 causes most of the cost of a small gRPC call, on both sides. So clients that support lanes open one in
-//! addition to the gRPC connection, on the same port, and use it for small requests for one item. The messages are
-//! the same, but the frames are simpler. All other requests and clients use gRPC.
+//! HTTP/2 causes most of the cost of a small gRPC call, on both sides. So clients that support
+//! lanes open one in addition to the gRPC connection, on the same port, and use it for small
+//! requests for one item. The messages are the same, but the frames are simpler. All other requests
+//! and clients use gRPC.
 //!
-//! The client starts with [`HELLO`], which no HTTP/2 connection starts with, and the node replies with the same
-//! bytes. Then both sides send frames. Answers can arrive in any order. Integers are little endian, and a length
-//! counts the bytes after it:
+//! The client starts with [`HELLO`], which no HTTP/2 connection starts with, and the node replies
+//! with the same bytes. Then both sides send frames. Answers can arrive in any order. Integers are
+//! little endian, and a length counts the bytes after it:
 //!
 //! ```text
 //! call:    length 4 │ number 4 │ operation 1 │ timeout in ms 4 │ length of the request id 1 │ request id │ request
 //! answer:  length 4 │ number 4 │ kind 1 │ the answer, or an ErrorDetail
 //! ```
 //!
-//! When a node stops, it answers the calls that it has read, and then sends [`Kind::Goodbye`]. Calls without an
-//! answer were not processed, and can be sent to another node. A call without an operation is a ping, which is
-//! answered at once.
+//! When a node stops, it answers the calls that it has read, and then sends [`Kind::Goodbye`].
+//! Calls without an answer were not processed, and can be sent to another node. A call without an
+//! operation is a ping, which is answered at once.
 //!
 //! A node forwards requests for single items over such a lane, too. It starts with `FORWARD_HELLO`.
 //! Its calls contain a `ForwardRequest`, and its answers a `ForwardResponse` of any size.
@@ -39,8 +40,8 @@ use crate::v1::ErrorDetail;
 /// The first bytes that each side sends.
 pub const HELLO: [u8; 8] = *b"STLANE1\n";
 /// The greeting on a lane between nodes. The connecting node sends it, followed by the ticket from
-/// [`PEER_LANE`](crate::metadata::PEER_LANE), and the other node echoes the greeting to accept. Length-prefixed message
-/// batches follow.
+/// [`PEER_LANE`](crate::metadata::PEER_LANE), and the other node echoes the greeting to accept.
+/// Length-prefixed message batches follow.
 pub const PEER_HELLO: [u8; 8] = *b"STPEER1\n";
 /// The greeting on a lane for forwarded requests. A ticket follows, as after [`PEER_HELLO`].
 #[doc(hidden)]
@@ -53,8 +54,8 @@ pub const FRAME_BYTES_MAX: usize = 64 << 10;
 
 /// The maximum number of pending calls on a lane. Further calls use gRPC.
 pub const CALLS_MAX: usize = 256;
-/// How often a client sends a ping on an idle lane. A node closes a lane on which it receives nothing for three times
-/// as long.
+/// How often a client sends a ping on an idle lane. A node closes a lane on which it receives
+/// nothing for three times as long.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(20);
 
 /// The size of a frame's length prefix, in bytes.
@@ -71,7 +72,8 @@ const FORWARDED: u8 = 0x80;
 pub struct Call {
     /// The number of the call, which the answer repeats.
     pub number: u32,
-    /// The operation. `Unspecified` is a ping, and `None` an operation that this version does not know.
+    /// The operation. `Unspecified` is a ping, and `None` an operation that this version does not
+    /// know.
     pub operation: Option<Operation>,
     /// The remaining time until the caller's deadline, in milliseconds.
     pub left_ms: u32,
@@ -109,8 +111,8 @@ pub struct Reply {
     pub message: Bytes,
 }
 
-/// Whether a request may use a lane: GetItem, or a single-item write that returns no item. An answer that exceeds a
-/// frame must be requested again over gRPC, which is safe only for reads.
+/// Whether a request may use a lane: GetItem, or a single-item write that returns no item. An
+/// answer that exceeds a frame must be requested again over gRPC, which is safe only for reads.
 #[must_use]
 pub fn takes(request: &Request) -> bool {
     let is_short = |values: ReturnValues, item: bool| values == ReturnValues::None && !item;
@@ -248,12 +250,14 @@ pub fn put_word(out: &mut BytesMut, number: u32, kind: Kind) {
     out.put_u8(kind as u8);
 }
 
-/// Converts an error to its protobuf form. The item of a failed condition is omitted, because requests on lanes never ask for it.
+/// Converts an error to its protobuf form. The item of a failed condition is omitted, because
+/// requests on lanes never ask for it.
 fn detail(error: &Error) -> ErrorDetail {
     ErrorDetail { item: None, ..crate::error::to_detail(error, None) }
 }
 
-/// Writes the length of the frame that starts at `start`. If the frame is too large, removes it and returns false.
+/// Writes the length of the frame that starts at `start`. If the frame is too large, removes it and
+/// returns false.
 fn seal(out: &mut BytesMut, start: usize) -> bool {
     let length = out.len() - start - LENGTH;
     if length > FRAME_BYTES_MAX {
@@ -269,7 +273,8 @@ fn seal(out: &mut BytesMut, start: usize) -> bool {
 pub enum Next {
     /// A complete frame. It was removed from the buffer.
     Frame(Bytes),
-    /// An incomplete frame. The buffer must hold this many bytes in total before parsing can continue.
+    /// An incomplete frame. The buffer must hold this many bytes in total before parsing can
+    /// continue.
     Part(usize),
     /// The frame's length exceeds the limit.
     Broken,
@@ -296,9 +301,11 @@ pub fn next_within(input: &mut BytesMut, bytes_max: usize) -> Next {
     Next::Frame(input.split_to(length).freeze())
 }
 
-/// Prepares a receive buffer for the next read, which should have space for at least `missing` bytes. If the buffer must grow, it gets space for `bytes` or more.
+/// Prepares a receive buffer for the next read, which should have space for at least `missing`
+/// bytes. If the buffer must grow, it gets space for `bytes` or more.
 ///
-/// Frames that are still in use keep their buffer, so growing it allocates a new one. This fills most of the old one first.
+/// Frames that are still in use keep their buffer, so growing it allocates a new one. This fills
+/// most of the old one first.
 pub fn make_room(input: &mut BytesMut, missing: usize, bytes: usize) {
     let has_room = input.capacity() - input.len() >= missing.max(bytes / 4);
     if !input.try_reclaim(missing.max(bytes)) && !has_room {
@@ -306,7 +313,8 @@ pub fn make_room(input: &mut BytesMut, missing: usize, bytes: usize) {
     }
 }
 
-/// Returns the call number from the header of a partly received frame. `None` if that field has not arrived yet.
+/// Returns the call number from the header of a partly received frame. `None` if that field has not
+/// arrived yet.
 #[must_use]
 pub fn number(input: &[u8]) -> Option<u32> {
     let bytes = input.get(LENGTH..)?.first_chunk()?;

@@ -7,8 +7,8 @@ use crate::status::DETAIL_BYTES_DEFAULT;
 #[cfg(test)]
 mod tests;
 
-/// In a call: the client's id for the request, which appears in logs and stays the same for retries. In an answer or
-/// error: the same id, or one that the node generated.
+/// In a call: the client's id for the request, which appears in logs and stays the same for
+/// retries. In an answer or error: the same id, or one that the node generated.
 pub const REQUEST_ID: &str = "stator-request-id";
 /// In a call: the maximum length of an error detail that the client's headers can hold, in bytes.
 pub const DETAIL_BYTES_MAX: &str = "stator-detail-bytes-max";
@@ -21,26 +21,28 @@ pub const FORWARDED_TO: &str = "stator-forwarded-to";
 
 /// In a call between nodes: the id of the sender's cluster, if it has one.
 pub const PEER_CLUSTER: &str = "stator-peer-cluster";
-/// A node's id. A node sends its own when it calls another node, and when it answers a stream of messages.
+/// A node's id. A node sends its own when it calls another node, and when it answers a stream of
+/// messages.
 pub const PEER_NODE: &str = "stator-peer-node";
-/// The incarnation (random id) of a node's data directory, in hexadecimal. A node sends its own when it calls another
-/// node, and when it answers a stream of messages.
+/// The incarnation (random id) of a node's data directory, in hexadecimal. A node sends its own
+/// when it calls another node, and when it answers a stream of messages.
 pub const PEER_INCARNATION: &str = "stator-peer-incarnation";
-/// In a call between nodes: the addresses of the cluster's initial nodes as the sender knows them, separated by
-/// commas.
+/// In a call between nodes: the addresses of the cluster's initial nodes as the sender knows them,
+/// separated by commas.
 pub const PEER_FOUNDERS: &str = "stator-peer-founders";
-/// In a call between nodes: the id of the intended receiver, if the sender knows it. Any other node refuses the call,
-/// because an address can lead to the wrong node.
+/// In a call between nodes: the id of the intended receiver, if the sender knows it. Any other node
+/// refuses the call, because an address can lead to the wrong node.
 pub const PEER_TO: &str = "stator-peer-to";
-/// In a call between nodes: the incarnation (random id) that the sender expects the receiver's data directory to have,
-/// in hexadecimal. Omitted if unknown.
+/// In a call between nodes: the incarnation (random id) that the sender expects the receiver's data
+/// directory to have, in hexadecimal. Omitted if unknown.
 pub const PEER_TO_INCARNATION: &str = "stator-peer-to-incarnation";
-/// In an error between nodes: a keyword for the reason of the refusal, such as a sender outside the cluster or a call
-/// that reached the wrong node.
+/// In an error between nodes: a keyword for the reason of the refusal, such as a sender outside the
+/// cluster or a call that reached the wrong node.
 pub const PEER_REFUSED: &str = "stator-peer-refused";
 
-/// A ticket (a hexadecimal number) that a node returns when it accepts a peer's message stream. With it, the peer can
-/// open a [lane](crate::lane::PEER_HELLO), a plain TCP connection that costs less than gRPC.
+/// A ticket (a hexadecimal number) that a node returns when it accepts a peer's message stream.
+/// With it, the peer can open a [lane](crate::lane::PEER_HELLO), a plain TCP connection that costs
+/// less than gRPC.
 pub const PEER_LANE: &str = "stator-peer-lane";
 /// A ticket like [`PEER_LANE`], for a lane that carries forwarded requests. Older nodes send none.
 #[doc(hidden)]
@@ -52,10 +54,12 @@ pub const MESSAGE_BYTES_MAX: usize = 20 * 1024 * 1024;
 /// The maximum length of a message that gRPC libraries accept by default, in bytes.
 pub const ANSWER_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 
-/// The maximum length of an error detail, in bytes, whatever the client accepts. An item of 400 KB fits.
+/// The maximum length of an error detail, in bytes, whatever the client accepts. An item of 400 KB
+/// fits.
 const DETAIL_BYTES_LIMIT: usize = 1024 * 1024;
 
-/// Returns the maximum error detail size that the client accepts, capped at `DETAIL_BYTES_LIMIT`. The default is `DETAIL_BYTES_DEFAULT`.
+/// Returns the maximum error detail size that the client accepts, capped at `DETAIL_BYTES_LIMIT`.
+/// The default is `DETAIL_BYTES_DEFAULT`.
 #[must_use]
 pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
     let requested =
@@ -63,13 +67,14 @@ pub fn detail_bytes_max(metadata: &MetadataMap) -> usize {
     requested.map_or(DETAIL_BYTES_DEFAULT, |bytes: usize| bytes.min(DETAIL_BYTES_LIMIT))
 }
 
-/// Returns the maximum answer size that the client accepts, clamped between `ANSWER_BYTES_DEFAULT` and
-/// `MESSAGE_BYTES_MAX`.
+/// Returns the maximum answer size that the client accepts, clamped between `ANSWER_BYTES_DEFAULT`
+/// and `MESSAGE_BYTES_MAX`.
 #[must_use]
 pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
     let requested =
         metadata.get(ANSWER_BYTES_MAX).and_then(|value| value.to_str().ok()?.parse().ok());
-    // Version 0.1.0 of the Rust client accepts large answers, but does not send `ANSWER_BYTES_MAX`. Recognize it by its error detail limit.
+    // Version 0.1.0 of the Rust client accepts large answers, but does not send `ANSWER_BYTES_MAX`.
+    // Recognize it by its error detail limit.
     let is_rust_client = || detail_bytes_max(metadata) == DETAIL_BYTES_LIMIT;
     match requested {
         Some(bytes) => usize::clamp(bytes, ANSWER_BYTES_DEFAULT, MESSAGE_BYTES_MAX),
@@ -78,8 +83,8 @@ pub fn answer_bytes_max(metadata: &MetadataMap) -> usize {
     }
 }
 
-/// Converts a request id to the value for [`REQUEST_ID`]. `None` if it is not a valid header value. The value is marked
-/// sensitive, so that unique ids do not fill HTTP/2's header compression table.
+/// Converts a request id to the value for [`REQUEST_ID`]. `None` if it is not a valid header value.
+/// The value is marked sensitive, so that unique ids do not fill HTTP/2's header compression table.
 #[must_use]
 pub fn request_id_value(id: &str) -> Option<MetadataValue<Ascii>> {
     let mut value = MetadataValue::try_from(id).ok()?;

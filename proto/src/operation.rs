@@ -1,4 +1,5 @@
-//! Connects each operation's messages with its typed request and answer, and encodes requests that nodes forward.
+//! Connects each operation's messages with its typed request and answer, and encodes requests that
+//! nodes forward.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -14,11 +15,13 @@ use crate::v1;
 pub enum Effect {
     /// The request only reads, so it has changed nothing if it fails.
     Read,
-    /// The request writes. If it fails, it may still have been applied, unless the error says that it was not.
+    /// The request writes. If it fails, it may still have been applied, unless the error says that
+    /// it was not.
     Write,
 }
 
-/// An operation of [`stator_model::api`] with its messages. Use it for code that works for all operations.
+/// An operation of [`stator_model::api`] with its messages. Use it for code that works for all
+/// operations.
 pub trait WireOperation:
     api::Operation + TryFrom<Self::RequestMessage, Error = Error> + Sized
 {
@@ -91,7 +94,8 @@ macro_rules! operations {
         )*
 
         impl Effect {
-            /// Returns whether the operation reads or writes. An unspecified operation counts as a write.
+            /// Returns whether the operation reads or writes. An unspecified operation counts as a
+            /// write.
             #[must_use]
             pub const fn of_operation(operation: Operation) -> Self {
                 match operation {
@@ -136,8 +140,8 @@ macro_rules! operations {
         /// Decodes a request that [`encode_request`] encoded.
         ///
         /// # Errors
-        /// `ValidationException` if the bytes are invalid, `UnknownOperationException` if the operation is
-        /// unspecified.
+        /// `ValidationException` if the bytes are invalid, `UnknownOperationException` if the
+        /// operation is unspecified.
         pub fn decode_request(operation: Operation, bytes: Bytes) -> Result<Request> {
             match operation {
                 $($(Operation::$id => {

@@ -1,4 +1,5 @@
-//! Converts between [`Error`] and the gRPC [`Status`]. All other code is independent of gRPC's codes.
+//! Converts between [`Error`] and the gRPC [`Status`]. All other code is independent of gRPC's
+//! codes.
 //!
 //! | code | exceptions |
 //! |---|---|
@@ -14,10 +15,10 @@
 //! | `INTERNAL` | InternalServerError |
 //! | `UNKNOWN` | Uncertain, and **every** error of a request that may have been applied |
 //!
-//! If the outcome of a request is unknown, its error never has a code that a proxy or client library would retry by
-//! itself. A status also contains an [`ErrorDetail`](v1::ErrorDetail), from which the complete error is restored. A
-//! status without one was not created by Stator. Its code, and whether the request can write, then determine the
-//! error.
+//! If the outcome of a request is unknown, its error never has a code that a proxy or client
+//! library would retry by itself. A status also contains an [`ErrorDetail`](v1::ErrorDetail), from
+//! which the complete error is restored. A status without one was not created by Stator. Its code,
+//! and whether the request can write, then determine the error.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -30,8 +31,9 @@ use crate::metadata::EXCEPTION;
 use crate::operation::Effect;
 use crate::v1::{self, RouteHint};
 
-/// The maximum length of an error detail, in bytes, if the client does not send `stator-detail-bytes-max`. Base64
-/// makes it a third longer, and gRPC libraries accept 8 KB of headers.
+/// The maximum length of an error detail, in bytes, if the client does not send
+/// `stator-detail-bytes-max`. Base64 makes it a third longer, and gRPC libraries accept 8 KB of
+/// headers.
 pub const DETAIL_BYTES_DEFAULT: usize = 4096;
 
 /// The maximum length of an error text in headers, in bytes.
@@ -61,8 +63,9 @@ pub fn code(error: &Error) -> Code {
     }
 }
 
-/// Converts an error to a status. The item of a failed condition is omitted, and marked as omitted, if the detail
-/// would exceed `detail_bytes_max`. This is the client's `stator-detail-bytes-max`, or [`DETAIL_BYTES_DEFAULT`].
+/// Converts an error to a status. The item of a failed condition is omitted, and marked as omitted,
+/// if the detail would exceed `detail_bytes_max`. This is the client's `stator-detail-bytes-max`,
+/// or [`DETAIL_BYTES_DEFAULT`].
 #[must_use]
 pub fn to_status(error: &Error, route: Option<RouteHint>, detail_bytes_max: usize) -> Status {
     let mut detail = to_detail(error, route);
@@ -93,12 +96,13 @@ pub struct Received {
     pub error: Error,
     /// A newer route than the one that the client used.
     pub route: Option<RouteHint>,
-    /// Whether a Stator node sent the error. Otherwise, it comes from a proxy or from the client library.
+    /// Whether a Stator node sent the error. Otherwise, it comes from a proxy or from the client
+    /// library.
     pub from_stator: bool,
 }
 
-/// Converts a gRPC status to an error. If the status does not come from a Stator node, its code and `effect` decide
-/// whether the request may have been applied.
+/// Converts a gRPC status to an error. If the status does not come from a Stator node, its code and
+/// `effect` decide whether the request may have been applied.
 #[must_use]
 pub fn from_status(status: &Status, effect: Effect) -> Received {
     match detail_of(status) {
@@ -141,8 +145,8 @@ fn from_code(status: &Status, effect: Effect) -> Error {
     }
 }
 
-/// Whether a call was certainly not processed: connecting failed, or the node rejected the call with `REFUSED_STREAM`
-/// or a graceful `GOAWAY`.
+/// Whether a call was certainly not processed: connecting failed, or the node rejected the call
+/// with `REFUSED_STREAM` or a graceful `GOAWAY`.
 #[must_use]
 pub fn never_served(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
@@ -151,7 +155,8 @@ pub fn never_served(status: &Status) -> bool {
             return true;
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {
-            // A GOAWAY without an error only ends streams that the node has not processed (RFC 9113, 6.8).
+            // A GOAWAY without an error only ends streams that the node has not processed (RFC
+            // 9113, 6.8).
             let is_graceful_shutdown =
                 error.is_go_away() && error.reason() == Some(h2::Reason::NO_ERROR);
             let refused = error.is_reset() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
@@ -190,7 +195,8 @@ fn detail_of(status: &Status) -> Option<v1::ErrorDetail> {
     v1::ErrorDetail::decode(any.value).ok()
 }
 
-/// Truncates an error message to `MESSAGE_BYTES_MAX` at a character boundary, so that the status fits in the gRPC headers.
+/// Truncates an error message to `MESSAGE_BYTES_MAX` at a character boundary, so that the status
+/// fits in the gRPC headers.
 fn shorten(message: &mut String) {
     if message.len() > MESSAGE_BYTES_MAX {
         let end = (0..=MESSAGE_BYTES_MAX).rev().find(|&end| message.is_char_boundary(end));

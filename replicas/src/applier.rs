@@ -1,11 +1,13 @@
 //! Applies committed entries and installs snapshots in the engine (R11, R18).
 //!
-//! The entries of a group are applied in order. Entries of several groups share an engine batch, see `batch`. A snapshot is installed in many small steps, with
-//! entries of other groups in between. The entries of its own group wait.
+//! The entries of a group are applied in order. Entries of several groups share an engine batch,
+//! see `batch`. A snapshot is installed in many small steps, with entries of other groups in
+//! between. The entries of its own group wait.
 //!
-//! If the engine fails, the applier reopens it, restores its data (see `recovery`) and repeats the failed work. The flusher and the tasks that create and delete
-//! replicas also report engine failures. Otherwise a full log could stay full: no new entries arrive whose application would show the failure, and the log cannot be
-//! truncated until the engine is flushed.
+//! If the engine fails, the applier reopens it, restores its data (see `recovery`) and repeats the
+//! failed work. The flusher and the tasks that create and delete replicas also report engine
+//! failures. Otherwise a full log could stay full: no new entries arrive whose application would
+//! show the failure, and the log cannot be truncated until the engine is flushed.
 //!
 //! ```text
 //!   Serving ──install──▶ Installing ──last step──▶ Serving
@@ -50,7 +52,8 @@ use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 use crate::views::Views;
 
-/// Maximum bytes of entries in a step that another thread runs. The entries that busy followers have put off should fit.
+/// Maximum bytes of entries in a step that another thread runs. The entries that busy followers
+/// have put off should fit.
 const QUICK_BYTES_MAX: usize = 128 << 10;
 
 /// The parts of a node that the applier uses.
@@ -87,7 +90,8 @@ enum Phase {
     Serving,
     /// A snapshot is replacing the data.
     Installing(Box<Installation>),
-    /// The data is unusable, or older than the start of the log. Entries are dropped until a snapshot arrives.
+    /// The data is unusable, or older than the start of the log. Entries are dropped until a
+    /// snapshot arrives.
     Lacking,
 }
 
@@ -114,7 +118,8 @@ pub struct ApplyLoop {
 impl Component for ApplyLoop {
     type Event = ApplyEvent;
 
-    /// Handles the events, and does one step of an installation. If the engine has failed, does one step of its recovery instead.
+    /// Handles the events, and does one step of an installation. If the engine has failed, does one
+    /// step of its recovery instead.
     fn step(&mut self, events: &mut Vec<ApplyEvent>, now: Now) -> Option<u64> {
         self.now_ns = now.monotonic_ns;
         self.links.replicas.set_recovering(self.recovery.is_some());
@@ -237,8 +242,8 @@ impl ApplyLoop {
                 self.install(group, mark, None, Some(done));
             }
             ApplyEvent::EngineFailed { reopened } => {
-                // Ignore failures from before the last reopening, and failures that a known damaged file may explain.
-                // For any other, flush to check whether the engine still fails.
+                // Ignore failures from before the last reopening, and failures that a known damaged
+                // file may explain. For any other, flush to check whether the engine still fails.
                 let is_new = reopened.map_or(!self.links.disk_space.is_engine_damaged(), |count| {
                     count == self.links.losses.reopened()
                 });
@@ -296,7 +301,8 @@ impl ApplyLoop {
 }
 
 impl ApplyLinks {
-    /// Reports to the host that the entries up to `index` are applied. If the job is awaited, the caller must then run the host.
+    /// Reports to the host that the entries up to `index` are applied. If the job is awaited, the
+    /// caller must then run the host.
     fn report_applied(&self, index: u64, job: &ApplyJob) {
         self.recorder.applied(job.group, &job.entries);
         if job.group == CATALOG_GROUP {
@@ -307,7 +313,8 @@ impl ApplyLinks {
 }
 
 impl Applying {
-    /// Applies a job. Skips entries that are already applied, because the engine may store a batch and still return an error.
+    /// Applies a job. Skips entries that are already applied, because the engine may store a batch
+    /// and still return an error.
     fn apply(&mut self, job: &ApplyJob, views: &Views, now_ns: u64) -> Result<()> {
         let held = job.entries.partition_point(|entry| entry.index <= self.applied);
         for piece in up_to_sums(job.entries.get(held..).unwrap_or_default()) {

@@ -1,7 +1,7 @@
 //! Runs the host and the applier on the log's thread, between two writes.
 //!
-//! A small write then needs no other thread from its sync to its answer. Larger steps go to the threads of the host and the applier, which work in
-//! parallel with the log.
+//! A small write then needs no other thread from its sync to its answer. Larger steps go to the
+//! threads of the host and the applier, which work in parallel with the log.
 
 use stator_storage::log::LogUser;
 

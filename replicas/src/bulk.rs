@@ -1,10 +1,13 @@
-//! Runs the steps that compare, send and install whole partitions on processor time that requests leave unused.
+//! Runs the steps that compare, send and install whole partitions on processor time that requests
+//! leave unused.
 //!
-//! Linux lets a busy thread finish its time slice before a woken one runs, whatever their nice values are, and a write wakes about ten threads. Only a
-//! thread with the policy `SCHED_IDLE` gives way at once. A thread cannot leave that policy again, so each step gets a new thread.
+//! Linux lets a busy thread finish its time slice before a woken one runs, whatever their nice
+//! values are, and a write wakes about ten threads. Only a thread with the policy `SCHED_IDLE`
+//! gives way at once. A thread cannot leave that policy again, so each step gets a new thread.
 //!
-//! On a machine without idle time, such steps would starve, and a lost copy would never be replaced. So once they have fallen behind, they run at the normal
-//! priority for a while. That takes effect only with the next step, so the step that starves can delay its caller by seconds.
+//! On a machine without idle time, such steps would starve, and a lost copy would never be
+//! replaced. So once they have fallen behind, they run at the normal priority for a while. That
+//! takes effect only with the next step, so the step that starves can delay its caller by seconds.
 
 use std::panic::resume_unwind;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -56,7 +59,8 @@ fn starvation() -> MutexGuard<'static, Starvation> {
     STARVATION.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Runs a step that handles about `bytes`, and blocks until it has ended. No request may wait for the calling thread.
+/// Runs a step that handles about `bytes`, and blocks until it has ended. No request may wait for
+/// the calling thread.
 pub fn run<T: Send>(bytes: u64, mut step: impl FnMut() -> T + Send) -> T {
     let begun = Instant::now();
     if bytes < BYTES_MIN || !cfg!(target_os = "linux") || starvation().is_starved(begun) {

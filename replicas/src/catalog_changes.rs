@@ -40,8 +40,8 @@ impl CatalogChanges {
         entries.iter().for_each(|entry| journal.record(entry));
     }
 
-    /// Returns what has changed after entry `index`. `applied` is the replica's applied index, which
-    /// a snapshot moves without entries.
+    /// Returns what has changed after entry `index`. `applied` is the replica's applied index,
+    /// which a snapshot moves without entries.
     pub fn since(&self, index: u64, applied: u64) -> ChangedKeys {
         let journal = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let is_known = journal.last >= applied && (journal.after..=journal.last).contains(&index);

@@ -1,7 +1,10 @@
-//! The clocks of a node. Every component gets the time from here, so that tests and the simulator can set it.
+//! The clocks of a node. Every component gets the time from here, so that tests and the simulator
+//! can set it.
 //!
-//! Leases and promises use only the monotonic clock. It also advances while the machine sleeps (`CLOCK_BOOTTIME` on Linux), so that a node finds its leases expired
-//! when it wakes up. Leases are not safe on a virtual machine that stops all clocks while it is paused: set `reads = "read-index"` there.
+//! Leases and promises use only the monotonic clock. It also advances while the machine sleeps
+//! (`CLOCK_BOOTTIME` on Linux), so that a node finds its leases expired when it wakes up. Leases
+//! are not safe on a virtual machine that stops all clocks while it is paused: set
+//! `reads = "read-index"` there.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -17,7 +20,8 @@ pub struct Now {
 
 /// A source of time.
 pub trait Clock: Send + Sync + 'static {
-    /// Nanoseconds since a fixed moment, the same for the whole process. Never goes back, and advances while the machine sleeps.
+    /// Nanoseconds since a fixed moment, the same for the whole process. Never goes back, and
+    /// advances while the machine sleeps.
     fn monotonic_ns(&self) -> u64;
     /// Milliseconds since 1970 by the wall clock, which may jump forwards or backwards.
     fn wall_ms(&self) -> u64;
@@ -41,15 +45,16 @@ const MONOTONIC: ClockId = ClockId::Monotonic;
 impl Clock for RealClock {
     fn monotonic_ns(&self) -> u64 {
         let time = clock_gettime(MONOTONIC);
-        // This is the time since boot, so neither part is negative, and 64 bits are enough for 584 years.
+        // This is the time since boot, so neither part is negative, and 64 bits are enough for 584
+        // years.
         let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
         let nanoseconds = u64::try_from(time.tv_nsec).unwrap_or(0);
         seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds)
     }
 
     fn wall_ms(&self) -> u64 {
-        // A time before 1970 counts as 0. Item stamps still increase, because they continue from the latest known
-        // stamp.
+        // A time before 1970 counts as 0. Item stamps still increase, because they continue from
+        // the latest known stamp.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }

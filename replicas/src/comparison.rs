@@ -23,7 +23,8 @@ impl Comparison {
         self.suspects.contains(&replica)
     }
 
-    /// The result that holds once all suspects have left the group: the remaining replicas were equal. `None` until then.
+    /// The result that holds once all suspects have left the group: the remaining replicas were
+    /// equal. `None` until then.
     #[must_use]
     pub fn after_replacement(&self, configuration: &Configuration) -> Option<Self> {
         let has_left = |suspect: &ReplicaId| {
@@ -40,7 +41,8 @@ impl Comparison {
         suspects.fold(0, |mask, (rank, _)| mask | 1 << rank)
     }
 
-    /// The suspects as a mask of ranks, for nodes of version 0.1.0. Ranks are the same on all nodes only in the founding configuration.
+    /// The suspects as a mask of ranks, for nodes of version 0.1.0. Ranks are the same on all nodes
+    /// only in the founding configuration.
     #[must_use]
     pub fn founders_mask(&self, configuration: &Configuration) -> u64 {
         if configuration.index == 0 { self.mask(configuration.voters()) } else { 0 }
@@ -57,7 +59,8 @@ pub fn masked(mask: u64, members: impl Iterator<Item = Member>) -> Vec<ReplicaId
 #[derive(Debug, Default)]
 pub struct Compared {
     last: Mutex<Comparison>,
-    /// Whether the local replica failed the last comparison. Cached outside the mutex, because every request checks it.
+    /// Whether the local replica failed the last comparison. Cached outside the mutex, because
+    /// every request checks it.
     is_suspect: AtomicBool,
 }
 
@@ -66,14 +69,14 @@ impl Compared {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether the local replica failed the last comparison. If so, it serves no requests, so that bad data does not
-    /// spread.
+    /// Whether the local replica failed the last comparison. If so, it serves no requests, so that
+    /// bad data does not spread.
     pub fn is_suspect(&self) -> bool {
         self.is_suspect.load(Ordering::Relaxed)
     }
 
-    /// Records a comparison, unless a later one is known. `own` is the local replica. Returns the previous
-    /// comparison if the result has changed.
+    /// Records a comparison, unless a later one is known. `own` is the local replica. Returns the
+    /// previous comparison if the result has changed.
     pub fn note(&self, new: Comparison, own: ReplicaId) -> Option<Comparison> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if new.index < last.index || *last == new {

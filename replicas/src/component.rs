@@ -1,10 +1,11 @@
 //! The interface of a node's loops, and the thread that runs one.
 //!
-//! Waking a thread costs more than a small step. So while a loop's thread sleeps, another thread may run a step in its place: see [`Mailbox::run`] and
-//! [`Mailbox::hold`].
+//! Waking a thread costs more than a small step. So while a loop's thread sleeps, another thread
+//! may run a step in its place: see [`Mailbox::run`] and [`Mailbox::hold`].
 //!
 //! # Invariants
-//! - A thread takes events only while it has locked the component. So steps never overlap, and see the events in order.
+//! - A thread takes events only while it has locked the component. So steps never overlap, and see
+//!   the events in order.
 //! - Another thread never waits for that lock, and runs only steps that the component calls quick.
 //! - The component is dropped on its own thread.
 //!
@@ -23,8 +24,9 @@ use crate::mailbox::{Drained, Hold, Inbox, Runner};
 pub trait Component: Send + 'static {
     type Event: Send;
 
-    /// Handles the events and does the work that is due. Returns the monotonic time at which to run next. An event can cause an earlier run, which is harmless.
-    /// `now` must be read after the events were taken, because the host checks leases with it (R4).
+    /// Handles the events and does the work that is due. Returns the monotonic time at which to run
+    /// next. An event can cause an earlier run, which is harmless. `now` must be read after the
+    /// events were taken, because the host checks leases with it (R4).
     fn step(&mut self, events: &mut Vec<Self::Event>, now: Now) -> Option<u64>;
 
     /// Whether a step with these events is short and will not wait, so that any thread may run it.
@@ -33,7 +35,8 @@ pub trait Component: Send + 'static {
     }
 }
 
-/// Whether every event has a size, and all sizes together are at most `bytes_max`. For [`Component::is_quick`].
+/// Whether every event has a size, and all sizes together are at most `bytes_max`. For
+/// [`Component::is_quick`].
 pub(crate) fn are_small<E>(
     events: &[E],
     bytes_max: usize,

@@ -1,8 +1,9 @@
 //! Finds damaged files of the engine, and decides whether the node stops or continues with reads.
 //!
-//! If writes keep failing, the applier checks all engine files. If one is damaged and other nodes have the data, this
-//! node stops, and its next start copies the data from them. A node without peers refuses writes and continues with
-//! reads. If only reads or compactions find damage, the node asks the other nodes before it stops.
+//! If writes keep failing, the applier checks all engine files. If one is damaged and other nodes
+//! have the data, this node stops, and its next start copies the data from them. A node without
+//! peers refuses writes and continues with reads. If only reads or compactions find damage, the
+//! node asks the other nodes before it stops.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,8 +15,8 @@ use crate::component::Fatal;
 use crate::disk_space::DiskSpace;
 use crate::registry::Replicas;
 
-/// Minimum uptime before a node with a damaged engine stops again for a rebuild, if the other nodes refused the rebuild
-/// at its last start.
+/// Minimum uptime before a node with a damaged engine stops again for a rebuild, if the other nodes
+/// refused the rebuild at its last start.
 const RETRY_REBUILD: Duration = Duration::from_secs(300);
 
 /// A damaged file of the engine.
@@ -31,8 +32,8 @@ pub struct Inspector {
     replicas: Arc<Replicas>,
     disk_space: Arc<DiskSpace>,
     fatal: Fatal,
-    /// The node's start time. Set only if the node started with a damaged engine, because the other nodes refused a
-    /// rebuild.
+    /// The node's start time. Set only if the node started with a damaged engine, because the other
+    /// nodes refused a rebuild.
     rebuild_refused_ns: Option<u64>,
 }
 
@@ -47,7 +48,8 @@ impl Inspector {
         Self { engine, replicas, disk_space, fatal, rebuild_refused_ns }
     }
 
-    /// Looks for a damaged file and reports it. Returns whether the node has to stop, so that its next start copies the data from other nodes.
+    /// Looks for a damaged file and reports it. Returns whether the node has to stop, so that its
+    /// next start copies the data from other nodes.
     pub fn ends_node(&self, now_ns: u64) -> bool {
         let has_just_started = self.rebuild_refused_ns.is_some_and(|started_ns| {
             Duration::from_nanos(now_ns.saturating_sub(started_ns)) < RETRY_REBUILD

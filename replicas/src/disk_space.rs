@@ -6,22 +6,27 @@
 //!               │ only deletes of     │ entries of items either  │ is in flight, and the engine is reopened
 //!               │ items               │                          │
 //! ```
-//! The *reserve* is half of `min-free`, plus the space that compactions need (at least another half). So compactions
-//! can always finish, and deletes are still accepted. Below the reserve, the node notifies the other nodes: a leader
-//! refuses writes if a majority of the partition's replicas are on such nodes. The catalog still accepts writes, so
-//! that tables can be deleted. When space is short, the node compacts deleted items early.
+//! The *reserve* is half of `min-free`, plus the space that compactions need (at least another
+//! half). So compactions can always finish, and deletes are still accepted. Below the reserve, the
+//! node notifies the other nodes: a leader refuses writes if a majority of the partition's replicas
+//! are on such nodes. The catalog still accepts writes, so that tables can be deleted. When space
+//! is short, the node compacts deleted items early.
 //!
 //! Below half of `min-free`, a follower still accepts the entries that its leader cannot commit
 //! without it (R32): all of them down to a quarter of `min-free`, and then only a few small ones.
 //!
-//! If the log is full, followers here accept no entries at all, not even those of the catalog, until the log is truncated. The other nodes learn whether
-//! the disk or the log is full. They are not informed if a follower refuses entries only because too many wait to be applied: it accepts entries again
-//! after every batch, which only slows the leader.
+//! If the log is full, followers here accept no entries at all, not even those of the catalog,
+//! until the log is truncated. The other nodes learn whether the disk or the log is full. They are
+//! not informed if a follower refuses entries only because too many wait to be applied: it accepts
+//! entries again after every batch, which only slows the leader.
 //!
-//! The measured free space does not include a user's quota. So after an engine failure, the disk counts as full until a file of `min-free` bytes can be allocated.
+//! The measured free space does not include a user's quota. So after an engine failure, the disk
+//! counts as full until a file of `min-free` bytes can be allocated.
 //!
-//! The *spare file* is a preallocated eighth of `min-free`. Deleting it makes space to apply committed entries, without which a leader cannot serve strong reads. If
-//! the engine fails and there is no spare file, the engine stays open and readable until there is enough space, or until it is reopened to merge files.
+//! The *spare file* is a preallocated eighth of `min-free`. Deleting it makes space to apply
+//! committed entries, without which a leader cannot serve strong reads. If the engine fails and
+//! there is no spare file, the engine stays open and readable until there is enough space, or until
+//! it is reopened to merge files.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -36,10 +41,11 @@ use crate::clock::Clock;
 
 /// Minimum time between two measurements of the free space, in nanoseconds.
 const MEASURE_EVERY_NS: u64 = 200_000_000;
-/// An upper bound for the disk space that compactions need. If this much is free beyond `min_free`, the engine is not
-/// asked for an estimate.
+/// An upper bound for the disk space that compactions need. If this much is free beyond `min_free`,
+/// the engine is not asked for an estimate.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
-/// For this many nanoseconds after free space was below `min_free`, engine failures are attributed to a full disk.
+/// For this many nanoseconds after free space was below `min_free`, engine failures are attributed
+/// to a full disk.
 const SHORT_LATELY_NS: u64 = 30_000_000_000;
 
 /// The size of an urgent append that is accepted on any disk. It fits a change of members, and a
@@ -87,13 +93,15 @@ pub struct DiskSpace {
     needs_quota_check: AtomicBool,
     /// Allocates a file of this size.
     allocate: fn(&Path, u64) -> io::Result<()>,
-    /// Whether the spare file was created. Also true after a failed attempt, so that the attempt is not repeated.
+    /// Whether the spare file was created. Also true after a failed attempt, so that the attempt is
+    /// not repeated.
     has_spare: AtomicBool,
     /// Whether a failed engine waits for free space.
     is_waited_for: AtomicBool,
     /// How many hosts wait because the log is full.
     log_full: AtomicUsize,
-    /// A description of a damaged engine file. Set only if no other node has the data; writes are then refused.
+    /// A description of a damaged engine file. Set only if no other node has the data; writes are
+    /// then refused.
     engine_damage: OnceLock<String>,
 }
 
@@ -139,7 +147,8 @@ impl DiskSpace {
         half + self.merged_bytes.load(Ordering::Relaxed).max(self.min_free - half)
     }
 
-    /// Returns the error message for writes if the engine is damaged or the disk is nearly full, otherwise `None`.
+    /// Returns the error message for writes if the engine is damaged or the disk is nearly full,
+    /// otherwise `None`.
     pub fn refusal(&self) -> Option<String> {
         if let Some(damage) = self.engine_damage.get() {
             return Some(format!(
@@ -164,7 +173,8 @@ impl DiskSpace {
         Some(self.free()?.saturating_sub(self.reserve()))
     }
 
-    /// Whether the free space is close to the reserve, so that deleted data should be merged before writes are refused.
+    /// Whether the free space is close to the reserve, so that deleted data should be merged before
+    /// writes are refused.
     pub fn is_short(&self) -> bool {
         self.free().is_some_and(|free| free < self.reserve() + self.min_free)
     }
@@ -179,14 +189,15 @@ impl DiskSpace {
         self.free().is_none_or(|free| free >= self.min_free)
     }
 
-    /// Whether there is enough free space to reopen a failed engine: an eighth of `min_free`, the size of the spare
-    /// file.
+    /// Whether there is enough free space to reopen a failed engine: an eighth of `min_free`, the
+    /// size of the spare file.
     pub fn has_room_to_open(&self) -> bool {
         self.free().is_none_or(|free| free >= self.min_free / 8)
     }
 
-    /// Whether less than half of `min-free` is free, so that followers here refuse entries, too. Leaders here stop earlier, at the reserve, so there is space for
-    /// the entries that they have already proposed.
+    /// Whether less than half of `min-free` is free, so that followers here refuse entries, too.
+    /// Leaders here stop earlier, at the reserve, so there is space for the entries that they have
+    /// already proposed.
     pub fn is_scarce(&self) -> bool {
         self.free().is_some_and(|free| free < self.min_free / 2)
     }
@@ -211,7 +222,8 @@ impl DiskSpace {
         self.free().map_or(u64::MAX, |free| free.saturating_sub(self.min_free / 4))
     }
 
-    /// Records that a host starts or stops waiting for a full log. Call this only when that changes.
+    /// Records that a host starts or stops waiting for a full log. Call this only when that
+    /// changes.
     pub fn note_log_full(&self, is_full: bool) {
         if is_full {
             self.log_full.fetch_add(1, Ordering::Relaxed);
@@ -237,8 +249,8 @@ impl DiskSpace {
         self.engine_damage.get().is_some()
     }
 
-    /// Returns the error message for strong reads while a full disk keeps the engine from applying writes, otherwise
-    /// `None`.
+    /// Returns the error message for strong reads while a full disk keeps the engine from applying
+    /// writes, otherwise `None`.
     pub fn reads_refusal(&self) -> Option<&'static str> {
         self.is_waited_for.load(Ordering::Relaxed).then_some(
             "The node's disk is full, so the latest writes cannot be read until space is free. Eventually consistent reads continue.",
@@ -250,14 +262,15 @@ impl DiskSpace {
         self.is_waited_for.store(waited_for, Ordering::Relaxed);
     }
 
-    /// Call this after an engine failure. The next check measures the free space again, and also tests for a quota.
+    /// Call this after an engine failure. The next check measures the free space again, and also
+    /// tests for a quota.
     pub fn look_again(&self) {
         self.needs_quota_check.store(true, Ordering::Relaxed);
         self.looked_ns.store(0, Ordering::Relaxed);
     }
 
-    /// Whether less than `min_free` was free recently. Measuring again is not enough: an engine that fills the disk with a
-    /// merge deletes the new files when it fails.
+    /// Whether less than `min_free` was free recently. Measuring again is not enough: an engine
+    /// that fills the disk with a merge deletes the new files when it fails.
     pub fn was_short_lately(&self) -> bool {
         let short_ns = self.short_ns.load(Ordering::Relaxed);
         short_ns > 0 && self.clock.monotonic_ns().saturating_sub(short_ns) < SHORT_LATELY_NS
@@ -292,8 +305,8 @@ impl DiskSpace {
         let path = dir.join(TRIAL);
         let allocated = (self.allocate)(&path, self.min_free);
         let _ = fs::remove_file(&path);
-        // Only "disk full" and "quota exceeded" count as full. Other errors mean that the file system cannot
-        // preallocate.
+        // Only "disk full" and "quota exceeded" count as full. Other errors mean that the file
+        // system cannot preallocate.
         let is_full = allocated.is_err_and(|error| {
             matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
         });
@@ -341,7 +354,8 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(found.f_bavail.saturating_mul(found.f_frsize))
 }
 
-/// Deletes the spare file if the disk is full, because the log and the engine need some space to open.
+/// Deletes the spare file if the disk is full, because the log and the engine need some space to
+/// open.
 pub fn make_room_to_open(dir: &Path, min_free: u64) {
     if free_bytes(dir).is_ok_and(|free| free < min_free / 8) {
         // There may be no spare file.

@@ -1,10 +1,13 @@
 //! Flushes the engine from time to time, so that the hosts can truncate their logs.
 //!
-//! No request waits for a flush. Flushes shorten the replay after a crash, and free log space and the files of installed snapshots. A flush makes only those entries
-//! durable that were applied *before* it (R16), and only if the engine still contains them: an engine that was reopened meanwhile may have lost some.
+//! No request waits for a flush. Flushes shorten the replay after a crash, and free log space and
+//! the files of installed snapshots. A flush makes only those entries durable that were applied
+//! *before* it (R16), and only if the engine still contains them: an engine that was reopened
+//! meanwhile may have lost some.
 //!
-//! If a flush fails, the flusher reports it to the applier, which reopens the engine. Otherwise a full log could stay full: it cannot be truncated before the next
-//! flush, and no new entries arrive whose application would show the failure.
+//! If a flush fails, the flusher reports it to the applier, which reopens the engine. Otherwise a
+//! full log could stay full: it cannot be truncated before the next flush, and no new entries
+//! arrive whose application would show the failure.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -26,8 +29,8 @@ use crate::recorder::Recorder;
 use crate::registry::Replicas;
 use crate::snapshots::files::SnapshotFiles;
 
-/// The flush interval is divided into this many parts. Between two parts, the engine may sync some data ahead of the
-/// flush.
+/// The flush interval is divided into this many parts. Between two parts, the engine may sync some
+/// data ahead of the flush.
 const PARTS: u32 = 10;
 
 /// Which replicas lack data that the engine lost when it was reopened.
@@ -91,12 +94,14 @@ pub struct FlushLoop {
     stage: Stage,
     /// The last entry of each replica that is known to be durable.
     flushed: Applied,
-    /// The engine's reopen count when a flush failure was last reported. Prevents duplicate reports.
+    /// The engine's reopen count when a flush failure was last reported. Prevents duplicate
+    /// reports.
     reported: Option<u64>,
 }
 
 enum Stage {
-    /// Waits until `due_ns`. The flush interval consists of `PARTS` such waits, and `part` counts them.
+    /// Waits until `due_ns`. The flush interval consists of `PARTS` such waits, and `part` counts
+    /// them.
     Rest { part: u32, due_ns: Option<u64> },
     /// Flushes the engine, which makes the entries up to `applied` durable.
     Flush { applied: Applied, reopened: u64 },
@@ -120,8 +125,8 @@ impl Component for FlushLoop {
             }
             Stage::Rest { part, .. } if part + 1 < PARTS => {
                 self.links.engine.flush_ahead();
-                // `flush_ahead` may have been slow, so let the next step compute the deadline from a fresh clock
-                // reading.
+                // `flush_ahead` may have been slow, so let the next step compute the deadline from
+                // a fresh clock reading.
                 (Stage::Rest { part: part + 1, due_ns: None }, now.monotonic_ns)
             }
             Stage::Rest { .. } => {
@@ -172,7 +177,8 @@ impl FlushLoop {
                 Stage::Report { applied, reopened }
             }
             Err(error) => {
-                // Report only the first failure since the engine was flushed or reopened, because a disk can stay full for a long time.
+                // Report only the first failure since the engine was flushed or reopened, because a
+                // disk can stay full for a long time.
                 if self.reported != Some(reopened) && !planted(Mutation::FlushFailureIgnored) {
                     tracing::error!(%error, "cannot flush the engine");
                     self.reported = Some(reopened);
@@ -186,8 +192,9 @@ impl FlushLoop {
         }
     }
 
-    /// Reports the flushed indexes to the hosts, and asks groups to truncate if the log needs space. Truncation is
-    /// requested even after a failed flush, because a replica that waits for a snapshot can truncate without one.
+    /// Reports the flushed indexes to the hosts, and asks groups to truncate if the log needs
+    /// space. Truncation is requested even after a failed flush, because a replica that waits for a
+    /// snapshot can truncate without one.
     fn report(&mut self, applied: Applied, reopened: u64) {
         if applied != self.flushed && self.links.losses.reopened() == reopened {
             for (group, index) in &applied {

@@ -1,20 +1,26 @@
 //! Runs the Raft groups of a node: passes events to them, and carries out the effects.
 //!
 //! # Turns that are larger than one batch of the log
-//! The host splits a large turn into several log batches, in record order. This is as safe as a single batch, which is
-//! not atomic either:
-//! - *Hard states follow their entries* (R12). A group's records are in the order of its readies, and the log writes the hard states of a batch last. So whatever
-//!   prefix a crash leaves, no commit index is ahead of its entries.
-//! - *Nothing is sent too early* (R6). Acknowledgements, votes and all messages of a new term wait for [`Event::Persisted`], which comes after the last batch. So
-//!   after a crash between two batches, no other node relies on the missing records.
-//! - *The log does not know turns* (R13). Each batch contains the position that was known to be synced when the batch was written.
+//! The host splits a large turn into several log batches, in record order. This is as safe as a
+//! single batch, which is not atomic either:
+//! - *Hard states follow their entries* (R12). A group's records are in the order of its readies,
+//!   and the log writes the hard states of a batch last. So whatever prefix a crash leaves, no
+//!   commit index is ahead of its entries.
+//! - *Nothing is sent too early* (R6). Acknowledgements, votes and all messages of a new term wait
+//!   for [`Event::Persisted`], which comes after the last batch. So after a crash between two
+//!   batches, no other node relies on the missing records.
+//! - *The log does not know turns* (R13). Each batch contains the position that was known to be
+//!   synced when the batch was written.
 //!
 //! # A full log
-//! Shortly before the log refuses entries, the host refuses requests, and drops entries from other leaders, which send them again later. Turns that the log
-//! refuses nevertheless wait in a [`LogQueue`].
-//! Records that release segments are written before all queued records, so the log can always be truncated. Each group can produce such a record:
-//! - A group that serves truncates the entries that the engine has flushed. Applying and flushing need no space in the log.
-//! - A group that waits for a snapshot truncates committed entries, and is reset when the snapshot arrives.
+//! Shortly before the log refuses entries, the host refuses requests, and drops entries from other
+//! leaders, which send them again later. Turns that the log refuses nevertheless wait in a
+//! [`LogQueue`]. Records that release segments are written before all queued records, so the log
+//! can always be truncated. Each group can produce such a record:
+//! - A group that serves truncates the entries that the engine has flushed. Applying and flushing
+//!   need no space in the log.
+//! - A group that waits for a snapshot truncates committed entries, and is reset when the snapshot
+//!   arrives.
 //! - A removed group writes a tombstone.
 
 use std::sync::Arc;
@@ -46,7 +52,8 @@ const STATES_EVERY_NS: u64 = 500_000_000;
 
 /// Maximum bytes of messages and items in a turn that another thread runs.
 const QUICK_BYTES_MAX: usize = 256 << 10;
-/// A merge counts as this many bytes besides its item, because it copies the positions of all feeds.
+/// A merge counts as this many bytes besides its item, because it copies the positions of all
+/// feeds.
 const MERGE_BYTES: usize = 32 << 10;
 
 /// The caller that waits for an answer.
@@ -70,9 +77,11 @@ impl Claim {
 pub type HostEvent = Event<PartitionEvaluator, Token>;
 pub type HostMailbox = Mailbox<HostEvent>;
 
-/// Sends a host's messages. None of these methods waits. Messages that do not fit in a queue are dropped.
+/// Sends a host's messages. None of these methods waits. Messages that do not fit in a queue are
+/// dropped.
 pub trait Outbound: Send + Sync + 'static {
-    /// Sends a message to a node. Returns whether it was accepted. If it is lost later, the host gets [`Event::Unreachable`].
+    /// Sends a message to a node. Returns whether it was accepted. If it is lost later, the host
+    /// gets [`Event::Unreachable`].
     fn send(&self, node: NodeId, message: PeerMessage) -> bool;
     /// Informs a node that this one is alive.
     fn ping(&self, node: NodeId);
@@ -109,7 +118,8 @@ pub struct HostLinks {
     pub catalog: GroupId,
     /// The largest batch that the log accepts.
     pub batch_bytes_max: u64,
-    /// Stops the node when the log fails. The host's mailbox is then closed and its thread ends, which ends all waiting requests.
+    /// Stops the node when the log fails. The host's mailbox is then closed and its thread ends,
+    /// which ends all waiting requests.
     pub fatal: Fatal,
 }
 
@@ -148,14 +158,15 @@ impl Component for HostLoop {
     fn step(&mut self, events: &mut Vec<HostEvent>, now: Now) -> Option<u64> {
         let now_ns = now.monotonic_ns;
         let tick_ns = u64::try_from(self.links.config.tick.as_nanos()).unwrap_or(u64::MAX);
-        // Check whether the log is full at startup, on each tick and while stalled. Checking after appends is not
-        // enough: the log may start full, or another host may fill it.
+        // Check whether the log is full at startup, on each tick and while stalled. Checking after
+        // appends is not enough: the log may start full, or another host may fill it.
         if self.is_stalled || self.next_tick_ns.is_none_or(|due_ns| now_ns >= due_ns) {
             self.write_log();
         }
         let next_tick_ns = *self.next_tick_ns.get_or_insert(now_ns + tick_ns);
         if now_ns >= next_tick_ns {
-            // Skip missed ticks, so that a process that was paused does not time out its peers when it resumes.
+            // Skip missed ticks, so that a process that was paused does not time out its peers when
+            // it resumes.
             self.next_tick_ns = Some(now_ns + tick_ns);
             events.push(Event::Tick);
         }
@@ -242,7 +253,8 @@ impl HostLoop {
         &self.host
     }
 
-    /// Accepts no entries if the log is full or too slow, because they would wait in memory. On a nearly full disk, accepts only entries of the catalog.
+    /// Accepts no entries if the log is full or too slow, because they would wait in memory. On a
+    /// nearly full disk, accepts only entries of the catalog.
     fn accepted(&self) -> AcceptedEntries {
         if self.is_full || self.waiting.bytes() > self.links.batch_bytes_max {
             AcceptedEntries::None
@@ -288,8 +300,8 @@ impl HostLoop {
         for node in effects.ping {
             links.outbound.ping(node);
         }
-        // Send cancellations before new requests: a group may cancel a snapshot and request the next one in the same
-        // turn.
+        // Send cancellations before new requests: a group may cancel a snapshot and request the
+        // next one in the same turn.
         for group in effects.snapshots_over {
             links.outbound.order_snapshot(Order::Over { group });
         }
@@ -304,7 +316,8 @@ impl HostLoop {
         }
     }
 
-    /// Writes the queued batches, in order. If the log cannot accept a turn, the turn waits. It is not refused, because its requests are already evaluated (R7).
+    /// Writes the queued batches, in order. If the log cannot accept a turn, the turn waits. It is
+    /// not refused, because its requests are already evaluated (R7).
     fn write_log(&mut self) {
         let mut refusal = None;
         while let Some((turn, records)) = self.waiting.front() {
@@ -362,8 +375,8 @@ impl HostLoop {
         }
     }
 
-    /// Writes the queued records that free log segments (truncations, resets, tombstones) ahead of the other queued
-    /// records.
+    /// Writes the queued records that free log segments (truncations, resets, tombstones) ahead of
+    /// the other queued records.
     fn release_segments(&mut self) {
         let log = &self.links.log;
         let releasing =

@@ -90,8 +90,9 @@ impl Inventory {
     }
 }
 
-/// Returns the start state of a replica whose engine is being rebuilt, keeping its vote and log (R8). The replica needs a snapshot, unless its log is
-/// complete from `FIRST_MARK` (R14) and it knows the founding members, with which that log starts.
+/// Returns the start state of a replica whose engine is being rebuilt, keeping its vote and log
+/// (R8). The replica needs a snapshot, unless its log is complete from `FIRST_MARK` (R14) and it
+/// knows the founding members, with which that log starts.
 #[must_use]
 pub fn recovered_without_data(known: &GroupRecovery, knows_founders: bool) -> Recovered {
     let recovered = from_log(known);
@@ -131,11 +132,11 @@ fn recovered(known: Option<&GroupRecovery>, record: &AppliedRecord) -> (Recovere
             let configuration = record.mark.configuration.clone();
             (Recovered { applied, configuration, ..from_log(known) }, false)
         }
-        // The node crashed before this replica's first log record. Start the replica empty: it is joining an existing
-        // group, so it must not vote like a founding replica.
+        // The node crashed before this replica's first log record. Start the replica empty: it is
+        // joining an existing group, so it must not vote like a founding replica.
         None if record.state == ReplicaState::AwaitingSnapshot => (Recovered::default(), false),
-        // The log has no record of the replica, so start it as new. If it has applied entries, its log was lost and the
-        // start fails.
+        // The log has no record of the replica, so start it as new. If it has applied entries, its
+        // log was lost and the start fails.
         None => (Recovered { applied, ..Recovered::fresh() }, true),
     }
 }

@@ -1,8 +1,12 @@
-//! Runs the replicas of a node: drives their Raft groups, applies committed entries, moves snapshots, and does the background work of leaders. It reaches the network and the async runtime only through traits.
+//! Runs the replicas of a node: drives their Raft groups, applies committed entries, moves
+//! snapshots, and does the background work of leaders. It reaches the network and the async runtime
+//! only through traits.
 //!
-//! Each loop is a [`Component`]. Its step function receives events and the current time, does the work that is due, and returns the time of its next run. A node
-//! gives each loop a thread, and lets other threads run its small steps. The simulator runs the steps of all nodes on one thread, in virtual time, and interleaves them with crashes and faults.
-//! Work that mostly waits is an async task, which gets its timers and threads from an [`Executor`](runtime::Executor).
+//! Each loop is a [`Component`]. Its step function receives events and the current time, does the
+//! work that is due, and returns the time of its next run. A node gives each loop a thread, and
+//! lets other threads run its small steps. The simulator runs the steps of all nodes on one thread,
+//! in virtual time, and interleaves them with crashes and faults. Work that mostly waits is an
+//! async task, which gets its timers and threads from an [`Executor`](runtime::Executor).
 //!
 //! ```text
 //!  requests, messages ─▶ HostLoop ─▶ entries, snapshots ─▶ ApplyLoop ─▶ engine ─▶ FlushLoop ─▶ the hosts truncate their logs
@@ -12,17 +16,24 @@
 //! ```
 //!
 //! - [`host`]: runs the Raft groups. It never waits for the log, the engine or a peer.
-//! - [`applier`]: applies committed entries and installs snapshots (R11). It also recovers a failed engine.
+//! - [`applier`]: applies committed entries and installs snapshots (R11). It also recovers a failed
+//!   engine.
 //! - [`flusher`]: flushes the engine, and reports to the hosts which log entries they can truncate.
-//! - [`inventory`]: finds the replicas when a node starts. [`lifecycle`]: creates, starts and removes them.
-//! - [`registry`]: where requests and tasks find replicas. [`comparison`], [`views`]: the comparison of replicas between nodes.
+//! - [`inventory`]: finds the replicas when a node starts. [`lifecycle`]: creates, starts and
+//!   removes them.
+//! - [`registry`]: where requests and tasks find replicas. [`comparison`], [`views`]: the
+//!   comparison of replicas between nodes.
 //! - [`catalog_changes`]: the records of the catalog that were written last.
-//! - [`disk_space`]: refuses writes before the disk is full. [`damage`]: decides what a node does with a damaged engine file.
+//! - [`disk_space`]: refuses writes before the disk is full. [`damage`]: decides what a node does
+//!   with a damaged engine file.
 //! - [`reads`]: checks leases around a read.
-//! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low priority.
-//! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old changes.
+//! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low
+//!   priority.
+//! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old
+//!   changes.
 //! - [`wiring`]: connects the loops. [`runtime`]: runs the tasks.
-//! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]: reports what the loops do, for metrics and tests.
+//! - [`mailbox`], [`clock`], [`component`], [`between_writes`]: drive the loops. [`recorder`]:
+//!   reports what the loops do, for metrics and tests.
 //!
 //! # Why the loops cannot deadlock
 //! Whatever can fill up is emptied by a loop that does not depend on the loops waiting for it:

@@ -1,20 +1,22 @@
 //! A queue with many producers and one consumer, which takes all waiting events at once.
 //!
-//! A host's thread sleeps until events arrive or its next tick is due, and handles all waiting events in one turn.
-//! There are two ways to add an event:
-//! - [`Mailbox::push`] is for events of the node itself, such as a completed write or a message from a
-//!   peer. It fails only if the mailbox is closed, because a host that misses such an event may hang.
-//!   The sources of these events limit their number.
-//! - [`Mailbox::try_leave`] and [`Mailbox::try_push`] are for requests. They fail if too many events wait, so that overload is reported at once.
+//! A host's thread sleeps until events arrive or its next tick is due, and handles all waiting
+//! events in one turn. There are two ways to add an event:
+//! - [`Mailbox::push`] is for events of the node itself, such as a completed write or a message
+//!   from a peer. It fails only if the mailbox is closed, because a host that misses such an event
+//!   may hang. The sources of these events limit their number.
+//! - [`Mailbox::try_leave`] and [`Mailbox::try_push`] are for requests. They fail if too many
+//!   events wait, so that overload is reported at once.
 //!
 //! # Performance
-//! Producers and the consumer share one vector behind one lock. The lock is held only to add an event or to swap the
-//! vector, never while events are handled. The consumer returns the emptied vector, so that normally nothing is
-//! allocated. Only the first producer that finds the consumer asleep wakes it.
+//! Producers and the consumer share one vector behind one lock. The lock is held only to add an
+//! event or to swap the vector, never while events are handled. The consumer returns the emptied
+//! vector, so that normally nothing is allocated. Only the first producer that finds the consumer
+//! asleep wakes it.
 //!
 //! # Caveats
-//! Events are taken in the order in which they were added. Waking the consumer costs a system call and a context switch. A producer
-//! can avoid both with a [`Hold`].
+//! Events are taken in the order in which they were added. Waking the consumer costs a system call
+//! and a context switch. A producer can avoid both with a [`Hold`].
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
@@ -133,16 +135,18 @@ pub enum Refused<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// Adds an internal event, ignoring the limit on waiting events. Returns false and drops the event if the mailbox
-    /// is closed.
+    /// Adds an internal event, ignoring the limit on waiting events. Returns false and drops the
+    /// event if the mailbox is closed.
     pub fn push(&self, event: T) -> bool {
-        // A refused event is dropped when this returns, without the lock, because its destructor may run any code.
+        // A refused event is dropped when this returns, without the lock, because its destructor
+        // may run any code.
         let Some(state) = self.shared.open() else { return false };
         self.shared.add(state, event);
         true
     }
 
-    /// Like [`Mailbox::push`], but does not wake the consumer. Call [`Mailbox::ring`] after the last event.
+    /// Like [`Mailbox::push`], but does not wake the consumer. Call [`Mailbox::ring`] after the
+    /// last event.
     pub fn leave(&self, event: T) -> bool {
         let Some(mut state) = self.shared.open() else { return false };
         state.waiting.push(event);
@@ -168,8 +172,8 @@ impl<T> Mailbox<T> {
         Ok(())
     }
 
-    /// Like [`Mailbox::try_push`], but leaves a sleeping consumer asleep if this thread can run it. Then it returns true, and the caller must call
-    /// [`Mailbox::run`].
+    /// Like [`Mailbox::try_push`], but leaves a sleeping consumer asleep if this thread can run it.
+    /// Then it returns true, and the caller must call [`Mailbox::run`].
     ///
     /// # Errors
     /// As for [`Mailbox::try_push`].
@@ -233,8 +237,9 @@ pub struct Inbox<T> {
 }
 
 impl<T> Inbox<T> {
-    /// Replaces the content of `events` with all waiting events, in order. If none is waiting, blocks until one arrives,
-    /// at most for `wait_max` (`None`: without a limit). Pass the same vector each time, so that its capacity is reused.
+    /// Replaces the content of `events` with all waiting events, in order. If none is waiting,
+    /// blocks until one arrives, at most for `wait_max` (`None`: without a limit). Pass the same
+    /// vector each time, so that its capacity is reused.
     pub fn drain(&mut self, events: &mut Vec<T>, wait_max: Option<Duration>) -> Drained {
         events.clear();
         events.shrink_to(ROOM_KEPT);
@@ -276,7 +281,8 @@ impl<T> Inbox<T> {
         state
     }
 
-    /// Takes all waiting events like [`Inbox::drain`]. If there are none, wakes the task when the next event arrives.
+    /// Takes all waiting events like [`Inbox::drain`]. If there are none, wakes the task when the
+    /// next event arrives.
     pub fn poll_drain(&mut self, cx: &Context<'_>, events: &mut Vec<T>) -> Poll<Drained> {
         events.clear();
         events.shrink_to(ROOM_KEPT);
@@ -297,14 +303,15 @@ impl<T> Inbox<T> {
         self.shared.lock().waiting.extract_if(.., |event| is_wanted(event)).collect()
     }
 
-    /// Marks the consumer as asleep if no event is waiting, without blocking. Used by a consumer that is driven step by
-    /// step instead of blocking in [`Inbox::drain`].
+    /// Marks the consumer as asleep if no event is waiting, without blocking. Used by a consumer
+    /// that is driven step by step instead of blocking in [`Inbox::drain`].
     pub fn rest(&self) {
         let mut state = self.shared.lock();
         state.asleep = state.waiting.is_empty() && !state.closed;
     }
 
-    /// Whether a producer has woken the consumer since [`Inbox::rest`], or the consumer did not go to sleep.
+    /// Whether a producer has woken the consumer since [`Inbox::rest`], or the consumer did not go
+    /// to sleep.
     #[must_use]
     pub fn is_awake(&self) -> bool {
         !self.shared.lock().asleep
@@ -330,7 +337,8 @@ impl<T> Inbox<T> {
 impl<T> Drop for Inbox<T> {
     fn drop(&mut self) {
         self.shared.close();
-        // Dropping the events ends the requests that wait for an answer. This happens without the lock.
+        // Dropping the events ends the requests that wait for an answer. This happens without the
+        // lock.
         let waiting = std::mem::take(&mut self.shared.lock().waiting);
         drop(waiting);
     }

@@ -14,14 +14,15 @@ use stator_storage::partition::generation::GenerationTicket;
 
 use crate::Replica;
 
-/// Maximum attempts of a read on this replica before another node is tried. A read is retried if the lease ends or the
-/// data is replaced while it runs.
+/// Maximum attempts of a read on this replica before another node is tried. A read is retried if
+/// the lease ends or the data is replaced while it runs.
 pub const READ_ATTEMPTS: u8 = 8;
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// The read sees every write that was acknowledged before the read arrived. Only the leader can serve it.
+    /// The read sees every write that was acknowledged before the read arrived. Only the leader can
+    /// serve it.
     Strong,
     /// The read may return stale data. Any replica can serve it.
     Eventual,
@@ -43,7 +44,8 @@ pub trait ReadRequest {
     fn arrived_ns(&self) -> u64;
     /// The current time by the node's monotonic clock.
     fn now_ns(&self) -> u64;
-    /// Sends [`Event::Read`](stator_consensus::Event::Read) to the replica's host, and waits for the answer.
+    /// Sends [`Event::Read`](stator_consensus::Event::Read) to the replica's host, and waits for
+    /// the answer.
     fn confirm_leadership<'a>(
         &'a self,
         replica: &'a Replica,
@@ -63,8 +65,8 @@ pub enum NotRead<E> {
 struct DataTicket(GenerationTicket, ReadTicket);
 
 impl Replica {
-    /// Runs `read` with the checks that `freshness` requires. Retries if the lease ends or the data is replaced
-    /// meanwhile, up to `READ_ATTEMPTS` attempts.
+    /// Runs `read` with the checks that `freshness` requires. Retries if the lease ends or the data
+    /// is replaced meanwhile, up to `READ_ATTEMPTS` attempts.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
@@ -82,8 +84,9 @@ impl Replica {
             for attempt in 0..READ_ATTEMPTS {
                 let mut lease = None;
                 if freshness == Freshness::Strong {
-                    // The first attempt uses the arrival time instead of reading the clock. This is safe, because the
-                    // lease is checked again after the read with the current time.
+                    // The first attempt uses the arrival time instead of reading the clock. This is
+                    // safe, because the lease is checked again after the read with the current
+                    // time.
                     let now_ns = if attempt == 0 { request.arrived_ns() } else { request.now_ns() };
                     lease = self.view.begin(now_ns);
                     if lease.is_none() {
@@ -105,13 +108,15 @@ impl Replica {
         }
     }
 
-    /// Does an eventually consistent read, once. Returns `None` if the data cannot be read, or was replaced during the read.
+    /// Does an eventually consistent read, once. Returns `None` if the data cannot be read, or was
+    /// replaced during the read.
     pub fn read<T>(&self, read: impl FnOnce() -> Option<T>) -> Option<T> {
         let data = self.data_ticket().filter(|_| !self.compared.is_suspect())?;
         read().filter(|_| self.has_same_data(data))
     }
 
-    /// Captures the data generation before a read. Returns `None` while the replica's data is incomplete.
+    /// Captures the data generation before a read. Returns `None` while the replica's data is
+    /// incomplete.
     #[inline]
     fn data_ticket(&self) -> Option<DataTicket> {
         Some(DataTicket(self.data.note()?, self.view.begin_unleased()?))

@@ -1,4 +1,5 @@
-//! The registry of a node's replicas. Requests and background tasks use it to find replicas and their hosts.
+//! The registry of a node's replicas. Requests and background tasks use it to find replicas and
+//! their hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,16 +17,19 @@ use crate::host::{HostEvent, HostMailbox};
 /// A host with more waiting events than this is overloaded.
 const HOST_FLOODED: usize = 32 * 1024;
 
-/// A replica on this node. A read must check both `view` and `data`, because they block reads in different situations:
-/// - The host blocks reads through `view` when it accepts a snapshot, before the applier learns of it. Evaluation
-///   checks `view`, too.
-/// - The applier blocks reads through `data` when the replica is removed, and while its data is incomplete, as after an
-///   interrupted installation or an engine reopening. Snapshot writers check `data`, too.
+/// A replica on this node. A read must check both `view` and `data`, because they block reads in
+/// different situations:
+/// - The host blocks reads through `view` when it accepts a snapshot, before the applier learns of
+///   it. Evaluation checks `view`, too.
+/// - The applier blocks reads through `data` when the replica is removed, and while its data is
+///   incomplete, as after an interrupted installation or an engine reopening. Snapshot writers
+///   check `data`, too.
 pub struct Replica {
     pub spec: Arc<PartitionSpec>,
     /// The lease, the leader and the applied index, as readers see them.
     pub view: Arc<ReplicaView>,
-    /// Lets a reader check that the replica's data is complete and was not replaced during the read.
+    /// Lets a reader check that the replica's data is complete and was not replaced during the
+    /// read.
     pub data: Arc<DataGeneration>,
     /// The mailbox of the host that runs the replica.
     pub host: HostMailbox,
@@ -56,7 +60,8 @@ impl Replica {
         self.configuration().voters().any(|voter| voter.replica.0 != self.spec.replica)
     }
 
-    /// Whether `replica` of this group belongs to `node`. It need not be a member that this replica knows (R26).
+    /// Whether `replica` of this group belongs to `node`. It need not be a member that this replica
+    /// knows (R26).
     #[must_use]
     pub fn is_on(
         &self,
@@ -95,10 +100,11 @@ pub struct Replicas {
     running: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
     /// Replicas that stopped on a fault, with the reason.
     failed: RwLock<BTreeMap<GroupId, String>>,
-    /// Groups whose last replica was removed from this node, and must never be created here again (R8). The value is true once the
-    /// removal is durable.
+    /// Groups whose last replica was removed from this node, and must never be created here again
+    /// (R8). The value is true once the removal is durable.
     removed: RwLock<BTreeMap<GroupId, bool>>,
-    /// The index of the entry that added the last replica of each group on this node; 0 for a founding one (R30).
+    /// The index of the entry that added the last replica of each group on this node; 0 for a
+    /// founding one (R30).
     added_at: RwLock<BTreeMap<GroupId, u64>>,
     /// Tasks that wait until the log has synced a group's tombstone.
     tombstones: Mutex<BTreeMap<GroupId, Vec<oneshot::Sender<()>>>>,
@@ -114,7 +120,8 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// How many jobs wait in the applier until a failed engine has recovered. The applier's mailbox does not count them.
+    /// How many jobs wait in the applier until a failed engine has recovered. The applier's mailbox
+    /// does not count them.
     pub fn held_up(&self) -> usize {
         self.held_up.load(Ordering::Relaxed)
     }
@@ -164,7 +171,8 @@ impl Replicas {
         self.states.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
     }
 
-    /// Records that the group's last replica on this node was added by entry `added_at`. The removal of an earlier one does not apply to it.
+    /// Records that the group's last replica on this node was added by entry `added_at`. The
+    /// removal of an earlier one does not apply to it.
     pub fn note_added(&self, group: GroupId, added_at: u64) {
         let mut groups = self.added_at.write().unwrap_or_else(PoisonError::into_inner);
         let last = groups.entry(group).or_default();
@@ -174,7 +182,8 @@ impl Replicas {
         }
     }
 
-    /// The index of the entry that added the group's last replica on this node. 0 for a founding replica, or if there was none.
+    /// The index of the entry that added the group's last replica on this node. 0 for a founding
+    /// replica, or if there was none.
     pub fn added_at(&self, group: GroupId) -> u64 {
         self.added_at
             .read()
@@ -222,7 +231,8 @@ impl Replicas {
         self.running.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// The replicas for which `is_wanted` returns true, ordered by group. It must not use the registry.
+    /// The replicas for which `is_wanted` returns true, ordered by group. It must not use the
+    /// registry.
     pub fn matching(&self, is_wanted: impl Fn(&Replica) -> bool) -> Vec<Arc<Replica>> {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         running.values().filter(|replica| is_wanted(replica)).cloned().collect()
@@ -314,13 +324,15 @@ impl Replicas {
         self.states.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
     }
 
-    /// Whether other nodes have the data of all replicas here, so that this node can rebuild its engine from them.
+    /// Whether other nodes have the data of all replicas here, so that this node can rebuild its
+    /// engine from them.
     pub fn have_others_data(&self) -> bool {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         !running.is_empty() && running.values().all(|replica| replica.has_other_voters())
     }
 
-    /// Counts the local replicas whose leader is on `node`, except for partitions without other voters.
+    /// Counts the local replicas whose leader is on `node`, except for partitions without other
+    /// voters.
     pub fn led_by(&self, node: stator_consensus::NodeId) -> usize {
         let running = self.running.read().unwrap_or_else(PoisonError::into_inner);
         let leads = |replica: &&Arc<Replica>| replica.is_led_by(node) && replica.has_other_voters();

@@ -1,4 +1,5 @@
-//! Timers, tasks and blocking work for async code. A node provides them with tokio, and the simulator in virtual time.
+//! Timers, tasks and blocking work for async code. A node provides them with tokio, and the
+//! simulator in virtual time.
 
 use std::fmt;
 use std::pin::pin;
@@ -16,8 +17,9 @@ pub trait Executor: Send + Sync + 'static {
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
     /// Starts a task. It is cancelled when the node stops.
     fn spawn(&self, task: BoxFuture<'static, ()>);
-    /// Runs work that may block, and resolves when it has ended. Dropping the future does not cancel work that has started.
-    /// The work must not wait for a task, because it may run on the calling thread.
+    /// Runs work that may block, and resolves when it has ended. Dropping the future does not
+    /// cancel work that has started. The work must not wait for a task, because it may run on the
+    /// calling thread.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
 }
 

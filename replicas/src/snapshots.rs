@@ -1,12 +1,15 @@
 //! Sends and receives snapshots of partitions, and installs them in the engine (R9, R18).
 //!
 //! - [`outgoing`]: the transfers to followers. [`source`]: reads their frames from the engine.
-//! - [`files`]: the snapshot files of a node. [`incoming`]: receives a snapshot. [`chain`]: the file format.
+//! - [`files`]: the snapshot files of a node. [`incoming`]: receives a snapshot. [`chain`]: the
+//!   file format.
 //! - [`install`]: installs a complete file in the engine, step by step.
 //!
 //! # Invariants
-//! - The receiver confirms only frames that are synced, including the directory. The host gets the snapshot's Raft message only after the whole file is synced.
-//! - A complete file is kept until the engine has flushed its data. Until then, the installation can start again after a crash or after the engine was reopened.
+//! - The receiver confirms only frames that are synced, including the directory. The host gets the
+//!   snapshot's Raft message only after the whole file is synced.
+//! - A complete file is kept until the engine has flushed its data. Until then, the installation
+//!   can start again after a crash or after the engine was reopened.
 //! - Every frame is checked before it is written, and every file before it is used.
 
 pub mod chain;
@@ -25,7 +28,8 @@ use stator_consensus::GroupId;
 use stator_model::limits::LOGGED_WRITE_BYTES_MAX;
 use stator_storage::partition::snapshot::CHUNK_BYTES;
 
-/// Maximum length of a frame: a full chunk and one more pair, which may be a change with two images.
+/// Maximum length of a frame: a full chunk and one more pair, which may be a change with two
+/// images.
 pub const FRAME_BYTES_MAX: usize = CHUNK_BYTES + LOGGED_WRITE_BYTES_MAX + (64 << 10);
 
 /// The name of a snapshot, the same on every node.

@@ -1,8 +1,8 @@
-//! Keeps a read view of a partition at each log entry that requests a checksum, so that all replicas checksum the same
-//! state.
+//! Keeps a read view of a partition at each log entry that requests a checksum, so that all
+//! replicas checksum the same state.
 //!
-//! An engine keeps all data that a view can see, and scans have to skip newer versions. So a view is dropped after a
-//! short time, even if the leader never asks for the checksum.
+//! An engine keeps all data that a view can see, and scans have to skip newer versions. So a view
+//! is dropped after a short time, even if the leader never asks for the checksum.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -21,13 +21,15 @@ const VIEWS_MAX: usize = 256;
 pub struct Views(Mutex<BTreeMap<(GroupId, u64), StoredView>>);
 
 struct StoredView {
-    /// The partition's data as of the log entry. `None` if the replica's data was incomplete at that point.
+    /// The partition's data as of the log entry. `None` if the replica's data was incomplete at
+    /// that point.
     view: Option<PartitionView>,
     since_ns: u64,
 }
 
 impl Views {
-    /// Stores the view for a checksum request. Call this right after entry `index` is applied, before any later entry.
+    /// Stores the view for a checksum request. Call this right after entry `index` is applied,
+    /// before any later entry.
     pub fn keep(&self, group: GroupId, index: u64, view: Option<PartitionView>, now_ns: u64) {
         self.sweep(now_ns);
         let kept = StoredView { view, since_ns: now_ns };
@@ -41,8 +43,8 @@ impl Views {
         }
     }
 
-    /// Takes the view of an entry, if the entry was applied here recently. The inner `None` means that the replica did
-    /// not have all its data.
+    /// Takes the view of an entry, if the entry was applied here recently. The inner `None` means
+    /// that the replica did not have all its data.
     pub fn take(&self, group: GroupId, index: u64) -> Option<Option<PartitionView>> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.remove(&(group, index)).map(|kept| kept.view)

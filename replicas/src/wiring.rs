@@ -1,4 +1,5 @@
-//! Creates the loops of a node and connects them. The caller runs them: on threads, or step by step.
+//! Creates the loops of a node and connects them. The caller runs them: on threads, or step by
+//! step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,13 +37,15 @@ pub struct Resources {
     pub recorder: Arc<dyn Recorder>,
     pub fatal: Fatal,
     pub batches: BatchSizes,
-    /// Keeps the data directory locked. It is the last field, so that the log and the engine are closed first.
+    /// Keeps the data directory locked. It is the last field, so that the log and the engine are
+    /// closed first.
     pub dir_guard: Arc<dyn Send + Sync>,
 }
 
 impl Resources {
-    /// Whether a replica is a complete copy: its data can be read, and its log has all entries that follow this data.
-    /// A replica that has lost a snapshot still has its older data, but cannot catch up or lead without another one.
+    /// Whether a replica is a complete copy: its data can be read, and its log has all entries that
+    /// follow this data. A replica that has lost a snapshot still has its older data, but cannot
+    /// catch up or lead without another one.
     #[must_use]
     pub fn is_complete(&self, replica: &Replica) -> bool {
         let log_start = self.log.mark(replica.spec.group).map_or(0, |mark| mark.index);
@@ -79,7 +82,8 @@ impl Resources {
     }
 }
 
-/// How much work a background task does in one step. The simulator uses small values, so that faults fall between the steps.
+/// How much work a background task does in one step. The simulator uses small values, so that
+/// faults fall between the steps.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchSizes {
     /// Items that one entry expires, or adds to the expiry queue.

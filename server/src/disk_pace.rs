@@ -33,8 +33,8 @@ impl Syncs {
         times.count += 1;
     }
 
-    /// Returns the mean sync time since the last call, or the age of the running sync if that is greater. `None` if
-    /// there was no sync.
+    /// Returns the mean sync time since the last call, or the age of the running sync if that is
+    /// greater. `None` if there was no sync.
     fn take(&self) -> Option<Duration> {
         let mut times = self.lock();
         let mean = std::mem::take(&mut times.took).checked_div(std::mem::take(&mut times.count));

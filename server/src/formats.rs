@@ -5,8 +5,8 @@
 pub(crate) const NEWEST: u32 = WITH_MEMBER_CHANGES;
 /// The format from which the members of groups may change (R36).
 pub(crate) const WITH_MEMBER_CHANGES: u32 = 5;
-/// The first released format. New clusters start with it, because their founders may run different versions. It is also
-/// assumed for nodes that do not report their newest format.
+/// The first released format. New clusters start with it, because their founders may run different
+/// versions. It is also assumed for nodes that do not report their newest format.
 pub(crate) const FIRST: u32 = 4;
 /// The format from which all nodes support global indexes and several regions.
 pub(crate) const WITH_FEEDS: u32 = 4;

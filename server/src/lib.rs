@@ -1,5 +1,5 @@
-//! A Stator node: it opens what is on disk, drives the replicas of its partitions, and answers requests, its own or those that
-//! arrive at its listeners.
+//! A Stator node: it opens what is on disk, drives the replicas of its partitions, and answers
+//! requests, its own or those that arrive at its listeners.
 //!
 //! # Layers
 //! A module uses only those in the rows below it, and those to its right in its own row.
@@ -19,10 +19,13 @@
 //!
 //! # Invariants
 //! - Several nodes can run in one process: there is no global state.
-//! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads come from [`stator_machine`], [`clock`], `runtime` and
-//!   `node::loops`, and each `select!` polls its branches in order.
-//! - Only `listener`, `peers::grpc`, `regions::links` and `snapshots::receive` use gRPC. Without the feature `grpc`, a node is a cluster of its own.
-//! - Only the three top layers know the whole node (`parts`). Other modules get the parts that they need.
+//! - A simulation can run them in virtual time. So the time, random numbers, sockets and threads
+//!   come from [`stator_machine`], [`clock`], `runtime` and `node::loops`, and each `select!` polls
+//!   its branches in order.
+//! - Only `listener`, `peers::grpc`, `regions::links` and `snapshots::receive` use gRPC. Without
+//!   the feature `grpc`, a node is a cluster of its own.
+//! - Only the three top layers know the whole node (`parts`). Other modules get the parts that they
+//!   need.
 #![cfg_attr(
     not(feature = "grpc"),
     allow(dead_code, reason = "only listeners and other nodes use it")

@@ -1,7 +1,8 @@
 //! When each other node was last heard.
 //!
-//! A node is heard when it answers a call, and with each message on its stream. Followers send little by themselves, so silence alone
-//! does not make a node suspect: it must also leave a call unanswered.
+//! A node is heard when it answers a call, and with each message on its stream. Followers send
+//! little by themselves, so silence alone does not make a node suspect: it must also leave a call
+//! unanswered.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,13 +11,15 @@ use std::time::Duration;
 use stator_consensus::NodeId;
 use stator_proto::v1::Liveness;
 
-/// A node that has missed a call is reported as dead after this much silence, which is long enough for several
-/// elections.
+/// A node that has missed a call is reported as dead after this much silence, which is long enough
+/// for several elections.
 const DEAD_AFTER: Duration = Duration::from_secs(10);
-/// A node that was silent for this long cannot be reached: connected nodes send a message each second.
+/// A node that was silent for this long cannot be reached: connected nodes send a message each
+/// second.
 const UNREACHABLE_AFTER: Duration = Duration::from_millis(2500);
 
-/// When this node last heard the others. All times are from the node's monotonic clock, in nanoseconds.
+/// When this node last heard the others. All times are from the node's monotonic clock, in
+/// nanoseconds.
 #[derive(Debug)]
 pub(crate) struct NodeLiveness {
     started_ns: u64,
@@ -46,8 +49,8 @@ impl NodeLiveness {
         self.lock().entry(node).or_insert(never).has_missed_call = true;
     }
 
-    /// The state of a node, and for how many milliseconds it has been silent. For a node that was never heard, the silence counts from
-    /// the start of this node.
+    /// The state of a node, and for how many milliseconds it has been silent. For a node that was
+    /// never heard, the silence counts from the start of this node.
     pub(crate) fn of(&self, node: NodeId, now_ns: u64) -> (Liveness, u64) {
         let nodes = self.lock();
         let Some(last) = nodes.get(&node) else {

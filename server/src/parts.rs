@@ -28,7 +28,8 @@ use crate::tables::TableOperations;
 use crate::telemetry::{RequestIds, SlowLog};
 use crate::verify::Verify;
 
-/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the other parts that it needs.
+/// The parts of a node, for its listeners and its start. Each part owns its state, and holds the
+/// other parts that it needs.
 pub(crate) struct NodeParts {
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) clock: Arc<dyn Clock>,

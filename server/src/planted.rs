@@ -1,6 +1,8 @@
-//! Bugs that can be planted in a node, one at a time, to show that the simulation of whole nodes finds them.
+//! Bugs that can be planted in a node, one at a time, to show that the simulation of whole nodes
+//! finds them.
 //!
-//! Only builds with the feature `faults` can plant them. In all others, [`planted`] is always false, and nothing of a bug is left in the code.
+//! Only builds with the feature `faults` can plant them. In all others, [`planted`] is always
+//! false, and nothing of a bug is left in the code.
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

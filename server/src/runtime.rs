@@ -22,8 +22,8 @@ thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Calls `wait`, which blocks this thread on a future. Writes that this thread polls meanwhile may sync the log themselves, which is faster than
-/// waking another thread.
+/// Calls `wait`, which blocks this thread on a future. Writes that this thread polls meanwhile may
+/// sync the log themselves, which is faster than waking another thread.
 pub fn allow_blocking<T>(wait: impl FnOnce() -> T) -> T {
     struct Restore(bool);
     impl Drop for Restore {
@@ -40,7 +40,8 @@ pub(crate) fn may_block() -> bool {
     MAY_BLOCK.get()
 }
 
-/// Whether an engine in memory has so little data that any work on it is quicker than waking a thread.
+/// Whether an engine in memory has so little data that any work on it is quicker than waking a
+/// thread.
 pub(crate) fn is_small(memory: &dyn Engine) -> bool {
     memory.size().buffer_bytes <= SMALL_BYTES_MAX
 }
@@ -82,16 +83,16 @@ impl Executor for TokioExecutor {
     }
 }
 
-/// Runs work on a thread that may block, and returns its result. Work that has started runs to completion even if the
-/// future is dropped.
+/// Runs work on a thread that may block, and returns its result. Work that has started runs to
+/// completion even if the future is dropped.
 #[expect(clippy::disallowed_methods, reason = "all other code uses this function")]
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, WorkFailed> {
     let running = match stator_machine::simulated() {
         None => tokio::task::spawn_blocking(work),
-        // In a simulation, pause before and after the work, so that other tasks interleave with it as with a real
-        // thread.
+        // In a simulation, pause before and after the work, so that other tasks interleave with it
+        // as with a real thread.
         Some(machine) => tokio::spawn(async move {
             machine.pause().await;
             let result = work();
@@ -102,7 +103,8 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     running.await.map_err(|_| WorkFailed)
 }
 
-/// Runs blocking work on the log or the engine. The data directory stays locked until it ends, and a shutdown waits for it.
+/// Runs blocking work on the log or the engine. The data directory stays locked until it ends, and
+/// a shutdown waits for it.
 pub(crate) async fn run_on_storage<T: Send + 'static>(
     resources: &Arc<Resources>,
     work: impl FnOnce(&Resources) -> T + Send + 'static,

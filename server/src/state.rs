@@ -17,7 +17,8 @@ pub(crate) struct NodeState {
     /// Whether the node hands over its leaderships before it stops.
     is_leaving: AtomicBool,
     stop: watch::Sender<bool>,
-    /// Counts the executor's running tasks and blocking jobs: each holds one receiver until it ends.
+    /// Counts the executor's running tasks and blocking jobs: each holds one receiver until it
+    /// ends.
     tasks: watch::Sender<()>,
 }
 

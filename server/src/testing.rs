@@ -66,7 +66,8 @@ pub(crate) async fn start_cluster_with(directory: &Path, config: NodeConfig) -> 
     nodes
 }
 
-/// Replaces the host of a group's replica by one that never answers. Its events arrive in the returned inbox.
+/// Replaces the host of a group's replica by one that never answers. Its events arrive in the
+/// returned inbox.
 pub(crate) fn replace_host(
     node: &Node,
     group: GroupId,

@@ -1,7 +1,8 @@
 //! Text files as people save them: UTF-8 with or without a byte order mark, or UTF-16.
 //!
-//! Settings and items on the command line are read through this module. Files in other encodings are refused with a message that names the
-//! encoding and the fix: guessing a code page would silently change letters.
+//! Settings and items on the command line are read through this module. Files in other encodings
+//! are refused with a message that names the encoding and the fix: guessing a code page would
+//! silently change letters.
 
 /// Byte order marks. Those of UTF-32 are recognized only to refuse the file with a clear message.
 const MARK_UTF8: &[u8] = b"\xef\xbb\xbf";
@@ -21,10 +22,11 @@ enum Encoding {
 }
 
 impl Encoding {
-    /// Detects the encoding, and returns it with the length of the byte order mark. `start` must hold at least the
-    /// first four bytes, or the whole file.
+    /// Detects the encoding, and returns it with the length of the byte order mark. `start` must
+    /// hold at least the first four bytes, or the whole file.
     ///
-    /// UTF-16 without a mark is recognized by its first character, which is an ASCII one in all files that are read here.
+    /// UTF-16 without a mark is recognized by its first character, which is an ASCII one in all
+    /// files that are read here.
     ///
     /// # Errors
     /// The file is in UTF-32, which is not supported.

@@ -50,7 +50,8 @@ pub(crate) fn to_replica_spec(
     }
 }
 
-/// Reads a partial table record and the partition from a replica's description. The error names the missing field.
+/// Reads a partial table record and the partition from a replica's description. The error names the
+/// missing field.
 pub(crate) fn from_replica_spec(
     spec: wire::ReplicaSpec,
 ) -> Result<(TableRecord, PartitionRecord), String> {
@@ -139,7 +140,8 @@ pub(crate) fn from_configurations(
     decoded.flatten().collect()
 }
 
-/// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for each of the founding `members`.
+/// Decodes the suspects of a comparison. Nodes of version 0.1.0 send only `mask`, with a bit for
+/// each of the founding `members`.
 pub(crate) fn from_suspects(
     replicas: &[u64],
     mask: u64,
@@ -234,14 +236,15 @@ pub(crate) fn replicas_to_wire(
     replicas.iter().map(entry).collect()
 }
 
-/// Decodes the list of a table's regions that another region sent. `None` if it is invalid or contains an unknown
-/// value.
+/// Decodes the list of a table's regions that another region sent. `None` if it is invalid or
+/// contains an unknown value.
 pub(crate) fn replicas_from_wire(
     replicas: &[v1::TableReplica],
 ) -> Option<BTreeMap<String, ReplicaRecord>> {
     let entry = |received: &v1::TableReplica| {
         let is_name = stator_model::api::regions::is_region_name(&received.region_name);
-        // Refuse huge values: an entry whose version cannot be incremented could never change again.
+        // Refuse huge values: an entry whose version cannot be incremented could never change
+        // again.
         let is_valid =
             is_name && received.version < u64::MAX / 2 && received.since_ms < u64::MAX / 2;
         let (version, status) = (received.version, replica_status(received.status)?);

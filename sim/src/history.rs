@@ -1,10 +1,11 @@
 //! Records the calls to an item, and checks that they are linearizable.
 //!
-//! The model is a register with two fields: the id of the last write, and a sum that updates add to. Write ids are unique. A call with an
-//! unknown result gets an arbitrary response at the end of the history, so it may take effect at any time after its start, or never.
+//! The model is a register with two fields: the id of the last write, and a sum that updates add
+//! to. Write ids are unique. A call with an unknown result gets an arbitrary response at the end of
+//! the history, so it may take effect at any time after its start, or never.
 //!
-//! The checker is Wing-Gong-Lowe from `todc-utils`. It has no time limit, so the model counts steps and aborts a long check. An aborted
-//! check is a failure.
+//! The checker is Wing-Gong-Lowe from `todc-utils`. It has no time limit, so the model counts steps
+//! and aborts a long check. An aborted check is a failure.
 
 use std::cell::Cell;
 use std::panic::{catch_unwind, resume_unwind};
@@ -148,8 +149,8 @@ impl ItemHistory {
         }
     }
 
-    /// Converts the calls to the checker's events, in time order. Each call gets its own process id, because a call
-    /// with an unknown result overlaps its client's later calls.
+    /// Converts the calls to the checker's events, in time order. Each call gets its own process
+    /// id, because a call with an unknown result overlaps its client's later calls.
     fn actions(&self) -> Vec<(usize, Action<Observed>)> {
         let mut timed = Vec::new();
         for (process, call) in self.calls.iter().filter(|call| !call.aborted).enumerate() {

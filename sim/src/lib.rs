@@ -1,33 +1,43 @@
 //! The deterministic simulator: three to five nodes in one thread, in virtual time, from one seed.
 //!
-//! The simulator reimplements no node logic. It runs the real loops (host, log writer, applier, flusher) and the real async tasks of the
-//! crates `replicas` and `catalog`: reads, replica lifecycle, snapshots, feeds, expiry, trimming, and the catalog's client and controllers.
-//! It supplies only the executor, disks, engine, network and clients. A crash can lose unsynced disk writes and unflushed engine writes.
+//! The simulator reimplements no node logic. It runs the real loops (host, log writer, applier,
+//! flusher) and the real async tasks of the crates `replicas` and `catalog`: reads, replica
+//! lifecycle, snapshots, feeds, expiry, trimming, and the catalog's client and controllers. It
+//! supplies only the executor, disks, engine, network and clients. A crash can lose unsynced disk
+//! writes and unflushed engine writes.
 //!
 //! # A run
-//! 1. Safety phase: clients run for at least 60 virtual seconds under crashes, power cuts, network faults, pauses, slow and full disks,
-//!    engine failures, and clock drift and jumps. In 40% of the seeds, the members of groups change meanwhile, and from seed 100 on,
-//!    12% lose a node for good. Invariants are checked throughout.
-//! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have its copies, and replicas must converge.
+//! 1. Safety phase: clients run for at least 60 virtual seconds under crashes, power cuts, network
+//!    faults, pauses, slow and full disks, engine failures, and clock drift and jumps. In 40% of
+//!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
+//!    good. Invariants are checked throughout.
+//! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
+//!    its copies, and replicas must converge.
 //! 3. The history of each item is checked for linearizability.
 //!
 //! # Map
-//! - `world`: the event loop, the seed's plan, virtual time, the executor, the network, the partition layout, the trace and [`Coverage`].
-//! - `node`: starts, steps and crashes a node, and provides its transports for Raft, snapshots, feeds and the catalog.
-//! - `workload`: clients that read and write items, create and delete tables, change settings, and move partitions.
+//! - `world`: the event loop, the seed's plan, virtual time, the executor, the network, the
+//!   partition layout, the trace and [`Coverage`].
+//! - `node`: starts, steps and crashes a node, and provides its transports for Raft, snapshots,
+//!   feeds and the catalog.
+//! - `workload`: clients that read and write items, create and delete tables, change settings, and
+//!   move partitions.
 //! - `faults`: the faults and their schedule.
 //! - `invariants`: the checks.
-//! - [`history`], [`requests`], [`rng`]: the linearizability checker, its operations, and random numbers. Other test suites use them too.
+//! - [`history`], [`requests`], [`rng`]: the linearizability checker, its operations, and random
+//!   numbers. Other test suites use them too.
 //! - [`run`] runs one seed, and [`run_many`] runs seeds in parallel.
 //!
 //! # Replay
-//! With the same code and toolchain, a seed gives the same run, event by event. All random values come from the seed. Election timeouts
-//! depend only on a replica's rank, id and term. raft-rs iterates over maps with a constant hasher, so report the
-//! toolchain with a failing seed.
+//! With the same code and toolchain, a seed gives the same run, event by event. All random values
+//! come from the seed. Election timeouts depend only on a replica's rank, id and term. raft-rs
+//! iterates over maps with a constant hasher, so report the toolchain with a failing seed.
 //!
 //! # Not covered
-//! - Listeners, routing, forwarding and admission. The simulation of whole nodes in `tests/nodes` covers them.
-//! - The loss of a quorum, and the commands that join and remove nodes. The server's tests, `tests/nodes` and `tests/chaos` cover them.
+//! - Listeners, routing, forwarding and admission. The simulation of whole nodes in `tests/nodes`
+//!   covers them.
+//! - The loss of a quorum, and the commands that join and remove nodes. The server's tests,
+//!   `tests/nodes` and `tests/chaos` cover them.
 //! - fjall and sled. They have their own crash tests.
 //! - Clock drift of more than 10%.
 
@@ -71,7 +81,8 @@ pub struct Outcome {
 #[must_use]
 pub fn run(seed: u64, sink: Option<Sink>) -> Outcome {
     let mut world = World::new(seed, Trace::new(sink));
-    // Report a panic as a failure of the run. Panics inside a Raft group do not get here, because its host catches them.
+    // Report a panic as a failure of the run. Panics inside a Raft group do not get here, because
+    // its host catches them.
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run())) {
         let text = panic.downcast_ref::<&str>().copied();
         let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

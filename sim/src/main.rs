@@ -1,4 +1,5 @@
-//! Runs seeds of the simulator: `stator-sim --seeds 5000 [--from N] [--threads N] [--first]`, or one of them, `stator-sim --seed N [--trace]`.
+//! Runs seeds of the simulator: `stator-sim --seeds 5000 [--from N] [--threads N] [--first]`, or
+//! one of them, `stator-sim --seed N [--trace]`.
 
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 

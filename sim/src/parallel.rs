@@ -7,8 +7,8 @@ use std::thread;
 
 use crate::{Outcome, run};
 
-/// Runs seeds on `threads` threads, including the current one. Passes the outcomes to `each`, one at a time and in any order. Starts no more
-/// seeds after `each` returns `false`.
+/// Runs seeds on `threads` threads, including the current one. Passes the outcomes to `each`, one
+/// at a time and in any order. Starts no more seeds after `each` returns `false`.
 pub fn run_many(seeds: Range<u64>, threads: usize, each: impl FnMut(Outcome) -> bool + Send) {
     let next = AtomicU64::new(seeds.start);
     let is_over = AtomicBool::new(false);

@@ -1,4 +1,5 @@
-//! Converts a history's inputs to API requests, and responses to outputs. The tests of real processes use this too.
+//! Converts a history's inputs to API requests, and responses to outputs. The tests of real
+//! processes use this too.
 
 use stator_model::api::{DeleteItem, PutItem, ReturnValues, UpdateItem};
 use stator_model::{AttributeValue, EncodedItem, Item, Number};
@@ -40,7 +41,8 @@ pub enum Write {
     Delete(DeleteItem),
 }
 
-/// Builds the write request for an input, or returns `None` for a read. A put gets `pad` bytes of padding.
+/// Builds the write request for an input, or returns `None` for a read. A put gets `pad` bytes of
+/// padding.
 #[must_use]
 pub fn write(table_name: &str, key: &Item, input: Input, pad: usize) -> Option<Write> {
     let names = || [("#last".to_owned(), LAST.to_owned())].into();

@@ -1,4 +1,5 @@
-//! The random numbers of a run: xoshiro256++, seeded by splitmix64, both by Blackman and Vigna and in the public domain.
+//! The random numbers of a run: xoshiro256++, seeded by splitmix64, both by Blackman and Vigna and
+//! in the public domain.
 //!
 //! It is implemented here so that a dependency update cannot change the run of a seed.
 
@@ -21,7 +22,8 @@ impl Rng {
         Self([next(), next(), next(), next()])
     }
 
-    /// Derives an independent generator, so that one part of a run does not shift the numbers of another.
+    /// Derives an independent generator, so that one part of a run does not shift the numbers of
+    /// another.
     pub fn fork(&mut self) -> Self {
         Self::new(self.next())
     }

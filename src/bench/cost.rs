@@ -1,10 +1,11 @@
-//! The resources that a run uses: the CPU time of this process, and the CPU time and disk writes of the measured
-//! processes.
+//! The resources that a run uses: the CPU time of this process, and the CPU time and disk writes of
+//! the measured processes.
 //!
 //! # Disk writes
-//! Stator nodes report the bytes written to the log (in whole pages), to the engine's journal and to its sorted files
-//! as metrics. For other processes, this module uses the operating system's counters. These can be far too high: Linux
-//! counts each changed page of the page cache in full, and a file written in 1 MiB pieces can have 1 MiB pages.
+//! Stator nodes report the bytes written to the log (in whole pages), to the engine's journal and
+//! to its sorted files as metrics. For other processes, this module uses the operating system's
+//! counters. These can be far too high: Linux counts each changed page of the page cache in full,
+//! and a file written in 1 MiB pieces can have 1 MiB pages.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ pub(super) struct ResourceUsage {
     pub(super) own_cpu: Duration,
     /// The id and the usage of each measured process, in the order of `MeasuredProcesses::pids`.
     pub(super) processes: Vec<(u32, ProcessUsage)>,
-    /// The written bytes by kind, summed over the nodes. `None` if any node's metrics are unavailable.
+    /// The written bytes by kind, summed over the nodes. `None` if any node's metrics are
+    /// unavailable.
     pub(super) parts: Option<WrittenBytes>,
 }
 
@@ -99,7 +101,8 @@ impl ResourceUsage {
         (!self.processes.is_empty()).then(|| used().sum())
     }
 
-    /// The bytes that the measured processes have written. `None` if this is unknown for one of them.
+    /// The bytes that the measured processes have written. `None` if this is unknown for one of
+    /// them.
     pub(super) fn written_bytes(&self) -> Option<u64> {
         if let Some(WrittenBytes { log_bytes, journal_bytes, tables_bytes }) = self.parts {
             return Some(log_bytes + journal_bytes + tables_bytes);

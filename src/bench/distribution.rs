@@ -1,18 +1,19 @@
 //! YCSB's distributions, which choose the records that operations use.
 //!
 //! - *uniform*: all records are equally likely.
-//! - *zipfian*: a few records are very popular. Their ranks have a Zipf distribution with constant 0.99, and are
-//!   scattered over the table, so that popular records are not neighbours. As in YCSB, there are 10^10 ranks,
-//!   whatever the size of the table. The first one receives 3.8% of all requests and the first hundred a fifth, so
-//!   the results of tables with different sizes are comparable.
+//! - *zipfian*: a few records are very popular. Their ranks have a Zipf distribution with constant
+//!   0.99, and are scattered over the table, so that popular records are not neighbours. As in
+//!   YCSB, there are 10^10 ranks, whatever the size of the table. The first one receives 3.8% of
+//!   all requests and the first hundred a fifth, so the results of tables with different sizes are
+//!   comparable.
 //! - *latest*: a Zipf distribution by age. The newest record is the most popular.
 //!
-//! Ranks are generated as in YCSB, by the method of Gray et al., "Quickly generating billion-record synthetic
-//! databases" (1994).
+//! Ranks are generated as in YCSB, by the method of Gray et al., "Quickly generating billion-record
+//! synthetic databases" (1994).
 //!
 //! # Caveat
-//! Uniform and zipfian only choose records that were loaded. Records that are inserted during the run are read by
-//! *latest*, and as part of ranges.
+//! Uniform and zipfian only choose records that were loaded. Records that are inserted during the
+//! run are read by *latest*, and as part of ranges.
 
 use super::rng::{Rng, mix64};
 
@@ -97,7 +98,8 @@ impl Zipf {
         zipf
     }
 
-    /// Creates a distribution with `items` ranks, given the precomputed normalization constant `zeta`.
+    /// Creates a distribution with `items` ranks, given the precomputed normalization constant
+    /// `zeta`.
     fn known(items: u64, zeta: f64) -> Self {
         let zeta_2 = 1.0 + 0.5_f64.powf(THETA);
         let eta = (1.0 - (2.0 / items as f64).powf(1.0 - THETA)) / (1.0 - zeta_2 / zeta);

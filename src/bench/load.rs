@@ -20,7 +20,8 @@ const LOADERS: usize = 32;
 const BATCH_RECORDS_MAX: u64 = 25;
 /// The maximum size of the values in a batch, in bytes. etcd accepts requests of up to 1.5 MiB.
 const BATCH_BYTES_MAX: u64 = 1 << 20;
-/// The maximum number of attempts to send a batch. Writing it twice is harmless, because there are no other writers.
+/// The maximum number of attempts to send a batch. Writing it twice is harmless, because there are
+/// no other writers.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// The result of the load phase.

@@ -1,8 +1,8 @@
 //! Counts operations and their latencies.
 //!
-//! Only a window of time after the warm-up is measured. The rate counts operations that *end* in the window, and
-//! latencies are those of operations that *start* in it, however long they take. So neither depends on how the run
-//! ends. Failed operations are counted, but have no latency.
+//! Only a window of time after the warm-up is measured. The rate counts operations that *end* in
+//! the window, and latencies are those of operations that *start* in it, however long they take. So
+//! neither depends on how the run ends. Failed operations are counted, but have no latency.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -84,8 +84,8 @@ impl Tally {
                     self.latencies.entry(kind).or_default().add(ended - started);
                 }
             }
-            // Also count failures that end after the window if the operation started in it. A timeout can be longer
-            // than the window.
+            // Also count failures that end after the window if the operation started in it. A
+            // timeout can be longer than the window.
             Err(failed) if counts || self.window.contains(started) => {
                 self.errors += 1;
                 add_error(&mut self.error_kinds, failed.kind, 1, failed.text);
@@ -94,8 +94,8 @@ impl Tally {
         }
     }
 
-    /// Counts an operation that was due, but never started. Records the time from `due` to the end of the window as a
-    /// lower bound of its latency.
+    /// Counts an operation that was due, but never started. Records the time from `due` to the end
+    /// of the window as a lower bound of its latency.
     pub(super) fn never_started(&mut self, due: Instant) {
         if self.window.contains(due) {
             self.backlog += 1;
@@ -119,7 +119,8 @@ impl Tally {
         }
     }
 
-    /// The latencies of all operations. Operations that never started count as if they had ended with the window.
+    /// The latencies of all operations. Operations that never started count as if they had ended
+    /// with the window.
     pub(super) fn all(&self) -> Latencies {
         let mut all = Latencies::new();
         self.latencies.values().chain([&self.waiting]).for_each(|some| all.merge(some));
@@ -189,13 +190,14 @@ impl Latencies {
         self.histogram.as_ref().map_or(0, Histogram::len)
     }
 
-    /// Returns the latency at quantile `share` (0.99 for p99) in milliseconds, or 0 if the histogram is empty.
+    /// Returns the latency at quantile `share` (0.99 for p99) in milliseconds, or 0 if the
+    /// histogram is empty.
     pub(super) fn quantile_ms(&self, share: f64) -> f64 {
         self.histogram.as_ref().map_or(0.0, |all| ms(all.value_at_quantile(share) as f64))
     }
 
-    /// Returns pairs of quantile and latency in milliseconds, for plotting. There are ten points from 0 to 0.9, ten
-    /// more up to 0.99, and so on.
+    /// Returns pairs of quantile and latency in milliseconds, for plotting. There are ten points
+    /// from 0 to 0.9, ten more up to 0.99, and so on.
     pub(super) fn distribution(&self) -> Vec<(f64, f64)> {
         let left = (0..).map(|number| 10_f64.powf(f64::from(number) / -10.0));
         // Stop when less than one operation would lie above the quantile.

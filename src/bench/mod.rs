@@ -1,18 +1,21 @@
 //! `stator bench`: measures the speed of a database, and its CPU time.
 //!
-//! The same generator drives a cluster, an embedded database, an etcd cluster and bare servers, so that their results can be
-//! compared.
+//! The same generator drives a cluster, an embedded database, an etcd cluster and bare servers, so
+//! that their results can be compared.
 //!
 //! # Map
-//! - `options`: the command line. `workload`: the operations, with `distribution`, `records` and `rng` under it.
-//! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes over time. `cost`: CPU time and disk
-//!   writes, from `process` and the nodes' metrics.
-//! - `target`: the databases. `load` and `run`: the two phases. `report` and `progress`: the output; `page`: the same as HTML, with the charts
-//!   of `plot`.
+//! - `options`: the command line. `workload`: the operations, with `distribution`, `records` and
+//!   `rng` under it.
+//! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes
+//!   over time. `cost`: CPU time and disk writes, from `process` and the nodes' metrics.
+//! - `target`: the databases. `load` and `run`: the two phases. `report` and `progress`: the
+//!   output; `page`: the same as HTML, with the charts of `plot`.
 //!
 //! # Caveats
-//! - The generator and a database on the same machine share its cores. Compare the CPU time per operation then, not operations per second.
-//! - The records that workloads `d` and `e` insert stay in the table. A later run with `--no-load` overwrites them.
+//! - The generator and a database on the same machine share its cores. Compare the CPU time per
+//!   operation then, not operations per second.
+//! - The records that workloads `d` and `e` insert stay in the table. A later run with `--no-load`
+//!   overwrites them.
 
 mod cost;
 mod distribution;

@@ -20,18 +20,20 @@ const ETCD_DEFAULT: &str = "http://127.0.0.1:2379";
 /// The engine that keeps its data in memory.
 pub(super) const MEMORY_ENGINE: &str = "memory";
 
-/// Measure the speed of a cluster, an embedded database, etcd or another database with DynamoDB's API, with YCSB's workloads
+/// Measure the speed of a cluster, an embedded database, etcd or another database with DynamoDB's
+/// API, with YCSB's workloads
 ///
-/// Loads records into a table, warms up, and then measures. Without --rate, each client starts an operation when its last one has ended.
-/// With --rate, operations start at fixed times, and latency is measured from those times, however busy the database is.
+/// Loads records into a table, warms up, and then measures. Without --rate, each client starts an
+/// operation when its last one has ended. With --rate, operations start at fixed times, and latency
+/// is measured from those times, however busy the database is.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Bench {
     /// Measure this kind of database
     #[arg(long, value_name = "TARGET", default_value = "grpc")]
     target: TargetKind,
 
-    /// Connect to these nodes, or members of etcd [default: those in ./stator-data/cluster.json, or http://127.0.0.1:7400; for etcd
-    /// http://127.0.0.1:2379]
+    /// Connect to these nodes, or members of etcd [default: those in ./stator-data/cluster.json, or
+    /// http://127.0.0.1:7400; for etcd http://127.0.0.1:2379]
     #[arg(
         long,
         value_name = "URL,...",
@@ -93,7 +95,8 @@ pub(crate) struct Bench {
     #[arg(long)]
     no_load: bool,
 
-    /// Use this table, or this prefix for the keys of etcd [default: bench, or bench-ranges for workload e]
+    /// Use this table, or this prefix for the keys of etcd [default: bench, or bench-ranges for
+    /// workload e]
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
 
@@ -109,8 +112,8 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
-    /// Measure the cluster that `stator cluster` keeps in this directory, with the CPU time of its nodes [default: ./stator-data, unless
-    /// --endpoints is given]
+    /// Measure the cluster that `stator cluster` keeps in this directory, with the CPU time of its
+    /// nodes [default: ./stator-data, unless --endpoints is given]
     #[arg(long, value_name = "DIR")]
     cluster: Option<PathBuf>,
 
@@ -304,7 +307,8 @@ fn running(cluster: &Option<Record>) -> Vec<u32> {
     cluster.iter().flat_map(|cluster| &cluster.pids).flatten().copied().collect()
 }
 
-/// Checks that the directory of an output file exists, so that a wrong path fails before the benchmark runs.
+/// Checks that the directory of an output file exists, so that a wrong path fails before the
+/// benchmark runs.
 fn writable(flag: &str, file: Option<&Path>) -> Result<(), Failure> {
     let parent = file.and_then(Path::parent).filter(|parent| !parent.as_os_str().is_empty());
     match parent {

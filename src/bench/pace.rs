@@ -1,12 +1,14 @@
 //! Decides when operations start.
 //!
-//! In a *closed loop*, each client starts an operation when its previous one has ended. This measures the maximum
-//! throughput. But a target that stalls for a second receives no requests during that time, so the measured latencies
-//! are better than those of real users. At a fixed *rate*, operations are due at predetermined times, even if all
-//! clients are busy, and latency is measured from those times. This avoids "coordinated omission".
+//! In a *closed loop*, each client starts an operation when its previous one has ended. This
+//! measures the maximum throughput. But a target that stalls for a second receives no requests
+//! during that time, so the measured latencies are better than those of real users. At a fixed
+//! *rate*, operations are due at predetermined times, even if all clients are busy, and latency is
+//! measured from those times. This avoids "coordinated omission".
 //!
-//! A separate thread releases operations when they are due, because the runtime's timers have a resolution of a
-//! millisecond. Clients take them in order. The operations that no client has started at the end are the *backlog*.
+//! A separate thread releases operations when they are due, because the runtime's timers have a
+//! resolution of a millisecond. Clients take them in order. The operations that no client has
+//! started at the end are the *backlog*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,7 +42,8 @@ impl Schedule {
     /// Returns the number of operations that are due by this time.
     pub(super) fn due_by(&self, now: Instant) -> u64 {
         let Some(elapsed) = now.checked_duration_since(self.start) else { return 0 };
-        // Add 1 for operation 0, which is due at the start. The loops below correct floating-point rounding.
+        // Add 1 for operation 0, which is due at the start. The loops below correct floating-point
+        // rounding.
         let mut count = (elapsed.as_secs_f64() * self.per_second) as u64 + 1;
         while count > 0 && self.due(count - 1) > now {
             count -= 1;
@@ -70,8 +73,8 @@ impl Pace {
         }
     }
 
-    /// Waits until the next operation is due. Returns the time from which its latency is measured, or `None` at the
-    /// end.
+    /// Waits until the next operation is due. Returns the time from which its latency is measured,
+    /// or `None` at the end.
     pub(super) async fn next(&self) -> Option<Instant> {
         match self {
             Self::Closed { end } => {
@@ -82,7 +85,8 @@ impl Pace {
         }
     }
 
-    /// Returns the due times of the operations that no client started. Call this after the run has ended.
+    /// Returns the due times of the operations that no client started. Call this after the run has
+    /// ended.
     pub(super) fn backlog(&self) -> Vec<Instant> {
         match self {
             Self::Closed { .. } => Vec::new(),
@@ -120,8 +124,8 @@ impl Open {
         open
     }
 
-    /// Adds a permit for each newly due operation, and updates the running total `released`. Returns how long to sleep,
-    /// or `None` if the run has ended.
+    /// Adds a permit for each newly due operation, and updates the running total `released`.
+    /// Returns how long to sleep, or `None` if the run has ended.
     fn release_due(&self, released: &mut u64, now: Instant) -> Option<Duration> {
         if now >= self.end {
             self.due.close();

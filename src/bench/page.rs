@@ -75,7 +75,8 @@ fn tiles(out: &mut String, report: &Report<'_>) {
     *out += "</dl>\n";
 }
 
-/// Returns one chart point per time slice: x is the slice's midpoint in seconds, and y is `of(slice)`.
+/// Returns one chart point per time slice: x is the slice's midpoint in seconds, and y is
+/// `of(slice)`.
 fn over_time(report: &Report<'_>, of: impl Fn(&super::timeline::Slice) -> f64) -> Vec<(f64, f64)> {
     let width = report.run.slice_width.as_secs_f64();
     let slices = report.run.slices.iter().enumerate();

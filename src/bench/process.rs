@@ -16,8 +16,8 @@ pub(super) struct ProcessUsage {
     pub(super) cpu: Duration,
     /// The context switches of the threads that are running now.
     pub(super) switches: u64,
-    /// The bytes that the process has written, in whole pages, as the system counts them. `None` if the system does
-    /// not say, for example for processes of other users.
+    /// The bytes that the process has written, in whole pages, as the system counts them. `None` if
+    /// the system does not say, for example for processes of other users.
     pub(super) written_bytes: Option<u64>,
 }
 
@@ -56,8 +56,8 @@ pub(super) fn of(pid: u32) -> Result<ProcessUsage, String> {
     Ok(ProcessUsage { cpu, switches, written_bytes: io.as_deref().and_then(written_bytes) })
 }
 
-/// Parses user and system time, the 14th and 15th field of `/proc/PID/stat`. The second field is the program's name
-/// in parentheses, which can contain any characters.
+/// Parses user and system time, the 14th and 15th field of `/proc/PID/stat`. The second field is
+/// the program's name in parentheses, which can contain any characters.
 fn ticks(stat: &str) -> Option<u32> {
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut words = after_name.split_ascii_whitespace().skip(11);

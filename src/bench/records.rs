@@ -20,7 +20,8 @@ const RECORDS_PER_PARTITION_KEY: u64 = 1000;
 pub(super) enum Layout {
     /// Each record has its own partition key, and there is no sort key.
     Single,
-    /// Record *n* has the partition key *n* mod `partition_keys`, and the sort key *n* / `partition_keys`.
+    /// Record *n* has the partition key *n* mod `partition_keys`, and the sort key *n* /
+    /// `partition_keys`.
     Ranges { partition_keys: u64 },
 }
 
@@ -34,14 +35,14 @@ pub(super) struct RecordKey {
 }
 
 impl Layout {
-    /// The layout for tables whose ranges are read. It depends on the number of loaded records, so later runs must
-    /// use the same number.
+    /// The layout for tables whose ranges are read. It depends on the number of loaded records, so
+    /// later runs must use the same number.
     pub(super) fn ranges(records: u64) -> Self {
         Self::Ranges { partition_keys: records.div_ceil(RECORDS_PER_PARTITION_KEY).max(1) }
     }
 
-    /// Returns the key of a record. Partition keys look random, as in YCSB, so that inserts are distributed over the
-    /// partitions.
+    /// Returns the key of a record. Partition keys look random, as in YCSB, so that inserts are
+    /// distributed over the partitions.
     pub(super) fn key(self, record: u64) -> RecordKey {
         let partition = |number| format!("user{:016x}", mix64(number));
         match self {
@@ -54,7 +55,8 @@ impl Layout {
     }
 }
 
-/// Incompressible values of the same length. They are slices of a pool of random bytes, so they are not copied.
+/// Incompressible values of the same length. They are slices of a pool of random bytes, so they are
+/// not copied.
 #[derive(Clone, Debug)]
 pub(super) struct Values {
     pool: Bytes,
@@ -65,7 +67,8 @@ impl Values {
     const POOL_BYTES: usize = 1 << 20;
 
     pub(super) fn new(value_bytes: usize) -> Self {
-        // The values differ in each run, because writing an existing value again would change nothing.
+        // The values differ in each run, because writing an existing value again would change
+        // nothing.
         let mut rng = Rng::new(RandomState::new().hash_one(value_bytes), 0);
         let words = (Self::POOL_BYTES + value_bytes).div_ceil(8);
         let pool: Vec<u8> = (0..words).flat_map(|_| rng.next().to_le_bytes()).collect();
@@ -79,13 +82,15 @@ impl Values {
     }
 }
 
-/// Assigns record numbers to concurrent inserts, and tracks the number below which all inserts have finished.
+/// Assigns record numbers to concurrent inserts, and tracks the number below which all inserts have
+/// finished.
 #[derive(Debug)]
 pub(super) struct Frontier {
     next: AtomicU64,
     /// All inserts below this number have ended.
     settled: AtomicU64,
-    /// The record numbers of inserts that finished while an insert with a lower number is still in flight.
+    /// The record numbers of inserts that finished while an insert with a lower number is still in
+    /// flight.
     early: Mutex<BTreeSet<u64>>,
 }
 

@@ -56,8 +56,8 @@ impl Report<'_> {
         used.as_secs_f64() * 1e6 / self.run.tally.done.max(1) as f64
     }
 
-    /// Returns the write amplification: bytes written to disk per byte of value. `None` if the disk writes are unknown,
-    /// or the run wrote no values.
+    /// Returns the write amplification: bytes written to disk per byte of value. `None` if the disk
+    /// writes are unknown, or the run wrote no values.
     pub(super) fn written(&self) -> Option<Written> {
         let Run { tally, cost, .. } = &self.run;
         let given = tally.values_written * u64::from(self.settings.value_bytes);
@@ -205,7 +205,8 @@ impl Report<'_> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Written {
     pub(super) all: f64,
-    /// The write amplification of the log, the engine's journal and its sorted files, in that order.
+    /// The write amplification of the log, the engine's journal and its sorted files, in that
+    /// order.
     pub(super) parts: Option<[f64; 3]>,
 }
 

@@ -7,7 +7,8 @@ pub(super) struct Rng {
 }
 
 impl Rng {
-    /// Creates the generator for client number `caller`. Clients with the same `seed` get different sequences.
+    /// Creates the generator for client number `caller`. Clients with the same `seed` get different
+    /// sequences.
     pub(super) fn new(seed: u64, caller: u64) -> Self {
         Self { state: mix64(seed ^ mix64(caller)) }
     }

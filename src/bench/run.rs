@@ -19,8 +19,8 @@ use super::timeline::{Slice, SliceRecorder, Timeline};
 use super::workload::{Generator, Operation};
 use crate::cli::output::Failure;
 
-/// The pause of a client after an error, so that it does not send requests in a tight loop to a target that refuses
-/// them all.
+/// The pause of a client after an error, so that it does not send requests in a tight loop to a
+/// target that refuses them all.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(10);
 
 /// The results of the measurement.
@@ -51,7 +51,8 @@ pub(super) async fn run(
     let pace = Pace::start(begin, window.end, settings.rate);
     let ended = Arc::new(AtomicU64::new(0));
     let timeline = Timeline::new(window);
-    // Clients share their histograms, because one for each client would not fit in the processor's cache.
+    // Clients share their histograms, because one for each client would not fit in the processor's
+    // cache.
     let threads = tokio::runtime::Handle::current().metrics().num_workers();
     let new_results = |_| Arc::new(Mutex::new((Tally::new(window), timeline.recorder())));
     let results: Vec<Results> = (0..threads).map(new_results).collect();

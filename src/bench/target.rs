@@ -6,8 +6,8 @@
 //! - [`echo`]: a bare gRPC server, in a process of its own.
 //! - [`echo_http`]: a bare HTTP server, likewise.
 //!
-//! Each client has its own handle. For all targets, the same number of clients share a connection. Answers are not
-//! decoded, because the database is measured, not the conversion of items.
+//! Each client has its own handle. For all targets, the same number of clients share a connection.
+//! Answers are not decoded, because the database is measured, not the conversion of items.
 
 mod dynamodb;
 pub(super) mod echo;
@@ -86,8 +86,8 @@ impl Target {
         }
     }
 
-    /// Returns the processes whose resource usage is measured: the child process for an echo server, and the
-    /// configured processes for other targets.
+    /// Returns the processes whose resource usage is measured: the child process for an echo
+    /// server, and the configured processes for other targets.
     pub(super) fn measured(&self, settings: &Settings) -> MeasuredProcesses {
         match self {
             Self::Stator(_) | Self::Dynamodb(_) | Self::Etcd(_) => settings.measured.clone(),
@@ -155,7 +155,8 @@ impl Caller {
     }
 }
 
-/// Opens `per_endpoint` connections to each endpoint. The result interleaves the endpoints, so that consecutive clients use different ones.
+/// Opens `per_endpoint` connections to each endpoint. The result interleaves the endpoints, so that
+/// consecutive clients use different ones.
 async fn connect(endpoints: &[String], per_endpoint: usize) -> Result<Vec<Channel>, Failure> {
     let address = |given: &String| {
         let endpoint = Endpoint::from_shared(given.clone());

@@ -1,8 +1,9 @@
 //! The results over time: the window is divided into slices of equal length.
 //!
-//! An operation and its latency count in the slice in which the operation ended. So if a target stalls, there is an
-//! empty slice, followed by one with long latencies. Each recorder counts the operations of some clients, and adds them to a slice
-//! when the slice is over, so that clients hardly wait for each other.
+//! An operation and its latency count in the slice in which the operation ended. So if a target
+//! stalls, there is an empty slice, followed by one with long latencies. Each recorder counts the
+//! operations of some clients, and adds them to a slice when the slice is over, so that clients
+//! hardly wait for each other.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,7 +15,8 @@ mod tests;
 
 /// The minimum duration of a time slice.
 const SLICE_MIN: Duration = Duration::from_millis(500);
-/// The maximum number of time slices. Long runs get wider slices, to bound memory use and keep charts readable.
+/// The maximum number of time slices. Long runs get wider slices, to bound memory use and keep
+/// charts readable.
 const SLICES_MAX: u32 = 240;
 
 /// The counts and latencies of the operations that ended in one time slice.
@@ -63,8 +65,8 @@ impl Timeline {
         self.width
     }
 
-    /// Returns the slices in order. Call this after all recorders were dropped. The last slice can be shorter than
-    /// the others.
+    /// Returns the slices in order. Call this after all recorders were dropped. The last slice can
+    /// be shorter than the others.
     pub(super) fn slices(&self) -> Vec<Slice> {
         self.slices.iter().map(|slice| lock(slice).clone()).collect()
     }

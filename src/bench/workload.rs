@@ -1,5 +1,5 @@
-//! The workloads: YCSB's core workloads, three with a single kind of operation, and one that keeps the number of
-//! records constant.
+//! The workloads: YCSB's core workloads, three with a single kind of operation, and one that keeps
+//! the number of records constant.
 //!
 //! | | operations | records |
 //! |---|---|---|
@@ -13,9 +13,10 @@
 //! | `f` | half reads, half read-modify-writes | zipfian |
 //! | `churn` | 40% reads, 40% puts, 20% deletes | uniform |
 //!
-//! Reads are strongly consistent unless the name says otherwise. An item has a key and one other attribute, which
-//! updates change. Reads of `churn` find nothing if the record was deleted. A range starts at a record and continues
-//! in sort key order within its partition key. It can be shorter than requested at the end of the partition key.
+//! Reads are strongly consistent unless the name says otherwise. An item has a key and one other
+//! attribute, which updates change. Reads of `churn` find nothing if the record was deleted. A
+//! range starts at a record and continues in sort key order within its partition key. It can be
+//! shorter than requested at the end of the partition key.
 
 use std::sync::Arc;
 
@@ -196,8 +197,8 @@ pub(super) struct Generator {
 }
 
 impl Generator {
-    /// Creates the generator of the first client. The others use [copies](Self::for_caller), because creating a
-    /// distribution can take some time.
+    /// Creates the generator of the first client. The others use [copies](Self::for_caller),
+    /// because creating a distribution can take some time.
     pub(super) fn new(
         workload: Workload,
         chooser: Chooser,

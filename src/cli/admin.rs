@@ -16,7 +16,8 @@ use super::verify_index::VerifyIndex;
 const CATALOG_GROUP: u64 = 0;
 /// How many partitions are compared at the same time.
 const CONCURRENCY: usize = 4;
-/// The timeout for verifying one partition. It is long, because each replica reads all of its items.
+/// The timeout for verifying one partition. It is long, because each replica reads all of its
+/// items.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Check that replicas and indexes are correct, or set the number of copies
@@ -35,8 +36,9 @@ enum Command {
 
 /// Compare the replicas of all partitions, item by item
 ///
-/// The database can be used in the meantime: all replicas of a partition are read at the same entry of its log. Prints one line for each
-/// partition. The exit code is 0 only if all replicas were compared and are equal.
+/// The database can be used in the meantime: all replicas of a partition are read at the same entry
+/// of its log. Prints one line for each partition. The exit code is 0 only if all replicas were
+/// compared and are equal.
 #[derive(Debug, clap::Args)]
 struct Verify {
     /// Compare only this table [default: all tables, and the catalog]
@@ -201,7 +203,8 @@ fn text(partition: &VerifyPartitionResponse) -> String {
         let node = replica.node_id;
         line += &match replica.sum {
             None => {
-                // Strip the `node N: ` prefix if the reason has it, so that it is not printed twice.
+                // Strip the `node N: ` prefix if the reason has it, so that it is not printed
+                // twice.
                 let name = format!("node {node}: ");
                 format!(
                     "; {name}{}",

@@ -20,9 +20,10 @@ const NOTE_AFTER: Duration = Duration::from_secs(1);
 ///
 /// The table needs a stream: `stator table update TABLE --stream NEW_AND_OLD_IMAGES`.
 ///
-/// A change with a `lost_region` is a conflict: two regions wrote the item before they had received each other's write. `old` is that
-/// region's version, which was discarded, and `new` is the version that was kept. The event is CONFLICT where the item did not change here. Only
-/// streams with the view IMAGES_AND_CONFLICTS contain conflicts.
+/// A change with a `lost_region` is a conflict: two regions wrote the item before they had received
+/// each other's write. `old` is that region's version, which was discarded, and `new` is the
+/// version that was kept. The event is CONFLICT where the item did not change here. Only streams
+/// with the view IMAGES_AND_CONFLICTS contain conflicts.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Changes {
     /// Name of the table
@@ -34,12 +35,14 @@ pub(crate) struct Changes {
 
     /// Print all items first, and then their changes
     ///
-    /// A change that is made while the items are read is printed after them, and the item may contain it already. --limit ends only at
-    /// a place where --after can continue, which may be some hundreds of items later.
+    /// A change that is made while the items are read is printed after them, and the item may
+    /// contain it already. --limit ends only at a place where --after can continue, which may be
+    /// some hundreds of items later.
     #[arg(long, conflicts_with = "new")]
     items: bool,
 
-    /// Continue at this place, which a run with --limit prints at its end; add --items again if that run had it
+    /// Continue at this place, which a run with --limit prints at its end; add --items again if
+    /// that run had it
     #[arg(long, value_name = "PLACE", conflicts_with = "new")]
     after: Option<String>,
 

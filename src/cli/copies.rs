@@ -1,4 +1,5 @@
-//! Prints how many copies (replicas) each table has, as counted by the server, and how to restore missing ones.
+//! Prints how many copies (replicas) each table has, as counted by the server, and how to restore
+//! missing ones.
 
 mod advice;
 mod setting;
@@ -41,7 +42,8 @@ pub(super) fn to_json(table: &TableCopies) -> Value {
     with_numbers(object, Some(table))
 }
 
-/// Fetches a table's replica counts. If the cluster cannot report them, prints the reason and returns `None`.
+/// Fetches a table's replica counts. If the cluster cannot report them, prints the reason and
+/// returns `None`.
 pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<TableCopies> {
     let cluster = connection.transport.describe_cluster().await;
     let cluster = cluster
@@ -51,7 +53,8 @@ pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<Table
     copies.tables.iter().find(|table| table.table_id == table_id).cloned()
 }
 
-/// Returns the cluster's replica counts. Fails if the node is too old to report them, or could not list the tables.
+/// Returns the cluster's replica counts. Fails if the node is too old to report them, or could not
+/// list the tables.
 pub(super) fn require_complete(copies: Option<&ClusterCopies>) -> Result<&ClusterCopies, Failure> {
     let copies = copies.ok_or_else(|| Failure::refused(OLD_NODE))?;
     if copies.tables_known { Ok(copies) } else { Err(Failure::unavailable(NO_TABLES)) }

@@ -6,21 +6,26 @@
 //! ...
 //! {"stator_dump_end":1}
 //! ```
-//! This is the default format of a dump: the table's schema, one item a line in DynamoDB's JSON, which can express every item, and the number
-//! of items. `stator_files` reads it and all other formats.
+//! This is the default format of a dump: the table's schema, one item a line in DynamoDB's JSON,
+//! which can express every item, and the number of items. `stator_files` reads it and all other
+//! formats.
 //!
 //! # Map
-//! - `load`: the command. `target` finds or creates the table, `sources` reads the files on a thread of its own, and `rounds` writes the items.
-//!   `repeats` counts items with the same key, and `skipped` records invalid ones.
-//! - `write`: the command `dump`. `extension` reads the name of its file. `csv` writes the format that needs to know all columns first.
+//! - `load`: the command. `target` finds or creates the table, `sources` reads the files on a
+//!   thread of its own, and `rounds` writes the items. `repeats` counts items with the same key,
+//!   and `skipped` records invalid ones.
+//! - `write`: the command `dump`. `extension` reads the name of its file. `csv` writes the format
+//!   that needs to know all columns first.
 //! - `progress`: what both save and report.
 //!
 //! # Resuming
-//! A dump to `FILE` saves its progress in `FILE.dump.progress`, and a load into `TABLE` in `FILE.load-TABLE.progress`.
-//! `--resume` continues from that progress file, and a successful run deletes it.
+//! A dump to `FILE` saves its progress in `FILE.dump.progress`, and a load into `TABLE` in
+//! `FILE.load-TABLE.progress`. `--resume` continues from that progress file, and a successful run
+//! deletes it.
 //!
 //! # Caveats
-//! A dump is not a snapshot of one moment: each item is read on its own, so a write during the dump may or may not be in it.
+//! A dump is not a snapshot of one moment: each item is read on its own, so a write during the dump
+//! may or may not be in it.
 
 mod csv;
 mod extension;

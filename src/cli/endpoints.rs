@@ -18,7 +18,8 @@ pub(crate) const CLUSTER_DIR: &str = "stator-data";
 /// How to reach the database.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Endpoints {
-    /// Connect to these nodes of the cluster; one is enough [default: those in ./stator-data/cluster.json, or http://127.0.0.1:7400]
+    /// Connect to these nodes of the cluster; one is enough [default: those in
+    /// ./stator-data/cluster.json, or http://127.0.0.1:7400]
     #[arg(
         long,
         value_name = "URL,...",
@@ -40,8 +41,8 @@ pub(crate) struct Endpoints {
     timeout: u16,
 }
 
-/// Returns the endpoints to use, and their source for error messages. Prefers `given`, then the local cluster's
-/// endpoints, then the default.
+/// Returns the endpoints to use, and their source for error messages. Prefers `given`, then the
+/// local cluster's endpoints, then the default.
 pub(crate) fn known(given: &[String]) -> Result<(Vec<String>, &'static str), Failure> {
     let given = given.iter().map(|endpoint| endpoint.trim().to_owned());
     let given: Vec<String> = given.filter(|endpoint| !endpoint.is_empty()).collect();
@@ -114,7 +115,8 @@ impl Connection {
         Ok(first)
     }
 
-    /// Converts the error of a request about nodes or copies to a [`Failure`]. The server's refusals contain their own advice.
+    /// Converts the error of a request about nodes or copies to a [`Failure`]. The server's
+    /// refusals contain their own advice.
     pub(crate) fn cluster_failure(&self, error: ModelError) -> Failure {
         match error.kind() {
             ErrorKind::Validation | ErrorKind::ResourceInUse => Failure::refused(error.message()),
@@ -203,7 +205,8 @@ impl Connection {
         Failure::refused(error)
     }
 
-    /// Says how to correct an expression. Messages of these errors end with the name or value in question.
+    /// Says how to correct an expression. Messages of these errors end with the name or value in
+    /// question.
     fn expression_advice(&self, error: &stator_client::Error) -> Option<String> {
         let (_, name) = error.message().rsplit_once(": ")?;
         Some(match error.code()? {

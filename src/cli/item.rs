@@ -168,8 +168,8 @@ pub(crate) async fn run(item: ItemCommand) -> Result<(), Failure> {
     }
 }
 
-/// Applies the shared flags to a put, update or delete, sends it, and prints the result. `$given` is the name and value
-/// of `--item` or `--key`, for error messages.
+/// Applies the shared flags to a put, update or delete, sends it, and prints the result. `$given`
+/// is the name and value of `--item` or `--key`, for error messages.
 macro_rules! send_write {
     ($write:expr, $return:expr, $connection:ident, $table:expr, $given:expr, $request:expr) => {{
         let write = $write;

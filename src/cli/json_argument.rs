@@ -12,7 +12,8 @@ use stator_server::text;
 
 use super::output::Failure;
 
-/// The maximum size of JSON read from a file or standard input. It leaves ample space for the largest item.
+/// The maximum size of JSON read from a file or standard input. It leaves ample space for the
+/// largest item.
 const BYTES_MAX: u64 = 32 << 20;
 
 /// The flag whose value is a whole item.
@@ -74,12 +75,13 @@ fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Finds the likely cause why a text is not JSON. `flag` is set if the text was typed on the command line, where the user may have meant a
-/// file name.
+/// Finds the likely cause why a text is not JSON. `flag` is set if the text was typed on the
+/// command line, where the user may have meant a file name.
 fn cause(text: &str, flag: Option<&str>) -> Option<String> {
     let error = serde_json::from_str::<Value>(text).err()?;
     let text_of_line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or("");
-    // Find the character at the error. serde_json's column counts bytes from 1, and may point inside a UTF-8 sequence.
+    // Find the character at the error. serde_json's column counts bytes from 1, and may point
+    // inside a UTF-8 sequence.
     let at = (0..error.column().min(text_of_line.len()))
         .rev()
         .find(|at| text_of_line.is_char_boundary(*at));

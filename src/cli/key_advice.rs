@@ -6,7 +6,8 @@ use stator_model::schema::{KeyAttribute, KeySchema};
 use super::endpoints::Connection;
 use super::output::Failure;
 
-/// Converts a request's error to a [`Failure`]. If the request's key or item does not fit the table's primary key, the message says so.
+/// Converts a request's error to a [`Failure`]. If the request's key or item does not fit the
+/// table's primary key, the message says so.
 pub(super) async fn failure(
     connection: &Connection,
     table: &str,

@@ -20,9 +20,11 @@ use super::stop::Stop;
 
 /// Run a server for tests, in place of DynamoDB Local
 ///
-/// The server keeps its data in memory, writes no file, and accepts all credentials. All callers share one database.
+/// The server keeps its data in memory, writes no file, and accepts all credentials. All callers
+/// share one database.
 ///
-/// DynamoDB Local's arguments work too: -port, -inMemory, -dbPath, -sharedDb and -cors. Its other arguments are ignored with a note.
+/// DynamoDB Local's arguments work too: -port, -inMemory, -dbPath, -sharedDb and -cors. Its other
+/// arguments are ignored with a note.
 #[derive(Debug, clap::Args)]
 #[command(args_override_self = true, version = super::VERSION)]
 pub(crate) struct Local {
@@ -88,8 +90,8 @@ impl Local {
     }
 }
 
-/// Replaces the process by one whose allocator uses no huge pages, which take 20 MB in an idle server.
-/// The allocator reads its settings before `main`.
+/// Replaces the process by one whose allocator uses no huge pages, which take 20 MB in an idle
+/// server. The allocator reads its settings before `main`.
 pub(super) fn avoid_huge_pages() {
     const SETTING: &str = "MIMALLOC_ALLOW_THP";
     if cfg!(target_os = "linux")

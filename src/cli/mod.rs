@@ -1,17 +1,20 @@
 //! The command line: one file per command, and what they share.
 //!
 //! # Map
-//! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS
-//!   CLI.
-//! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`node`], [`admin`]: the commands that use a database.
-//! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line. [`key_advice`]: errors about keys.
-//!   [`number`]: numbers on the command line. [`copies`]: the copies of tables.
+//! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
+//!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
+//! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`node`],
+//!   [`admin`]: the commands that use a database.
+//! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line.
+//!   [`key_advice`]: errors about keys. [`number`]: numbers on the command line. [`copies`]: the
+//!   copies of tables.
 //! - [`output`]: everything that is printed, and how failures become exit codes.
 //!
 //! # Exit codes
-//! 0 success · 1 the database or the machine refused · 2 the command or a setting is invalid · 3 no node can be reached, or none can
-//! serve · 4 a write may have been applied or not · 5 `status --check` found too few copies ·
-//! 130 or 143 a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM.
+//! 0 success · 1 the database or the machine refused · 2 the command or a setting is invalid · 3 no
+//! node can be reached, or none can serve · 4 a write may have been applied or not · 5
+//! `status --check` found too few copies · 130 or 143 a dump, a load or the wait for a drain was
+//! stopped by Ctrl-C or SIGTERM.
 
 mod admin;
 mod aws;
@@ -129,7 +132,8 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Builds the argument parser. It treats `-1` as a value and not as an unknown flag, so that the error shows the allowed range.
+/// Builds the argument parser. It treats `-1` as a value and not as an unknown flag, so that the
+/// error shows the allowed range.
 fn command() -> clap::Command {
     fn with_numbers(command: clap::Command) -> clap::Command {
         let command = command.mut_args(|arg| {
@@ -142,7 +146,8 @@ fn command() -> clap::Command {
 }
 
 fn run(command: Command) -> Result<(), Failure> {
-    // Reject misspelt environment variables: ignoring a typo in `STATOR_ENDPOINTS` would send the command to another database.
+    // Reject misspelt environment variables: ignoring a typo in `STATOR_ENDPOINTS` would send the
+    // command to another database.
     stator_server::config::check_variables(serve::variables()).map_err(Failure::usage)?;
     let ignored = stator_server::config::ignored_variables(serve::variables());
     if !ignored.is_empty() {

@@ -40,7 +40,8 @@ struct List {
 
 /// Move all replicas of a node to other nodes
 ///
-/// The node keeps serving, and gets no new replicas until the drain is cancelled. The drain continues if this command is stopped.
+/// The node keeps serving, and gets no new replicas until the drain is cancelled. The drain
+/// continues if this command is stopped.
 #[derive(Debug, clap::Args)]
 struct Drain {
     /// Id or address of the node, as in `stator node list`
@@ -60,15 +61,17 @@ struct Drain {
 
 /// Remove a node from the cluster for good
 ///
-/// A node that answers is drained first, and then stops by itself. A node that does not answer is removed at once, and its replicas
-/// are replaced from the other copies. This is refused if a partition has no quorum without the node.
+/// A node that answers is drained first, and then stops by itself. A node that does not answer is
+/// removed at once, and its replicas are replaced from the other copies. This is refused if a
+/// partition has no quorum without the node.
 #[derive(Debug, clap::Args)]
 struct Remove {
     /// Id or address of the node, as in `stator node list`; several with --lost
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 
-    /// Remove nodes that are lost for good, although partitions have no quorum without them; this can lose data
+    /// Remove nodes that are lost for good, although partitions have no quorum without them; this
+    /// can lose data
     #[arg(long)]
     lost: bool,
 
@@ -152,7 +155,8 @@ pub(super) fn address(endpoint: &str) -> &str {
     endpoint.trim_start_matches("http://").trim_end_matches('/')
 }
 
-/// Finds the node with an address or endpoint. A member comes before a removed node that had the same address.
+/// Finds the node with an address or endpoint. A member comes before a removed node that had the
+/// same address.
 pub(super) fn find_address(cluster: &DescribeClusterResponse, given: &str) -> Option<u64> {
     let mut nodes = cluster.nodes.iter().chain(cluster.removed_nodes.iter().rev());
     nodes.find(|node| address(&node.endpoint) == address(given)).map(|node| node.node_id)
@@ -213,7 +217,8 @@ impl Remove {
     }
 }
 
-/// Removes a node. If it answers, drains it first and returns true. `command` is how the user can continue after Ctrl-C.
+/// Removes a node. If it answers, drains it first and returns true. `command` is how the user can
+/// continue after Ctrl-C.
 pub(super) async fn remove(
     connection: &Connection,
     cluster: &DescribeClusterResponse,

@@ -16,7 +16,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Creates a failure with exit code 1: the database or the operating system refused the operation.
+    /// Creates a failure with exit code 1: the database or the operating system refused the
+    /// operation.
     pub(crate) fn refused(text: impl fmt::Display) -> Self {
         Self { code: 1, text: text.to_string() }
     }
@@ -52,7 +53,8 @@ impl Failure {
         self.code
     }
 
-    /// The reader of the output has closed it, as `head` does. This ends the command without an error.
+    /// The reader of the output has closed it, as `head` does. This ends the command without an
+    /// error.
     fn closed() -> Self {
         Self { code: 0, text: String::new() }
     }
@@ -89,7 +91,8 @@ pub(crate) enum Format {
 /// The flag for the format. Each command has its own default.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Output {
-    /// Print the answer in this format [default: json for items and changes, text for everything else]
+    /// Print the answer in this format [default: json for items and changes, text for everything
+    /// else]
     #[arg(long, value_name = "FORMAT")]
     output: Option<Format>,
 }
@@ -105,7 +108,8 @@ impl Output {
 pub(crate) struct Question {
     /// The text of the prompt, without the `[y/N]` suffix.
     pub(crate) text: String,
-    /// The action to confirm, such as "to delete the table". Used in the error if there is no terminal.
+    /// The action to confirm, such as "to delete the table". Used in the error if there is no
+    /// terminal.
     pub(crate) what: &'static str,
     /// The message after the answer "no".
     pub(crate) declined: &'static str,
@@ -118,7 +122,8 @@ impl Question {
         self.put(stdin.is_terminal(), &mut stdin.lock(), &mut io::stderr())
     }
 
-    /// Writes the prompt to `questions`, and reads a line from `answers`. Fails if there is no terminal, or the answer is not yes.
+    /// Writes the prompt to `questions`, and reads a line from `answers`. Fails if there is no
+    /// terminal, or the answer is not yes.
     pub(crate) fn put(
         &self,
         is_terminal: bool,
@@ -138,7 +143,8 @@ impl Question {
         if matches!(answer.trim(), "y" | "Y" | "yes") {
             return Ok(());
         }
-        // The user declined. Fail with an empty message, so that the exit code is 1 but no `error:` line is printed.
+        // The user declined. Fail with an empty message, so that the exit code is 1 but no `error:`
+        // line is printed.
         let _ = writeln!(questions, "{}", self.declined);
         Err(Failure::refused(""))
     }
@@ -155,7 +161,8 @@ pub(crate) fn note(text: impl fmt::Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
-/// Prints a line to standard output and ignores errors, so that a closed output does not stop a long-running process.
+/// Prints a line to standard output and ignores errors, so that a closed output does not stop a
+/// long-running process.
 pub(crate) fn print_status(text: impl fmt::Display) {
     let mut stdout = io::stdout().lock();
     let _ = writeln!(stdout, "{text}").and_then(|()| stdout.flush());

@@ -80,7 +80,8 @@ struct Read {
     #[arg(long, value_name = "JSON|@FILE|-")]
     start_key: Option<String>,
 
-    /// Use eventually consistent reads, which may miss the latest writes; reads of global indexes always are
+    /// Use eventually consistent reads, which may miss the latest writes; reads of global indexes
+    /// always are
     #[arg(long)]
     eventual: bool,
 

@@ -9,7 +9,8 @@ use super::table::names;
 
 /// Connect clusters, so that tables can be replicated between them
 ///
-/// Each cluster is a region, with the name that its nodes were started with (`stator serve --region`). After `stator region add`,
+/// Each cluster is a region, with the name that its nodes were started with
+/// (`stator serve --region`). After `stator region add`,
 /// `stator table update TABLE --add-region NAME` replicates a table to the other region.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Region {
@@ -30,7 +31,8 @@ struct Add {
     /// Name of the other cluster's region
     region: String,
 
-    /// Address of a node of the other cluster, which the nodes of this cluster can reach; one is enough
+    /// Address of a node of the other cluster, which the nodes of this cluster can reach; one is
+    /// enough
     #[arg(required = true, value_name = "URL")]
     nodes: Vec<String>,
 
@@ -55,7 +57,8 @@ struct Remove {
     /// Name of the region
     region: String,
 
-    /// Remove a region that is lost for good, also from its tables; writes that only it has are lost
+    /// Remove a region that is lost for good, also from its tables; writes that only it has are
+    /// lost
     #[arg(long)]
     lost: bool,
 
@@ -116,7 +119,8 @@ async fn shared(connection: &Connection, region: &str) -> Result<Vec<String>, Fa
     Ok(shared)
 }
 
-/// Builds the confirmation prompt for removing a lost region, which warns that its unreplicated writes are lost.
+/// Builds the confirmation prompt for removing a lost region, which warns that its unreplicated
+/// writes are lost.
 fn question(region: &str, tables: &[String]) -> Question {
     let tables = tables.join(", ");
     Question {

@@ -21,15 +21,17 @@ const UNREADY_EVERY: Duration = Duration::from_secs(30);
 
 /// Run a node, until Ctrl-C
 ///
-/// Without --initial-nodes and --join, the node is a cluster of its own. `stator cluster` runs several nodes on this machine, and
-/// `stator local` a server for tests, with its data in memory.
+/// Without --initial-nodes and --join, the node is a cluster of its own. `stator cluster` runs
+/// several nodes on this machine, and `stator local` a server for tests, with its data in memory.
 ///
-/// Each setting can be a flag (--log-budget 2GiB), an environment variable (STATOR_LOG_BUDGET=2GiB) or a line in the --config file
-/// (log_budget = "2GiB"). A flag overrides a variable, and a variable overrides the file. Sizes look like 512MiB, 1.5GiB or 2GB,
-/// and times like 250ms, 1h30m or 7d. Lists are separated by commas.
+/// Each setting can be a flag (--log-budget 2GiB), an environment variable (STATOR_LOG_BUDGET=2GiB)
+/// or a line in the --config file (log_budget = "2GiB"). A flag overrides a variable, and a
+/// variable overrides the file. Sizes look like 512MiB, 1.5GiB or 2GB, and times like 250ms, 1h30m
+/// or 7d. Lists are separated by commas.
 ///
-/// Exit codes: 0 the node was asked to stop, or was removed while it served; 1 it could not start or failed: a port is taken, the data directory is in use, or its data is
-/// damaged or written by a newer version, and then it is not changed; 2 a setting is invalid.
+/// Exit codes: 0 the node was asked to stop, or was removed while it served; 1 it could not start
+/// or failed: a port is taken, the data directory is in use, or its data is damaged or written by a
+/// newer version, and then it is not changed; 2 a setting is invalid.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Serve {
     #[command(flatten)]
@@ -72,7 +74,8 @@ pub(crate) struct RemovedLine {
     pub(crate) removed: bool,
 }
 
-/// Raises the limit of open files as far as possible. The default is often low, for old programs that use `select`.
+/// Raises the limit of open files as far as possible. The default is often low, for old programs
+/// that use `select`.
 pub(super) fn raise_open_files() {
     let limit = getrlimit(Resource::Nofile);
     // macOS may refuse an unlimited value; its `OPEN_MAX` is always allowed.

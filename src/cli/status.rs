@@ -1,6 +1,8 @@
-//! `stator status`: prints the cluster's state as reported by one node. If no node can report it, lists which nodes are running.
+//! `stator status`: prints the cluster's state as reported by one node. If no node can report it,
+//! lists which nodes are running.
 //!
-//! If the catalog has no leader, no request can be served. The exit code is 3 then, whatever else is printed.
+//! If the catalog has no leader, no request can be served. The exit code is 3 then, whatever else
+//! is printed.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +18,8 @@ use super::endpoints::{Connection, Endpoints};
 use super::node::{address, liveness, state};
 use super::output::{Failure, Format, Output, note, print, print_columns};
 
-/// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal, because followers learn of
-/// a commit only with the next message.
+/// The minimum lag, in log entries, for listing a replica as lagging. A small lag is normal,
+/// because followers learn of a commit only with the next message.
 const LAG_MIN: u64 = 100;
 
 /// Show the nodes of the cluster, the copies of each table, and partitions with problems
@@ -42,7 +44,8 @@ struct EndpointAnswer {
 }
 
 impl EndpointAnswer {
-    /// Describes the endpoint's state: its node id, unreachable, or running but unable to describe the cluster.
+    /// Describes the endpoint's state: its node id, unreachable, or running but unable to describe
+    /// the cluster.
     fn state(&self) -> String {
         match &self.answer {
             Ok(answer) => format!("node {}", answer.answering_node_id),
@@ -65,13 +68,15 @@ impl EndpointAnswer {
 pub(crate) async fn run(status: Status) -> Result<(), Failure> {
     let connection = status.endpoints.connect()?;
     let is_json = status.output.json(Format::Text);
-    // Query each endpoint separately: if none of them knows the cluster, it still helps to know which are running.
+    // Query each endpoint separately: if none of them knows the cluster, it still helps to know
+    // which are running.
     let polled =
         connection.endpoints.iter().map(|endpoint| poll_endpoint(&connection, endpoint.clone()));
     let polled = join_all(polled).await;
     let polled_json: Vec<_> = polled.iter().map(EndpointAnswer::json).collect();
     let answers = || polled.iter().filter_map(|polled| polled.answer.as_ref().ok());
-    // With `--check`, prefer an answer that has replica counts. During an upgrade, older nodes do not report them.
+    // With `--check`, prefer an answer that has replica counts. During an upgrade, older nodes do
+    // not report them.
     let counted =
         answers().find(|it| status.check && copies::require_complete(it.copies.as_ref()).is_ok());
     let founded = answers().find(|it| !it.cluster_id.is_empty());
@@ -91,7 +96,8 @@ pub(crate) async fn run(status: Status) -> Result<(), Failure> {
             Some(_) => Ok(()),
             None => Err(Failure::unavailable(NO_CATALOG)),
         };
-        // With `--check`, a health error takes priority over a print error, because a broken pipe would exit with 0.
+        // With `--check`, a health error takes priority over a print error, because a broken pipe
+        // would exit with 0.
         return if status.check { health.and(printed) } else { printed.and(health) };
     }
     let reached =
@@ -216,8 +222,8 @@ fn regions(partitions: &[PartitionDescription]) -> Vec<[String; 3]> {
     rows.map(|((table, region), ms)| [table.clone(), region.clone(), lag(ms)]).collect()
 }
 
-/// Returns a status row for a partition that has no leader or has lagging replicas. Ignores replicas whose nodes do not
-/// answer, because [`silent`] counts them.
+/// Returns a status row for a partition that has no leader or has lagging replicas. Ignores
+/// replicas whose nodes do not answer, because [`silent`] counts them.
 fn problem_of(partition: &PartitionDescription) -> Option<[String; 4]> {
     let behind = partition.replicas.iter().filter_map(|replica| match replica.behind {
         Some(_) if replica.lacking => Some(format!("node {} has no data yet", replica.node_id)),
@@ -269,7 +275,8 @@ fn difference(partition: &PartitionDescription) -> Option<String> {
     Some(format!("ALARM: the replicas of partition {group} of {table_name} differ: {detail}"))
 }
 
-/// Returns a line for each node with a wrong clock, and a warning if no majority of the clocks agrees.
+/// Returns a line for each node with a wrong clock, and a warning if no majority of the clocks
+/// agrees.
 fn clocks(cluster: &DescribeClusterResponse) -> Vec<String> {
     let than = if cluster.clocks_disagree {
         format!("that of node {}", cluster.answering_node_id)

@@ -24,7 +24,8 @@ pub(crate) enum StopSource {
 }
 
 impl StopSource {
-    /// The exit code of an interrupted command. For a signal, it is 128 plus the signal number, as in shells.
+    /// The exit code of an interrupted command. For a signal, it is 128 plus the signal number, as
+    /// in shells.
     pub(crate) const fn exit_code(self) -> i32 {
         match self {
             Self::Interrupt => 130,
@@ -52,8 +53,8 @@ pub(crate) struct Stop {
 }
 
 impl Stop {
-    /// Listens for SIGINT and SIGTERM. With `parent_pipe`, EOF on standard input also requests a stop, which detects
-    /// the parent's exit even if it is killed.
+    /// Listens for SIGINT and SIGTERM. With `parent_pipe`, EOF on standard input also requests a
+    /// stop, which detects the parent's exit even if it is killed.
     pub(crate) fn listen(parent_pipe: bool) -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -78,11 +79,13 @@ impl Stop {
         }
     }
 
-    /// Forces the process to exit if the graceful shutdown takes longer than `limit`, or another signal arrives.
+    /// Forces the process to exit if the graceful shutdown takes longer than `limit`, or another
+    /// signal arrives.
     pub(crate) fn no_later_than(self, limit: Duration) {
         drop(self);
         tokio::spawn(async {
-            // Ignore an immediate second signal: programs such as `timeout` signal the process and then its whole group.
+            // Ignore an immediate second signal: programs such as `timeout` signal the process and
+            // then its whole group.
             tokio::time::sleep(SIGNAL_DEBOUNCE).await;
             let Ok(mut again) = Self::listen(false) else { return };
             let source = again.requested().await;
@@ -98,8 +101,8 @@ impl Stop {
     }
 }
 
-/// Returns a receiver that resolves when standard input closes. Reads on a dedicated thread, so that the read cannot
-/// block the runtime's shutdown.
+/// Returns a receiver that resolves when standard input closes. Reads on a dedicated thread, so
+/// that the read cannot block the runtime's shutdown.
 fn watch_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (ended, end) = oneshot::channel();
     std::thread::Builder::new().name("parent-pipe".to_owned()).spawn(move || {

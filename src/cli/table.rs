@@ -55,33 +55,40 @@ struct Create {
     /// Name of the table
     table: String,
 
-    /// Use this attribute as the partition key; TYPE is S (string), N (number) or B (binary), as in artist:S
+    /// Use this attribute as the partition key; TYPE is S (string), N (number) or B (binary), as in
+    /// artist:S
     #[arg(long, value_name = "NAME:TYPE", value_parser = key)]
     key: (String, KeyType),
 
-    /// Use this attribute as the sort key, which orders the items with the same partition key, as in song:S
+    /// Use this attribute as the sort key, which orders the items with the same partition key, as
+    /// in song:S
     #[arg(long, value_name = "NAME:TYPE", value_parser = key)]
     sort: Option<(String, KeyType)>,
 
-    /// Add a local index, which orders the items with the same partition key by another attribute, as in by-year=year:N
+    /// Add a local index, which orders the items with the same partition key by another attribute,
+    /// as in by-year=year:N
     ///
-    /// Can be given up to five times. /WHAT selects the attributes in the index, as for --global-index.
+    /// Can be given up to five times. /WHAT selects the attributes in the index, as for
+    /// --global-index.
     #[arg(long, value_name = "INDEX=NAME:TYPE[/WHAT]", requires = "sort", value_parser = index)]
     local_index: Vec<LocalIndex>,
 
     /// Add a global index, which finds items by another key, as in by-label=label:S
     ///
-    /// A sort key follows after a comma, as in by-label=label:S,year:N. Each key can have up to four attributes, as in
-    /// by-place=country:S+city:S,street:S,house:N. The index contains whole items, unless /KEYS_ONLY or a list of attributes follows, as in
+    /// A sort key follows after a comma, as in by-label=label:S,year:N. Each key can have up to
+    /// four attributes, as in by-place=country:S+city:S,street:S,house:N. The index contains whole
+    /// items, unless /KEYS_ONLY or a list of attributes follows, as in
     /// by-label=label:S/INCLUDE:title+price. Can be given up to twenty times.
     #[arg(long, value_name = "INDEX=KEY:TYPE[+KEY:TYPE…][,SORT:TYPE…][/WHAT]", value_parser = global_index)]
     global_index: Vec<GlobalIndex>,
 
-    /// Split the table into this many partitions, up to 1024 [default: the node's --table-partitions, 4]
+    /// Split the table into this many partitions, up to 1024 [default: the node's
+    /// --table-partitions, 4]
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=TABLE_PARTITIONS_MAX))]
     partitions: Option<u32>,
 
-    /// Keep this many copies of each partition: 1, 3 or 5 [default: the cluster's setting, see `stator admin copies`]
+    /// Keep this many copies of each partition: 1, 3 or 5 [default: the cluster's setting, see
+    /// `stator admin copies`]
     #[arg(long, value_name = "1|3|5", value_parser = copies::count)]
     copies: Option<u32>,
 
@@ -91,8 +98,9 @@ struct Create {
 
     /// Enable a stream of changes, which `stator changes` reads
     ///
-    /// VIEW selects what the stream has of each changed item: KEYS_ONLY, NEW_IMAGE (the item after the change), OLD_IMAGE (before it),
-    /// NEW_AND_OLD_IMAGES, or IMAGES_AND_CONFLICTS (also the writes that lost against another region).
+    /// VIEW selects what the stream has of each changed item: KEYS_ONLY, NEW_IMAGE (the item after
+    /// the change), OLD_IMAGE (before it), NEW_AND_OLD_IMAGES, or IMAGES_AND_CONFLICTS (also the
+    /// writes that lost against another region).
     #[arg(long, value_name = "VIEW", value_parser = view)]
     stream: Option<StreamView>,
 

@@ -15,7 +15,8 @@ use super::output::{Failure, note};
 pub(crate) struct Dialect {
     /// Read and print items as DynamoDB's JSON, which names types, as in {"year": {"N": "1971"}}
     ///
-    /// Without it items are plain JSON, as in {"year": 1971}. Plain JSON has no sets and binaries: it shows them as lists and as base64 text.
+    /// Without it items are plain JSON, as in {"year": 1971}. Plain JSON has no sets and binaries:
+    /// it shows them as lists and as base64 text.
     #[arg(long)]
     ddb_json: bool,
 }
@@ -43,7 +44,8 @@ impl Dialect {
         if self.ddb_json { from_dynamodb_json(value) } else { from_plain_json(value) }
     }
 
-    /// Warns if the item has sets or binaries, whose types plain JSON loses. Only warns when the output is piped or redirected.
+    /// Warns if the item has sets or binaries, whose types plain JSON loses. Only warns when the
+    /// output is piped or redirected.
     pub(crate) fn note_loss(self, item: &Item) {
         if !self.ddb_json && !item.values().all(is_plain) && !io::stdout().is_terminal() {
             note(

@@ -1,9 +1,10 @@
 //! `stator admin verify-index`: compares a global index with its table.
 //!
-//! Each index entry is compared with its item, in constant memory. If all entries match, and their count equals the
-//! number of items that have the index's key attributes, no entry is missing.
+//! Each index entry is compared with its item, in constant memory. If all entries match, and their
+//! count equals the number of items that have the index's key attributes, no entry is missing.
 //!
-//! An index lags a little behind its table, so the comparison may fail while there are writes. It is repeated a few times then.
+//! An index lags a little behind its table, so the comparison may fail while there are writes. It
+//! is repeated a few times then.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ const AT_ONCE: usize = 32;
 
 /// Compare a global index with its table, item by item
 ///
-/// The database can be used in the meantime. The exit code is 0 only if the index matches the table.
+/// The database can be used in the meantime. The exit code is 0 only if the index matches the
+/// table.
 #[derive(Debug, clap::Args)]
 pub(super) struct VerifyIndex {
     /// Name of the table
@@ -101,7 +103,8 @@ impl VerifyIndex {
         ))
     }
 
-    /// Compares the index with its table until they match, at most `ATTEMPTS` times. Returns the last result.
+    /// Compares the index with its table until they match, at most `ATTEMPTS` times. Returns the
+    /// last result.
     async fn compare(
         &self,
         connection: &Connection,
@@ -172,7 +175,8 @@ impl VerifyIndex {
             scan = scan.expression_attribute_names(format!("#{number}"), &key.name);
             scan = scan.expression_attribute_values(format!(":{number}"), key_type);
         }
-        // Do not count items whose index key is empty or too long. They were written before the index existed, and have no entry.
+        // Do not count items whose index key is empty or too long. They were written before the
+        // index existed, and have no entry.
         let is_in = |item: &Item| {
             let key = Key::of_item(schema, item)?;
             index.key_of(&key, &EncodedItem::encode(item)).map(|entry| entry.is_some())

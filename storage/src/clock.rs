@@ -1,4 +1,5 @@
-//! The only code of this crate that reads a clock, to pace work on the disk. No stored or returned data depends on it.
+//! The only code of this crate that reads a clock, to pace work on the disk. No stored or returned
+//! data depends on it.
 
 use std::time::Instant;
 

@@ -1,7 +1,9 @@
 //! The members of a Raft group, and the steps by which they change (R26 to R28).
 //!
-//! A group starts with its founding members, which its [`PartitionSpec`](crate::partition::PartitionSpec) lists. Each change is an entry
-//! of the group's log that contains the complete new [`Configuration`]. Replacing the replica on node 3 takes four entries:
+//! A group starts with its founding members, which its
+//! [`PartitionSpec`](crate::partition::PartitionSpec) lists. Each change is an entry of the group's
+//! log that contains the complete new [`Configuration`]. Replacing the replica on node 3 takes four
+//! entries:
 //!
 //! ```text
 //!   node         1       2       3          4
@@ -12,7 +14,8 @@
 //!   4th entry    voter   voter              voter       Change::SetLearners([])
 //! ```
 //!
-//! The retired replica is deleted only after the fourth entry. Until then, a voter that restarts may be back in the joint configuration, and need its vote.
+//! The retired replica is deleted only after the fourth entry. Until then, a voter that restarts
+//! may be back in the joint configuration, and need its vote.
 //!
 //! # Format
 //! ```text
@@ -43,20 +46,23 @@ impl fmt::Display for NodeId {
 
 /// A replica: a Raft id that is never reused within its group (R8).
 ///
-/// Founding replicas are numbered from 1. The id of an added replica consists of its node and the index of the entry that added it. So a
-/// lagging replica can answer a member that it does not know yet (R26).
+/// Founding replicas are numbered from 1. The id of an added replica consists of its node and the
+/// index of the entry that added it. So a lagging replica can answer a member that it does not know
+/// yet (R26).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId(pub u64);
 
 impl ReplicaId {
-    /// The id of the replica that entry `index` adds on `node`. `None` if one of the numbers is zero or too large.
+    /// The id of the replica that entry `index` adds on `node`. `None` if one of the numbers is
+    /// zero or too large.
     #[must_use]
     pub const fn added(index: u64, node: NodeId) -> Option<Self> {
         let fits = index >> (u64::BITS - NODE_BITS) == 0 && node.0 >> NODE_BITS == 0;
         if fits && index > 0 && node.0 > 0 { Some(Self(index << NODE_BITS | node.0)) } else { None }
     }
 
-    /// The index of the entry that added this replica; 0 for a founding replica. It orders the replicas that a group has had on one node (R30).
+    /// The index of the entry that added this replica; 0 for a founding replica. It orders the
+    /// replicas that a group has had on one node (R30).
     #[must_use]
     pub const fn added_at(self) -> u64 {
         self.0 >> NODE_BITS
@@ -103,13 +109,15 @@ impl Role {
         self.is_old_voter() || self.is_new_voter()
     }
 
-    /// Whether the member was a voter before the joint configuration. Without one, the same as [`Role::votes`].
+    /// Whether the member was a voter before the joint configuration. Without one, the same as
+    /// [`Role::votes`].
     #[must_use]
     pub const fn is_old_voter(self) -> bool {
         matches!(self, Self::Voter | Self::Outgoing)
     }
 
-    /// Whether the member is a voter after the joint configuration. Without one, the same as [`Role::votes`].
+    /// Whether the member is a voter after the joint configuration. Without one, the same as
+    /// [`Role::votes`].
     #[must_use]
     pub const fn is_new_voter(self) -> bool {
         matches!(self, Self::Voter | Self::Incoming)
@@ -119,7 +127,8 @@ impl Role {
 /// A step that the controller asks a leader to take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Keeps or adds a learner on each of these nodes, and removes all other learners and retired replicas.
+    /// Keeps or adds a learner on each of these nodes, and removes all other learners and retired
+    /// replicas.
     SetLearners(Vec<NodeId>),
     /// Makes the members on these nodes the voters, in this order of rank.
     SetVoters(Vec<NodeId>),
@@ -130,7 +139,8 @@ pub enum Change {
 pub struct Configuration {
     /// The index of the entry that contains this configuration; 0 for the founding one.
     pub index: u64,
-    /// The members, ordered by rank. A lower rank campaigns sooner, and the first one is the preferred leader.
+    /// The members, ordered by rank. A lower rank campaigns sooner, and the first one is the
+    /// preferred leader.
     pub members: Vec<(Member, Role)>,
 }
 
@@ -245,7 +255,8 @@ impl Configuration {
         Self { index, members: members.collect() }
     }
 
-    /// Whether both majorities have voters, and replicas and nodes are distinct and match each other.
+    /// Whether both majorities have voters, and replicas and nodes are distinct and match each
+    /// other.
     fn is_valid(&self) -> bool {
         let is_sound = |(rank, member): (usize, Member)| {
             let Member { replica, node } = member;

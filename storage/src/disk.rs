@@ -1,8 +1,9 @@
 //! The file operations that the log and the snapshot files need.
 //!
-//! A [`Disk`] is one flat directory. [`RealDisk`] is a real one, [`SparseDisk`] a real one that reserves no space, and
-//! [`MemoryDisk`] one in memory. [`CrashDisk`] is for tests and the simulator, and loses data that was not synced.
-//! An operation is durable only after the sync that its documentation names.
+//! A [`Disk`] is one flat directory. [`RealDisk`] is a real one, [`SparseDisk`] a real one that
+//! reserves no space, and [`MemoryDisk`] one in memory. [`CrashDisk`] is for tests and the
+//! simulator, and loses data that was not synced. An operation is durable only after the sync that
+//! its documentation names.
 
 use std::io;
 use std::sync::Arc;
@@ -23,8 +24,8 @@ pub use self::sparse::SparseDisk;
 
 /// One flat directory of files.
 pub trait Disk: Send + Sync + 'static {
-    /// Creates a file of `len` bytes and reserves its space. An existing file of this name is emptied and reused. The
-    /// name is durable after [`Disk::sync_dir`].
+    /// Creates a file of `len` bytes and reserves its space. An existing file of this name is
+    /// emptied and reused. The name is durable after [`Disk::sync_dir`].
     ///
     /// # Errors
     /// `StorageFull` if there is no space, or another error of the operating system.

@@ -1,11 +1,13 @@
-//! Errors of storage, which stop a replica or a node. Invalid requests of clients are not among them.
+//! Errors of storage, which stop a replica or a node. Invalid requests of clients are not among
+//! them.
 
 use std::fmt;
 use std::io::ErrorKind;
 
 use rustix::io::Errno;
 
-/// Errors for a sector that cannot be read, and for data or metadata that fail the file system's own checksums.
+/// Errors for a sector that cannot be read, and for data or metadata that fail the file system's
+/// own checksums.
 const DAMAGE: &[Errno] = &[
     Errno::IO,
     Errno::BADMSG,
@@ -51,17 +53,18 @@ pub enum Error {
     },
     /// The engine failed. It must be reopened before it accepts writes again.
     Engine(String),
-    /// The log failed to sync, or is damaged. It accepts no more writes, because the content of the disk is unknown.
+    /// The log failed to sync, or is damaged. It accepts no more writes, because the content of the
+    /// disk is unknown.
     LogFailed(String),
     /// The disk is full, or its quota is used up.
     Full(String),
-    /// The log has reached its size limit, and its records are still needed. Truncate groups, then try again. Nothing
-    /// of the batch was accepted.
+    /// The log has reached its size limit, and its records are still needed. Truncate groups, then
+    /// try again. Nothing of the batch was accepted.
     LogFull(String),
     /// Too many bytes wait to be written. Try again later. Nothing of the batch was accepted.
     LogBusy(String),
-    /// The batch contradicts the log (a gap between entries, or a removed group), or is too large. This is a bug in the
-    /// caller. Nothing of the batch was accepted.
+    /// The batch contradicts the log (a gap between entries, or a removed group), or is too large.
+    /// This is a bug in the caller. Nothing of the batch was accepted.
     LogMisuse(String),
     /// The requested entry is at or before its group's truncation mark.
     LogTruncated {
@@ -86,8 +89,9 @@ impl Error {
         }
     }
 
-    /// Converts an error from reading stored data. It is corruption if data is lost, as with a bad sector or a
-    /// truncated file. A temporary shortage, for example of descriptors or memory, is an ordinary input/output error.
+    /// Converts an error from reading stored data. It is corruption if data is lost, as with a bad
+    /// sector or a truncated file. A temporary shortage, for example of descriptors or memory, is
+    /// an ordinary input/output error.
     #[must_use]
     pub fn unreadable(place: impl Into<String>, context: &str, error: &std::io::Error) -> Self {
         let is_lost = matches!(

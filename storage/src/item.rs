@@ -1,4 +1,5 @@
-//! The value of an item in the engine: a small header, then the item's bytes as they are sent over the network.
+//! The value of an item in the engine: a small header, then the item's bytes as they are sent over
+//! the network.
 //!
 //! ```text
 //! offset  bytes  field
@@ -13,11 +14,12 @@
 //!
 //! Integers are big endian. An item written in its own cluster has a header of 14 bytes.
 //!
-//! The checksum covers the key. So if an engine returns the value of another key, this is detected like a flipped bit.
-//! Other regions, the change log and indexes get only the item's bytes and the stamp, never this header.
+//! The checksum covers the key. So if an engine returns the value of another key, this is detected
+//! like a flipped bit. Other regions, the change log and indexes get only the item's bytes and the
+//! stamp, never this header.
 //!
-//! The *stamp* decides between writes of several regions: the later one wins (R21). The *serialization time* is local
-//! and does not affect that (R22). It is reserved for transactions.
+//! The *stamp* decides between writes of several regions: the later one wins (R21). The
+//! *serialization time* is local and does not affect that (R22). It is reserved for transactions.
 
 use std::fmt;
 
@@ -36,12 +38,14 @@ const WITH_SERIALIZED: u8 = 2;
 const CHECKED_FROM: usize = 6;
 const HEADER_BYTES_MIN: usize = 14;
 
-/// The name of a region: the cluster of a global table that wrote an item. Empty for writes of this cluster.
+/// The name of a region: the cluster of a global table that wrote an item. Empty for writes of this
+/// cluster.
 ///
 /// Names are ordered by their bytes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Region {
-    // The name is padded with zero bytes, which no name contains. So the derived order is that of the names.
+    // The name is padded with zero bytes, which no name contains. So the derived order is that of
+    // the names.
     name: [u8; Self::MAX_BYTES],
     len: u8,
 }
@@ -50,7 +54,8 @@ impl Region {
     /// The longest name, in bytes.
     pub const MAX_BYTES: usize = 31;
 
-    /// Creates a name from at most 31 printable ASCII characters without spaces. Returns `None` for any other text.
+    /// Creates a name from at most 31 printable ASCII characters without spaces. Returns `None` for
+    /// any other text.
     #[must_use]
     pub fn new(name: &str) -> Option<Self> {
         Self::from_bytes(name.as_bytes())
@@ -89,12 +94,12 @@ impl fmt::Debug for Region {
     }
 }
 
-/// How many bits the wall clock's milliseconds are shifted up in hybrid time. This leaves 65,536 stamps per millisecond
-/// before stamps run ahead of the clock.
+/// How many bits the wall clock's milliseconds are shifted up in hybrid time. This leaves 65,536
+/// stamps per millisecond before stamps run ahead of the clock.
 pub const WALL_SHIFT: u32 = 16;
 
-/// When and where an item was written. Of two versions of an item, the one with the greater stamp wins. At equal times,
-/// the name of the region decides.
+/// When and where an item was written. Of two versions of an item, the one with the greater stamp
+/// wins. At equal times, the name of the region decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
     /// Hybrid logical time. It always increases within a partition.
@@ -116,8 +121,8 @@ impl Stamp {
 pub struct StoredItem {
     /// When and in which region the item was written.
     pub stamp: Stamp,
-    /// The time at which a transaction last serialized against the item, if any (R22). It is local and not part of any
-    /// comparison.
+    /// The time at which a transaction last serialized against the item, if any (R22). It is local
+    /// and not part of any comparison.
     pub serialized: Option<u64>,
     /// The encoded item.
     pub item: EncodedItem,
@@ -158,8 +163,8 @@ impl StoredItem {
     /// Decodes the value that was read under an engine key. The item is a slice of it.
     ///
     /// # Errors
-    /// `Error::Corruption`, with the key in hexadecimal, if the value was not encoded for this key. `Error::Version` if
-    /// its format is newer than this code.
+    /// `Error::Corruption`, with the key in hexadecimal, if the value was not encoded for this key.
+    /// `Error::Version` if its format is newer than this code.
     pub fn open(value: &Bytes, key: &[u8]) -> Result<Self> {
         let corrupt = |what: &str| Error::corruption(format!("item {}", hex(key)), 0, what);
         let (&[version, flags, a, b, c, d], rest) =
@@ -224,8 +229,8 @@ fn checksum(key: &[u8], value: &[u8]) -> u32 {
     crc.finalize()
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result
-/// survives encoding.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result survives encoding.
 ///
 /// # Panics
 /// If encoding changes the result.

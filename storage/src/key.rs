@@ -19,15 +19,17 @@
 //! | `20`..`fe` | | free | |
 //! | `ff` | | used by an engine itself, never written by a node: see [`ENGINE_TAG`] | |
 //!
-//! Integers are big endian, so encoded keys have the same order as [`EngineKey`]: by kind, then by their parts from
-//! left to right.
+//! Integers are big endian, so encoded keys have the same order as [`EngineKey`]: by kind, then by
+//! their parts from left to right.
 //!
 //! # Invariants
 //! - A tag never changes its meaning. If a kind is abandoned, its tag stays unused.
-//! - Keys of items contain the table and the hash, never a partition, so splitting a partition moves no item. Keys with
-//!   a group belong to this group alone: a partition that is split off starts without any.
-//! - Keys that every batch overwrites (the applied mark, the size of the change log) are outside every range of items.
-//!   An engine that keeps old versions in memory would have to scan all of these versions.
+//! - Keys of items contain the table and the hash, never a partition, so splitting a partition
+//!   moves no item. Keys with a group belong to this group alone: a partition that is split off
+//!   starts without any.
+//! - Keys that every batch overwrites (the applied mark, the size of the change log) are outside
+//!   every range of items. An engine that keeps old versions in memory would have to scan all of
+//!   these versions.
 //! - Table ids are never reused, so the remains of a deleted table never appear in another one.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -45,8 +47,8 @@ pub use ranges::{
     local_index_ranges, partition_ranges, prefix_range, table_range, tombstone_range,
 };
 
-/// The first byte of keys that an engine may use for itself. No [`EngineKey`] begins with it, and no scan or get
-/// returns such a key.
+/// The first byte of keys that an engine may use for itself. No [`EngineKey`] begins with it, and
+/// no scan or get returns such a key.
 pub const ENGINE_TAG: u8 = 0xff;
 
 const NODE: u8 = 0x01;
@@ -65,13 +67,15 @@ const COLLECTION: u8 = 0x15;
 /// The bytes before the primary key in an item's key: tag, table id and hash.
 pub const ITEM_PREFIX_BYTES: usize = 1 + 4 + 8;
 
-/// The bytes before the index's own key in a key of a local index: tag, table id, number of the index and hash.
+/// The bytes before the index's own key in a key of a local index: tag, table id, number of the
+/// index and hash.
 pub const LOCAL_INDEX_PREFIX_BYTES: usize = 1 + 4 + 1 + 8;
 
 /// The length of a change's key, in bytes.
 pub const CHANGE_KEY_BYTES: usize = 1 + 8 + 8 + 4;
 
-/// A key of a node's engine. The order of the variants, and of their fields, is the order of the encoded keys.
+/// A key of a node's engine. The order of the variants, and of their fields, is the order of the
+/// encoded keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EngineKey {
     /// The node's identity.
@@ -233,8 +237,8 @@ impl EngineKey {
         }
     }
 
-    /// Decodes a key. An item's primary key is a slice of the input. It is not validated, because this takes the schema
-    /// of its table.
+    /// Decodes a key. An item's primary key is a slice of the input. It is not validated, because
+    /// this takes the schema of its table.
     ///
     /// # Errors
     /// `Error::Corruption` if the bytes are not a valid key.

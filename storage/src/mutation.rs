@@ -1,10 +1,12 @@
 //! Bugs that tests can plant, one at a time, to check that the simulator finds them.
 //!
-//! Each bug breaks a rule of the design, see `docs/rules.md`. [`planted`] always returns false, and the compiler removes the bugs,
-//! unless a build has both the feature `mutations` and debug assertions. Only development dependencies enable that feature.
+//! Each bug breaks a rule of the design, see `docs/rules.md`. [`planted`] always returns false, and
+//! the compiler removes the bugs, unless a build has both the feature `mutations` and debug
+//! assertions. Only development dependencies enable that feature.
 //!
-//! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to one. Instead, there are bugs
-//! that queue too many entries for a stalled engine, and that do not restore a failed one.
+//! There is no bug that makes a host wait for a stalled engine (R11), because hosts never write to
+//! one. Instead, there are bugs that queue too many entries for a stalled engine, and that do not
+//! restore a failed one.
 
 /// A bug that can be planted, with the rule that it breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +19,8 @@ pub enum Mutation {
     LeaseOverTransfer,
     /// R3: a leader renews its lease after a failed transfer.
     LeaseAfterTransfer,
-    /// R4: the outcome of a request that changed nothing is sent before the entries that it depends on are applied.
+    /// R4: the outcome of a request that changed nothing is sent before the entries that it depends
+    /// on are applied.
     OutcomeBeforeApplied,
     /// R5: a lease is valid before the read index that granted it is applied.
     LeaseBeforeApplied,
@@ -25,13 +28,15 @@ pub enum Mutation {
     ContextReused,
     /// R5: the lease and the data generation are not checked again after a read.
     NoSecondLook,
-    /// R5: an eventually consistent read does not check whether the replica's data was replaced meanwhile.
+    /// R5: an eventually consistent read does not check whether the replica's data was replaced
+    /// meanwhile.
     EventualUnchecked,
     /// R6: an acknowledgement is sent before the log has synced what it acknowledges.
     AckBeforeSync,
     /// R6: votes and messages of a new term are sent before the log has synced the term.
     VoteBeforeSync,
-    /// R7: the leader drops an in-flight write from its overlay before the write is visible in the engine.
+    /// R7: the leader drops an in-flight write from its overlay before the write is visible in the
+    /// engine.
     ImageLeavesEarly,
     /// R11: the entries that are queued for a stalled applier are not limited.
     BacklogUnbounded,
@@ -67,7 +72,8 @@ pub enum Mutation {
     RemovalByGroup,
     /// R12: the applied index is written in its own batch, before the data.
     AppliedApart,
-    /// R18: a replica serves reads as soon as its snapshot is loaded, although its items are as of different entries.
+    /// R18: a replica serves reads as soon as its snapshot is loaded, although its items are as of
+    /// different entries.
     SnapshotServedEarly,
     /// R18: an installation that was interrupted by a crash counts as complete.
     InstallNotRedone,
@@ -87,7 +93,8 @@ pub enum Mutation {
     LeadsEarly,
     /// R7: the writes of a refused entry stay in the leader's overlay, so later requests see them.
     RefusedImageStays,
-    /// A deposed leader reports its pending proposals as failed, although they may still be committed.
+    /// A deposed leader reports its pending proposals as failed, although they may still be
+    /// committed.
     UncertainAsFailed,
     /// The leader acknowledges a write as soon as it is proposed, before it is committed.
     AnswerAtOnce,
@@ -109,8 +116,8 @@ pub enum Mutation {
     InstallBeforeReset,
     /// R21: a stamp is the time of the wall clock, even if the last stamp was later.
     StampOfTheClock,
-    /// A replica computes its checksum after a whole batch of entries, instead of right after the entry that requests
-    /// the checksum.
+    /// A replica computes its checksum after a whole batch of entries, instead of right after the
+    /// entry that requests the checksum.
     SumsLate,
     /// R10: changes that are already trimmed are trimmed again.
     TrimmedTwice,
@@ -118,20 +125,22 @@ pub enum Mutation {
     ChangesNumberedByBatch,
     /// R10: a leader applies new settings at once, without an entry.
     SettingsWithoutEntry,
-    /// R19: the installation of a snapshot also deletes the data of the table's other replicas on the node.
+    /// R19: the installation of a snapshot also deletes the data of the table's other replicas on
+    /// the node.
     NeighboursCleared,
     /// R20: a repeated delivery from another region is accepted.
     DeliveredAgain,
     /// R21: a deletion leaves no tombstone.
     NoTombstone,
-    /// R21: merging a version from another region does not advance the hybrid clock, so a later local write may get an
-    /// older stamp.
+    /// R21: merging a version from another region does not advance the hybrid clock, so a later
+    /// local write may get an older stamp.
     MergedTimeIgnored,
     /// An item that moves within a global index also stays at its old position.
     FormerPlaceStays,
     /// An item whose expiry time was extended is not requeued at its old time, so it never expires.
     LivesForEver,
-    /// In a full log, a replica that waits for a snapshot keeps its entries, and the record that resets it to the snapshot waits behind other records.
+    /// In a full log, a replica that waits for a snapshot keeps its entries, and the record that
+    /// resets it to the snapshot waits behind other records.
     SnapshotBlocked,
     /// A failed flush of the engine is not reported.
     FlushFailureIgnored,

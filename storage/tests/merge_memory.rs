@@ -1,5 +1,5 @@
-//! Merging the engine's files takes little memory, even if they are large. This test has its own binary, because it
-//! measures the memory of the whole process.
+//! Merging the engine's files takes little memory, even if they are large. This test has its own
+//! binary, because it measures the memory of the whole process.
 
 #![cfg(all(feature = "engine-fjall", target_os = "linux"))]
 
@@ -9,10 +9,11 @@ use stator_storage::engine::{Batch, EngineKind, EngineOptions, open};
 
 const ITEMS: u32 = 6000;
 const ITEM_BYTES: usize = 20_000;
-/// The distance between successive keys, so that all files overlap. It has no common factor with the number of items.
+/// The distance between successive keys, so that all files overlap. It has no common factor with
+/// the number of items.
 const STEP: u32 = 1597;
-/// The allowed growth of peak memory: well above the 5 MiB of buffers and cache, but below the 64 MiB of a whole merged
-/// file.
+/// The allowed growth of peak memory: well above the 5 MiB of buffers and cache, but below the 64
+/// MiB of a whole merged file.
 const PEAK_MAX: u64 = 40 << 20;
 
 /// The peak memory of this process.

@@ -6,9 +6,10 @@
 //!  node 3 ──▶ relay from 3 to 2 ────────────┘
 //! ```
 //!
-//! A node advertises its front, and connects to the others by `--peer-address`. All messages from one node to another
-//! pass one [`Way`], whichever of the two has opened the connection. Other regions also use the fronts. To cut regions
-//! off from each other but not from the clients, clients use the direct endpoints.
+//! A node advertises its front, and connects to the others by `--peer-address`. All messages from
+//! one node to another pass one [`Way`], whichever of the two has opened the connection. Other
+//! regions also use the fronts. To cut regions off from each other but not from the clients,
+//! clients use the direct endpoints.
 
 use std::fs::{self, OpenOptions};
 use std::net::SocketAddr;
@@ -25,7 +26,8 @@ use tokio::process::{Child, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Texts that no node may log, whatever the faults are. The last two are alarms of the background verification.
+/// Texts that no node may log, whatever the faults are. The last two are alarms of the background
+/// verification.
 const NEVER: [&str; 3] =
     ["panicked at", "the replicas of a partition differ", "unreadable or unexpected data"];
 
@@ -71,7 +73,8 @@ struct Node {
 
 struct Process {
     child: Child,
-    /// Whether the node was started on a full disk, or with an option that the other nodes may refuse.
+    /// Whether the node was started on a full disk, or with an option that the other nodes may
+    /// refuse.
     may_refuse: bool,
     /// Reads the output of the process until its end.
     output_task: JoinHandle<()>,
@@ -187,7 +190,8 @@ impl Cluster {
         self.run_with(node, &[]);
     }
 
-    /// Starts a node that must rebuild its engine from the others. If they refuse, it ends with an error.
+    /// Starts a node that must rebuild its engine from the others. If they refuse, it ends with an
+    /// error.
     pub(crate) fn rebuild(&mut self, node: usize) {
         self.run_with(node, &["--rebuild-engine"]);
     }
@@ -208,7 +212,8 @@ impl Cluster {
         command.arg("--peer-address").arg(peers.join(","));
         command.arg("--data-dir").arg(self.data(node));
         command.args(self.region.iter().flat_map(|region| ["--region", region]));
-        // The log is so small that it is truncated while a node is away, which then needs a snapshot.
+        // The log is so small that it is truncated while a node is away, which then needs a
+        // snapshot.
         command.args(["--log-segment", "8MiB", "--log-budget", "32MiB"]).args(more);
         command.env("STATOR_FAULTS", self.file(node, ".toml"));
         let mut command = Command::from(command);
@@ -301,7 +306,8 @@ impl Cluster {
         self.ended(node).await
     }
 
-    /// Stops all nodes gracefully at the same time, so that none has to react to the end of the others.
+    /// Stops all nodes gracefully at the same time, so that none has to react to the end of the
+    /// others.
     ///
     /// # Errors
     /// Which node does not end, or reports an error.

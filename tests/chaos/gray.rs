@@ -1,7 +1,7 @@
 //! Gray failures, where a node is neither healthy nor down. Each scenario runs by itself.
 //!
-//! A register is written repeatedly and read from a single node. A read is stale if it started after a newer value was
-//! acknowledged and returns an older one.
+//! A register is written repeatedly and read from a single node. A read is stale if it started
+//! after a newer value was acknowledged and returns an older one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -45,7 +45,8 @@ async fn read(client: &Client) -> Result<Option<u64>, stator::Error> {
     Ok(found.and_then(|item| item.get("value")?.as_n()?.to_u64()))
 }
 
-/// Writes a value unless there is a later one, because a cancelled attempt may take effect at any time.
+/// Writes a value unless there is a later one, because a cancelled attempt may take effect at any
+/// time.
 async fn write(client: &Client, value: u64) -> Result<(), stator::Error> {
     let value = stator::Number::from(value);
     let put = client.put_item().table_name(TABLE).item("id", "x").item("value", value);
@@ -102,7 +103,8 @@ impl Register {
         }
     }
 
-    /// Writes slowly until a node leads the register, or until it no longer does. Returns the duration of each write.
+    /// Writes slowly until a node leads the register, or until it no longer does. Returns the
+    /// duration of each write.
     async fn write_until(&mut self, node: usize, leads: bool) -> Result<Vec<Duration>, String> {
         let deadline = Instant::now() + PATIENCE;
         let mut took = Vec::new();
@@ -127,7 +129,8 @@ impl Register {
         at(&self.cluster.endpoints()[node], timeout)
     }
 
-    /// Reads from a node several times at once. All answers must have the newest value. Returns the number of answers.
+    /// Reads from a node several times at once. All answers must have the newest value. Returns the
+    /// number of answers.
     async fn read_fresh(&self, client: &Client, scenario: &str) -> Result<usize, String> {
         let answers = join_all((0..READS).map(|_| read(client))).await;
         let mut answered = 0;
@@ -156,9 +159,9 @@ impl Register {
     }
 }
 
-/// A follower that only reaches the other follower does not disturb the leader. Before it starts a term, it asks
-/// whether it would be elected, and the other follower refuses (pre-vote). It serves no strongly consistent reads by
-/// itself.
+/// A follower that only reaches the other follower does not disturb the leader. Before it starts a
+/// term, it asks whether it would be elected, and the other follower refuses (pre-vote). It serves
+/// no strongly consistent reads by itself.
 pub(crate) async fn a_follower_without_its_leader(dir: &Path) -> Result<(), String> {
     let mut register = Register::start(dir).await?;
     let mut report = String::new();
@@ -174,7 +177,8 @@ pub(crate) async fn a_follower_without_its_leader(dir: &Path) -> Result<(), Stri
             register.cluster.way(from, to).release();
         }
         register.wait_until_current(follower).await?;
-        // It follows the leader again. If it had started a term of its own, there would have been an election.
+        // It follows the leader again. If it had started a term of its own, there would have been
+        // an election.
         verify(dir, &register.cluster.endpoints(), 1)?;
         match disturbed? {
             None if register.cluster.elections() == elections => return Ok(()),
@@ -185,7 +189,8 @@ pub(crate) async fn a_follower_without_its_leader(dir: &Path) -> Result<(), Stri
     Err(format!("a healthy leader was disturbed {ATTEMPTS} times in a row: {report}"))
 }
 
-/// Writes through the leader for a while. Returns the reason if a write failed or the leadership changed.
+/// Writes through the leader for a while. Returns the reason if a write failed or the leadership
+/// changed.
 async fn undisturbed(
     register: &mut Register,
     leader: usize,
@@ -209,9 +214,9 @@ async fn undisturbed(
     Ok((now != leader).then(|| format!("node {} leads in its place", now + 1)))
 }
 
-/// A leader that cannot reach its followers steps down, and the others elect a new one (check-quorum). The old leader
-/// returns nothing stale to clients that reach it, because its lease has expired. This must hold whether or not it
-/// still receives messages.
+/// A leader that cannot reach its followers steps down, and the others elect a new one
+/// (check-quorum). The old leader returns nothing stale to clients that reach it, because its lease
+/// has expired. This must hold whether or not it still receives messages.
 pub(crate) async fn a_leader_without_its_followers(dir: &Path) -> Result<(), String> {
     let mut register = Register::start(dir).await?;
     for is_heard in [true, false] {
@@ -233,8 +238,8 @@ pub(crate) async fn a_leader_without_its_followers(dir: &Path) -> Result<(), Str
     Ok(())
 }
 
-/// A leader that was paused during an election returns nothing stale when it continues, not even for requests that
-/// arrived during the pause.
+/// A leader that was paused during an election returns nothing stale when it continues, not even
+/// for requests that arrived during the pause.
 pub(crate) async fn a_paused_leader(dir: &Path) -> Result<(), String> {
     let mut register = Register::start(dir).await?;
     for _ in 0..2 {
@@ -243,7 +248,8 @@ pub(crate) async fn a_paused_leader(dir: &Path) -> Result<(), String> {
         register.read_fresh(&client, "a leader").await?;
         register.cluster.signal(leader, Signal::STOP);
         register.write().await?;
-        // The requests wait in its sockets when it continues. The test is valid but weaker if they arrive later.
+        // The requests wait in its sockets when it continues. The test is valid but weaker if they
+        // arrive later.
         let reads = register.read_fresh(&client, "a leader that was paused");
         let goes_on = async {
             sleep(Duration::from_millis(100)).await;
@@ -256,8 +262,8 @@ pub(crate) async fn a_paused_leader(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// A leader with a slow disk hands its leadership over, so that writes are fast again. It gets the leadership back when
-/// the disk has recovered.
+/// A leader with a slow disk hands its leadership over, so that writes are fast again. It gets the
+/// leadership back when the disk has recovered.
 pub(crate) async fn a_leader_with_a_slow_disk(dir: &Path) -> Result<(), String> {
     let mut register = Register::start(dir).await?;
     let leader = register.leader().await?;

@@ -5,16 +5,19 @@
 //!           callers ──▶ history ──▶ at the end: all partitions serve, replicas are equal, all items are linearizable
 //! ```
 //!
-//! `cargo test` runs a fixed plan in half a minute. `scripts/chaos.sh` runs for an hour, with one random plan after
-//! another. It prints the seed of each plan, which reproduces it. See [`options::Long`].
+//! `cargo test` runs a fixed plan in half a minute. `scripts/chaos.sh` runs for an hour, with one
+//! random plan after another. It prints the seed of each plan, which reproduces it. See
+//! [`options::Long`].
 //!
-//! Each round has a directory, which is kept if the round fails. It contains `plan.jsonl`, `faults.jsonl` (what was
-//! actually done), `history.jsonl` (see [`record`]), and the logs and data of the nodes.
+//! Each round has a directory, which is kept if the round fails. It contains `plan.jsonl`,
+//! `faults.jsonl` (what was actually done), `history.jsonl` (see [`record`]), and the logs and data
+//! of the nodes.
 //!
 //! # Map
 //! - [`regions`]: two clusters that share a table, and are cut off from each other.
-//! - [`plan`]: the possible faults. A full disk is only simulated here; `tests/main/faults` fills real ones.
-//!   [`nemesis`] causes the faults on a [`cluster`], through [`relay`]s. [`gray`]: gray failures.
+//! - [`plan`]: the possible faults. A full disk is only simulated here; `tests/main/faults` fills
+//!   real ones. [`nemesis`] causes the faults on a [`cluster`], through [`relay`]s. [`gray`]: gray
+//!   failures.
 //! - [`members`]: nodes are lost, wiped and drained, and others take their places.
 //! - [`serving`]: whether every node serves again soon after each fault, with small disks and logs.
 //! - [`callers`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
@@ -131,8 +134,8 @@ fn play_seed(long: &Long, seed: u64) -> bool {
     }
 }
 
-/// Runs a scenario in its own directory, and prints the result. The directory is kept if the scenario fails, or if
-/// `keep` is set.
+/// Runs a scenario in its own directory, and prints the result. The directory is kept if the
+/// scenario fails, or if `keep` is set.
 fn play(name: &str, keep: Option<&Path>, run: impl FnOnce(&Path) -> Running<'_>) -> bool {
     println!("chaos: {name}");
     let begun = Instant::now();
@@ -181,8 +184,9 @@ async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<
     Ok(())
 }
 
-/// Checks that all partitions serve, that their replicas are equal, and that the history is linearizable. Returns a summary. The history is
-/// saved even if the cluster has not `survived` its faults.
+/// Checks that all partitions serve, that their replicas are equal, and that the history is
+/// linearizable. Returns a summary. The history is saved even if the cluster has not `survived` its
+/// faults.
 async fn check_history(
     dir: &Path,
     endpoints: &[String],

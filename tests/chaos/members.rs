@@ -1,7 +1,8 @@
-//! Replaces the nodes of a cluster one after another under load, until none of the founders is left, and checks the history.
+//! Replaces the nodes of a cluster one after another under load, until none of the founders is
+//! left, and checks the history.
 //!
-//! Each node advertises a relay, so that a node without its disk can come back under its address. Callers use three more relays, which lead to
-//! the current nodes like a load balancer.
+//! Each node advertises a relay, so that a node without its disk can come back under its address.
+//! Callers use three more relays, which lead to the current nodes like a load balancer.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Causes the faults of a plan, and records what was done, with times on the clock of the histories.
+//! Causes the faults of a plan, and records what was done, with times on the clock of the
+//! histories.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -13,7 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::cluster::Cluster;
 use crate::plan::{Fault, Kind};
 
-/// How long a restarted node may delay the next one in a rolling restart. Other faults may keep it from becoming ready.
+/// How long a restarted node may delay the next one in a rolling restart. Other faults may keep it
+/// from becoming ready.
 const ROLL_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -61,7 +63,8 @@ pub(crate) async fn carry_out(
         let line = serde_json::to_string(&done).expect("plain data");
         writeln!(log, "{line}").expect("written");
         cluster.check_nodes().await?;
-        // A slow step, such as a rolling restart, delays the following faults and does not shorten them.
+        // A slow step, such as a rolling restart, delays the following faults and does not shorten
+        // them.
         begun += due.elapsed();
     }
     Ok(())

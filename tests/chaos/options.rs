@@ -9,8 +9,8 @@ use stator_sim::rng::Rng;
 use crate::members::{self, Departure};
 use crate::plan::{Fault, Kind};
 
-/// Arguments that start with this word are for [`Long`]. All others come from `cargo test`, which passes them to all
-/// test programs.
+/// Arguments that start with this word are for [`Long`]. All others come from `cargo test`, which
+/// passes them to all test programs.
 pub(crate) const LONG: &str = "long";
 
 /// Test real processes under faults and load, in rounds, until one fails or the time is over
@@ -21,11 +21,13 @@ pub(crate) struct Long {
     #[arg(long, default_value_t = 60)]
     pub(crate) minutes: u64,
 
-    /// Use this seed for the first round, and the next numbers for the following ones [default: random]
+    /// Use this seed for the first round, and the next numbers for the following ones [default:
+    /// random]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
 
-    /// Set the number of nodes [default: 3, and 5 in every third round; with --plan, as many as the plan needs]
+    /// Set the number of nodes [default: 3, and 5 in every third round; with --plan, as many as the
+    /// plan needs]
     #[arg(long, value_parser = clap::value_parser!(u64).range(3..=5))]
     pub(crate) nodes: Option<u64>,
 
@@ -37,11 +39,13 @@ pub(crate) struct Long {
     #[arg(long, value_delimiter = ',')]
     pub(crate) faults: Vec<Kind>,
 
-    /// Test two regions of three nodes each, which share a table and are sometimes cut off from each other
+    /// Test two regions of three nodes each, which share a table and are sometimes cut off from
+    /// each other
     #[arg(long, conflicts_with_all = ["nodes", "plan", "check"])]
     pub(crate) regions: bool,
 
-    /// Check after each fault that every node serves again within 30 s, with small disks and logs; needs root to mount the disks
+    /// Check after each fault that every node serves again within 30 s, with small disks and logs;
+    /// needs root to mount the disks
     #[arg(long, conflicts_with_all = ["nodes", "plan", "check", "regions", "seconds", "faults"])]
     pub(crate) serving: bool,
 
@@ -111,7 +115,8 @@ impl Long {
     }
 }
 
-/// Reads a plan file. The default number of nodes is three if the plan uses no others, and five otherwise.
+/// Reads a plan file. The default number of nodes is three if the plan uses no others, and five
+/// otherwise.
 fn read(file: &Path, nodes: Option<usize>) -> Result<(usize, Vec<Fault>), String> {
     let with_path = |why: String| format!("{}: {why}", file.display());
     let text = std::fs::read_to_string(file).map_err(|error| with_path(error.to_string()))?;

@@ -1,7 +1,8 @@
-//! Plans: which faults happen to which nodes, and when. A plan is generated from a seed, so it can be repeated.
+//! Plans: which faults happen to which nodes, and when. A plan is generated from a seed, so it can
+//! be repeated.
 //!
-//! A killed process leaves its written data to the operating system. So these tests do not show whether nodes sync
-//! before they answer. The simulator tests this, because it loses unsynced data.
+//! A killed process leaves its written data to the operating system. So these tests do not show
+//! whether nodes sync before they answer. The simulator tests this, because it loses unsynced data.
 
 use std::path::Path;
 use std::{fs, io};
@@ -17,8 +18,8 @@ pub(crate) enum Kind {
     Kill,
     /// Kill all nodes at once.
     KillAll,
-    /// Kill the node, and rebuild its engine from the others. It continues after the end of the fault if it has
-    /// started.
+    /// Kill the node, and rebuild its engine from the others. It continues after the end of the
+    /// fault if it has started.
     Rebuild,
     /// Pause the node for longer than leases and elections last.
     Pause,

@@ -1,9 +1,9 @@
-//! Two regions write the same items while they are cut off from each other, nodes are killed, and clocks differ by
-//! hours. At the end, both regions and their indexes must have the same data, and an acknowledged write may only be
-//! replaced by a later one.
+//! Two regions write the same items while they are cut off from each other, nodes are killed, and
+//! clocks differ by hours. At the end, both regions and their indexes must have the same data, and
+//! an acknowledged write may only be replaced by a later one.
 //!
-//! In each region, a single client writes an item, one write after another. So the final value of an item is the last
-//! acknowledged write of one region, or a write with an unknown outcome.
+//! In each region, a single client writes an item, one write after another. So the final value of
+//! an item is the last acknowledged write of one region, or a write with an unknown outcome.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -8,8 +8,8 @@ use stator_test_support::process::{CommandResult, eventually, finish, program};
 /// The number of replicas of a partition.
 const REPLICAS: usize = 3;
 
-/// Compares all replicas of all partitions, including the catalog's. Returns the number of items, including the entries
-/// of global indexes.
+/// Compares all replicas of all partitions, including the catalog's. Returns the number of items,
+/// including the entries of global indexes.
 ///
 /// # Errors
 /// The replicas differ, or could not be compared in time.

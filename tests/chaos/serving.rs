@@ -1,7 +1,8 @@
 //! Checks that every node serves again soon after each fault, without help.
 //!
-//! Each node has a small disk and a small log, and clients overwrite the same items repeatedly. So after a few seconds of absence a node needs
-//! snapshots, and the logs and disks fill up. Faults happen one at a time. After the end of a fault, every node must answer reads and writes of every
+//! Each node has a small disk and a small log, and clients overwrite the same items repeatedly. So
+//! after a few seconds of absence a node needs snapshots, and the logs and disks fill up. Faults
+//! happen one at a time. After the end of a fault, every node must answer reads and writes of every
 //! partition within [`AGAIN`], and its replicas must be complete and current.
 //!
 //! The test is skipped if it cannot mount file systems in memory, which needs root.
@@ -30,7 +31,8 @@ const NODES: usize = 3;
 /// The number of writers, each with its own items, and the size of an item.
 const WRITERS: usize = 16;
 const ITEM_BYTES: usize = 20_000;
-/// All items together use 1 / `DISK_PART` of a node's disk. The engine needs the rest to rewrite them, and for a snapshot.
+/// All items together use 1 / `DISK_PART` of a node's disk. The engine needs the rest to rewrite
+/// them, and for a snapshot.
 const DISK_PART: u64 = 8;
 /// The maximum number of entries by which a current replica may lag under load.
 const BEHIND_MAX: u64 = 1000;
@@ -199,7 +201,8 @@ async fn all_serve(cluster: &Cluster, deadline: Instant) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that a node answers a write and a read of each partition, and that its replicas are complete and current.
+/// Checks that a node answers a write and a read of each partition, and that its replicas are
+/// complete and current.
 async fn serves(endpoint: &str, node: usize, keys: &[String]) -> Result<(), String> {
     let transport = GrpcTransport::builder().endpoint(endpoint).direct(false).build();
     let transport = transport.expect("an endpoint");

@@ -1,5 +1,5 @@
-//! `stator bench` on an embedded database and on the bare echo servers: every workload, operations at fixed times, and
-//! the HTML page.
+//! `stator bench` on an embedded database and on the bare echo servers: every workload, operations
+//! at fixed times, and the HTML page.
 
 use serde_json::{Value, json};
 
@@ -85,8 +85,8 @@ fn operations_at_a_fixed_rate_are_counted() {
     assert_eq!(report["settings"]["rate"], json!(50.0));
     let count = |name: &str| report[name].as_u64().expect("a number");
     assert_eq!(report["errors"], json!(0));
-    // Operations that were due but not done at the end are counted, too. The end of the second can be counted either
-    // way.
+    // Operations that were due but not done at the end are counted, too. The end of the second can
+    // be counted either way.
     let due = count("operations") + count("backlog");
     assert!((1..=51).contains(&due), "{report}");
 }

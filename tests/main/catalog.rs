@@ -17,7 +17,8 @@ use stator::{AttributeValue, Number};
 
 use stator_test_support::process::directory;
 
-/// Creates packages in four sections. One is repeated, one has no section, and there are some fields of real files.
+/// Creates packages in four sections. One is repeated, one has no section, and there are some
+/// fields of real files.
 fn catalogue(count: usize) -> String {
     let mut text = String::from("\n\n");
     for n in 0..count {

@@ -124,8 +124,8 @@ fn a_killed_node_is_restarted_while_the_cluster_serves() {
         assert!(sums.len() == 3 && sums.iter().all(|it| it["sum"] == sums[0]["sum"]), "{sums:?}");
         assert_eq!(partition["verdict"], json!("equal"));
     }
-    // The restarted node serves again while the second one is down. The supervisor is paused, so that it does not
-    // restart it.
+    // The restarted node serves again while the second one is down. The supervisor is paused, so
+    // that it does not restart it.
     signal(cluster.supervisor.pid(), Signal::STOP);
     signal(pids[1], Signal::KILL);
     cluster.put("at the end");
@@ -191,7 +191,8 @@ fn a_stopped_cluster_restarts_with_its_data() {
     assert!(other.contains("--dir") && other.contains(&supervisor), "{other}");
 }
 
-/// Changes the format version in a node's data, so that the node refuses it at its next start, or accepts it again.
+/// Changes the format version in a node's data, so that the node refuses it at its next start, or
+/// accepts it again.
 fn set_format(cluster: &Cluster, node: &str, from: &str, to: &str) {
     let file = cluster.data().join(node).join("data/node.toml");
     let text = fs::read_to_string(&file).expect("read");
@@ -204,7 +205,8 @@ fn a_node_that_cannot_start_is_restarted_until_it_can() {
     let cluster = Cluster::start(&["--dir", "data"]);
     cluster.create_table();
     let pids = cluster.pids();
-    // Pause the node, so that it does not write the file itself. A leading 9 makes any version a newer one.
+    // Pause the node, so that it does not write the file itself. A leading 9 makes any version a
+    // newer one.
     signal(pids[1], Signal::STOP);
     set_format(&cluster, "node-2", "format = ", "format = 9");
     signal(pids[1], Signal::KILL);
@@ -270,8 +272,8 @@ fn the_others_serve_without_a_node_that_lost_its_data() {
     assert!(refused.contains("2 of 3 nodes"), "{refused}");
 }
 
-/// Starts a node that joins the cluster, or that has joined it before, in a directory next to the cluster's. It has no admin port, because the next
-/// port may be in use by an outgoing connection.
+/// Starts a node that joins the cluster, or that has joined it before, in a directory next to the
+/// cluster's. It has no admin port, because the next port may be in use by an outgoing connection.
 fn start_joining_node(cluster: &Cluster, listen: &str, for_the_first_time: bool) -> Running {
     let mut command = program(cluster.dir.path());
     command.args(["serve", "--json", "--parent-pipe", "--data-dir", "joined"]);
@@ -300,8 +302,8 @@ fn a_joined_node_gets_replicas_of_new_tables() {
     assert!(eventually(|| all_alive(&nodes())), "{:?}", nodes());
     let make = ["table", "create", "music", "--key", "artist:S", "--partitions", "8", "--wait"];
     cluster.database.run(&make).ok();
-    // Eight partitions have 24 replicas on four nodes, and each node leads two. The first three nodes also have the
-    // catalog.
+    // Eight partitions have 24 replicas on four nodes, and each node leads two. The first three
+    // nodes also have the catalog.
     let is_balanced = || {
         let nodes = nodes();
         let replicas: Vec<_> = nodes.iter().map(|node| node["replicas"].clone()).collect();
@@ -385,7 +387,8 @@ fn no_restart_leaves_killed_nodes_down() {
     assert!(output.contains("2 of 3") && output.contains("start node 3"), "{output}");
     assert!(eventually(|| cluster.database.run(&["status", "--check"]).code == Some(5)));
 
-    // With one node of three, nothing is served. The error must differ from that for a database that does not run.
+    // With one node of three, nothing is served. The error must differ from that for a database
+    // that does not run.
     signal(pids[1], Signal::KILL);
     assert!(eventually(|| cluster.record()["pids"][1].is_null()));
     let key = r#"{"artist":"a"}"#;

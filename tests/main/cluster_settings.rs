@@ -42,8 +42,8 @@ fn a_cluster_refuses_invalid_settings() {
     let output = refused(&["--dir", "alone"], 1);
     assert!(output.contains("stator serve"), "{output}");
 
-    // The second node's port is in use: all nodes stop, and the error names this node. The port is below the range of
-    // outgoing connections, which could use its neighbours.
+    // The second node's port is in use: all nodes stop, and the error names this node. The port is
+    // below the range of outgoing connections, which could use its neighbours.
     let ports = (0..100).map(|n| 10_000 + (std::process::id() + 97 * n) % 20_000);
     let taken = ports.filter_map(|port| u16::try_from(port).ok()).find_map(|port| {
         let _neighbours: Vec<_> = [port - 10, port - 9]
@@ -60,7 +60,8 @@ fn a_cluster_refuses_invalid_settings() {
     assert!(output.contains("node 2") && output.contains(&format!("127.0.0.1:{port}")), "{output}");
     assert!(output.contains("--base-port") && !dir.path().join("new").exists(), "{output}");
 
-    // If no node has data yet, the options can override the ports, nodes and engine in `cluster.json`.
+    // If no node has data yet, the options can override the ports, nodes and engine in
+    // `cluster.json`.
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let record = json!({
         "format": 1, "engine": "sled", "base_port": port, "endpoints": [url(port)], "admin": [url(port + 1)],

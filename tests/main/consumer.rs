@@ -141,7 +141,8 @@ async fn unfinished_changes_are_passed_to_other_workers() {
     let (_database, client) = orders().await;
     let received = ReceivedChanges::default();
     put_all(&client, 0..3).await;
-    // This worker never finishes with its changes, and then disappears without releasing its leases.
+    // This worker never finishes with its changes, and then disappears without releasing its
+    // leases.
     let stuck = consumer(&client);
     let stuck =
         tokio::spawn(stuck.run(|_| async { std::future::pending::<Result<(), ()>>().await }));

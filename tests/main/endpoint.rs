@@ -1,5 +1,5 @@
-//! The endpoint of DynamoDB's API from an operator's point of view: what a node logs about it, and the cost of idle
-//! connections.
+//! The endpoint of DynamoDB's API from an operator's point of view: what a node logs about it, and
+//! the cost of idle connections.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

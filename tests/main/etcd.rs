@@ -1,5 +1,5 @@
-//! Runs `stator bench --target etcd` against a fake etcd member that keeps records in a map, and compares its counters
-//! with the results.
+//! Runs `stator bench --target etcd` against a fake etcd member that keeps records in a map, and
+//! compares its counters with the results.
 
 #[path = "../../src/bench/target/etcd/messages.rs"]
 mod messages;
@@ -222,8 +222,8 @@ impl<Q, A, F: FnMut(Q) -> Result<A, Status>> UnaryService<Q> for Method<F> {
     }
 }
 
-/// Checks the number of successful operations. Each has a latency, because all began in time. Operations that ended too
-/// late do not count, and each caller has at most one.
+/// Checks the number of successful operations. Each has a latency, because all began in time.
+/// Operations that ended too late do not count, and each caller has at most one.
 #[track_caller]
 fn assert_counted(found: &Value, operations: u64) {
     let count = |value: &Value| value.as_u64().expect("a number");

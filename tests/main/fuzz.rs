@@ -1,5 +1,5 @@
-//! Replays the corpus of the fuzz targets: each seed, each seed cut at every length, and each seed with one changed
-//! byte.
+//! Replays the corpus of the fuzz targets: each seed, each seed cut at every length, and each seed
+//! with one changed byte.
 
 mod format_seeds;
 mod node_seeds;
@@ -85,8 +85,9 @@ fn mutated_messages_are_valid() {
     assert!(valid > 500 && same < 100, "{valid} valid, {same} unchanged");
 }
 
-/// Binary seeds must equal what today's code writes. Older formats would be rejected at once, and their targets would
-/// test nothing. After a format change, run `STATOR_BLESS=1 cargo test --test main fuzz` to write new seeds.
+/// Binary seeds must equal what today's code writes. Older formats would be rejected at once, and
+/// their targets would test nothing. After a format change, run
+/// `STATOR_BLESS=1 cargo test --test main fuzz` to write new seeds.
 #[test]
 fn binary_seeds_have_the_current_format() {
     for (target, name, bytes) in format_seeds::all() {

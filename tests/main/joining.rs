@@ -1,4 +1,5 @@
-//! `--join` on directories that already belong to a cluster, and the copies of a cluster that one node founded.
+//! `--join` on directories that already belong to a cluster, and the copies of a cluster that one
+//! node founded.
 
 use std::fs;
 use std::net::TcpListener;

@@ -1,5 +1,5 @@
-//! `kill -9` of a node on sled under load loses no acknowledged write. `tests/chaos` does the same to clusters on the
-//! default engine.
+//! `kill -9` of a node on sled under load loses no acknowledged write. `tests/chaos` does the same
+//! to clusters on the default engine.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};

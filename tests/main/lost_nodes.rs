@@ -74,7 +74,8 @@ fn one_survivor_of_three_restores_the_cluster() {
         assert!((0..ITEMS).all(|id| eventually(|| put(&database, table, &format!("new-{id}")))));
     }
 
-    // The dead nodes return, together a majority of the old cluster. They learn that they were removed, and change nothing.
+    // The dead nodes return, together a majority of the old cluster. They learn that they were
+    // removed, and change nothing.
     let returned = [("first", &first), ("second", &second)].map(|(data, dead)| {
         let mut command = program(dir);
         let address = endpoint(dead).trim_start_matches("http://");

@@ -1,7 +1,7 @@
 //! End-to-end tests of the embedded database, and of the program as users run it.
 //!
-//! Programs use free ports and directories of their own. Tests wait for conditions with a timeout, and only end
-//! processes that they started.
+//! Programs use free ports and directories of their own. Tests wait for conditions with a timeout,
+//! and only end processes that they started.
 
 mod api;
 #[cfg(feature = "cli")]

@@ -1,5 +1,5 @@
-//! Checks the README and the pages under `docs/` against the program: commands are valid, Rust code compiles, and links
-//! have targets.
+//! Checks the README and the pages under `docs/` against the program: commands are valid, Rust code
+//! compiles, and links have targets.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -5,8 +5,8 @@ mod levels;
 
 use levels::{FILES_GROWTH_MAX, Levels, MEMORY_GROWTH_MAX};
 
-/// An hour of a node's memory in MiB, sampled every ten seconds. It rises for some minutes, then goes up and down every
-/// four minutes. `leak` is added per hour.
+/// An hour of a node's memory in MiB, sampled every ten seconds. It rises for some minutes, then
+/// goes up and down every four minutes. `leak` is added per hour.
 fn an_hour(leak: f64) -> Vec<f64> {
     let sample = |minutes: f64| {
         let sawtooth = 10.0 * (minutes / 4.0).fract();

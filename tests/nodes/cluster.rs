@@ -39,8 +39,8 @@ struct Reports {
     /// Why a node has failed.
     failure: Option<String>,
     coverage: Coverage,
-    /// Whether a node is waiting for its peers to approve its engine rebuild or its join. No faults are injected meanwhile, because
-    /// they could make it give up.
+    /// Whether a node is waiting for its peers to approve its engine rebuild or its join. No faults
+    /// are injected meanwhile, because they could make it give up.
     awaits_agreement: bool,
 }
 
@@ -51,7 +51,8 @@ pub(crate) struct Cluster {
     nodes: Vec<SimulatedNode>,
     reports: SharedReports,
     fault: Option<Fault>,
-    /// The link that is cut shortly before `fault` begins. Writes that were forwarded in that time are applied, but their answers do not arrive.
+    /// The link that is cut shortly before `fault` begins. Writes that were forwarded in that time
+    /// are applied, but their answers do not arrive.
     cut_before: Option<(u8, u8)>,
     next_ms: u64,
     /// Whether a node has lost its data, or will. Two losses could destroy a quorum.
@@ -79,7 +80,8 @@ struct SimulatedNode {
     host: Option<Host>,
 }
 
-/// An injected fault. Only one is active at a time, so a majority of the three-node cluster always works.
+/// An injected fault. Only one is active at a time, so a majority of the three-node cluster always
+/// works.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     Killed(usize),
@@ -88,7 +90,8 @@ enum Fault {
     LinkCut(u8, u8),
     Paused(usize),
     DiskFull(usize),
-    /// The node is killed, and starts again with an empty engine. This happens at most once, and not in the other region.
+    /// The node is killed, and starts again with an empty engine. This happens at most once, and
+    /// not in the other region.
     EngineLost(usize),
 }
 
@@ -146,12 +149,14 @@ impl Cluster {
         self.nodes.iter_mut().filter_map(|node| node.host.as_mut())
     }
 
-    /// Returns the first fatal error of any node. It fails the test, because nodes must survive all injected faults.
+    /// Returns the first fatal error of any node. It fails the test, because nodes must survive all
+    /// injected faults.
     pub(crate) fn failure(&self) -> Option<String> {
         lock(&self.reports).failure.clone()
     }
 
-    /// Repairs the active fault or injects a new one, when the next step is due. With `is_over`, repairs at once and injects nothing.
+    /// Repairs the active fault or injects a new one, when the next step is due. With `is_over`,
+    /// repairs at once and injects nothing.
     pub(crate) fn inject_faults(&mut self, ms: u64, is_over: bool) {
         if (ms < self.next_ms || lock(&self.reports).awaits_agreement) && !is_over {
             return;
@@ -173,7 +178,8 @@ impl Cluster {
             }
         }
         if is_over {
-            // Correct all clocks, because items expire only while a majority of the nodes agrees on the time.
+            // Correct all clocks, because items expire only while a majority of the nodes agrees on
+            // the time.
             return self.nodes.iter_mut().for_each(|node| node.set_clock(0));
         }
         if let Some(change) = self.change.take() {
@@ -181,7 +187,8 @@ impl Cluster {
         }
         let at = self.world.below(self.nodes.len() as u64) as usize;
         let fault = match self.world.below(8) {
-            // Every seed has a full disk for some time, so that a few seeds reach engine failures and throttling.
+            // Every seed has a full disk for some time, so that a few seeds reach engine failures
+            // and throttling.
             _ if !self.has_filled_disk => {
                 (self.has_filled_disk, self.next_ms) = (true, ms + most);
                 Fault::DiskFull(at)
@@ -250,7 +257,8 @@ impl Cluster {
         SimulatedNode { number, config, storage: Arc::default(), wall_offset_ms: 0, host: None }
     }
 
-    /// Starts a node with an empty directory. The faults that follow hit the cluster while it moves replicas to that node.
+    /// Starts a node with an empty directory. The faults that follow hit the cluster while it moves
+    /// replicas to that node.
     fn change_nodes(&mut self, change: NodeChange) {
         let at = self.world.below(NODES.into()) as usize;
         self.world.note(&format!("{change:?} at node {at}"));

@@ -1,6 +1,8 @@
-//! Virtual time: all hosts run in one thread, each in a tokio runtime of its own whose clock is paused.
+//! Virtual time: all hosts run in one thread, each in a tokio runtime of its own whose clock is
+//! paused.
 //!
-//! The hosts take turns. Each runs until the next millisecond, and then waits for the others. So they can share wakers and sockets, and a seed always gives the same order.
+//! The hosts take turns. Each runs until the next millisecond, and then waits for the others. So
+//! they can share wakers and sockets, and a seed always gives the same order.
 
 use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
@@ -78,8 +80,8 @@ impl World {
         }
     }
 
-    /// Stops recording events. Call this before a [`tokio::sync::watch`] channel wakes several tasks, because it wakes
-    /// them in a nondeterministic order.
+    /// Stops recording events. Call this before a [`tokio::sync::watch`] channel wakes several
+    /// tasks, because it wakes them in a nondeterministic order.
     pub(crate) fn end_trace(&self) {
         lock(&self.trace).is_over = true;
     }
@@ -111,9 +113,11 @@ struct HostMachine {
     number: u8,
     world: Arc<World>,
     rng: Mutex<Rng>,
-    /// The host's start time on the world's clock and on its tokio clock, for converting between the two.
+    /// The host's start time on the world's clock and on its tokio clock, for converting between
+    /// the two.
     begin: (u64, Instant),
-    /// Whether the host is running its tick. At other times its tokio clock is unavailable, so the world's clock is used.
+    /// Whether the host is running its tick. At other times its tokio clock is unavailable, so the
+    /// world's clock is used.
     is_running: AtomicBool,
     wall_offset_ms: AtomicI64,
 }

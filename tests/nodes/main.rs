@@ -7,10 +7,12 @@
 //!           └ faults: killed, paused and cut off nodes, cut links, wrong clocks, full disks, lost engines and disks, a fourth node
 //! ```
 //!
-//! The simulator in `sim/` runs the replicas of nodes, and injects faults between any two operations on the disk. This one also runs the
-//! server around them: listeners, admission, routing, forwarding, membership, gRPC, lanes and DynamoDB's API over HTTP.
+//! The simulator in `sim/` runs the replicas of nodes, and injects faults between any two
+//! operations on the disk. This one also runs the server around them: listeners, admission,
+//! routing, forwarding, membership, gRPC, lanes and DynamoDB's API over HTTP.
 //!
-//! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to find [planted bugs](mutations):
+//! `cargo test --workspace --test nodes` runs a few seeds. To run many, to see what one does, or to
+//! find [planted bugs](mutations):
 //! ```text
 //! cargo test --workspace --profile sim --test nodes -- seeds 100 1100
 //! cargo test --workspace --profile sim --test nodes -- trace 7 FILE
@@ -21,7 +23,8 @@
 //!
 //! # Map
 //! [`machine`]: hosts and their time. [`network`]: sockets. [`storage`]: disks and engines. [`cluster`]: nodes and faults. [`round`]: the clients, and what is
-//! checked. The callers and their histories are those of the chaos tests. [`http`]: further callers, which send requests as SDKs do.
+//! checked. The callers and their histories are those of the chaos tests. [`http`]: further
+//! callers, which send requests as SDKs do.
 //! [`losses`]: scenarios in which nodes are lost for good, beside full disks and rebuilds.
 
 #![allow(clippy::print_stdout)]
@@ -56,8 +59,8 @@ const FAULTS_MS: u64 = 12_000;
 const ROUND_MS: u64 = 300_000;
 
 thread_local! {
-    /// The last panic on this thread, recorded to fail the run. tokio catches task panics, so they would otherwise look
-    /// like broken connections.
+    /// The last panic on this thread, recorded to fail the run. tokio catches task panics, so they
+    /// would otherwise look like broken connections.
     static PANIC: Cell<Option<String>> = const { Cell::new(None) };
 }
 

@@ -1,4 +1,5 @@
-//! Checks that a forwarded write is never applied twice, and that each bug that can be planted in routing and forwarding breaks this.
+//! Checks that a forwarded write is never applied twice, and that each bug that can be planted in
+//! routing and forwarding breaks this.
 //!
 //! Each bug has a scenario without random faults, so no change of the schedule can hide it:
 //!

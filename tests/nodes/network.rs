@@ -1,4 +1,5 @@
-//! Simulated TCP: bytes arrive in order, after a delay. A cut link holds them until it is repaired, which models retransmission.
+//! Simulated TCP: bytes arrive in order, after a delay. A cut link holds them until it is repaired,
+//! which models retransmission.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -57,7 +58,8 @@ impl Network {
         of_link.for_each(|pipe| wake(&mut lock(&pipe.state).reader));
     }
 
-    /// Closes all connections of a killed host, oldest first. Leaving this to tokio would close them in a nondeterministic order.
+    /// Closes all connections of a killed host, oldest first. Leaving this to tokio would close
+    /// them in a nondeterministic order.
     pub(crate) fn close_all(&self, host: u8) {
         let pipes = lock(&self.0).pipes.clone();
         for pipe in pipes.iter().filter_map(Weak::upgrade) {
@@ -78,7 +80,8 @@ impl Network {
         lock(&self.0).cut.contains(&link)
     }
 
-    /// Connects host `own` to `address`. The last octet of the IPv4 address is the number of the target host.
+    /// Connects host `own` to `address`. The last octet of the IPv4 address is the number of the
+    /// target host.
     pub(crate) async fn connect(
         world: Arc<World>,
         own: u8,
@@ -271,7 +274,8 @@ impl SimulatedSocket for Socket {
             return Ok(read);
         }
         chunk.advance(read);
-        // Remove a fully read chunk, but keep the empty end-of-stream marker, so that later reads also return 0.
+        // Remove a fully read chunk, but keep the empty end-of-stream marker, so that later reads
+        // also return 0.
         if read > 0 && chunk.is_empty() {
             state.chunks.pop_front();
         }

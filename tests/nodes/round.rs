@@ -1,6 +1,8 @@
-//! The workload of one seed: real clients use the cluster while faults are injected. Afterwards, these properties are checked:
+//! The workload of one seed: real clients use the cluster while faults are injected. Afterwards,
+//! these properties are checked:
 //!
-//! - The history of each item is linearizable, with the calls of Stator's client and those over HTTP.
+//! - The history of each item is linearizable, with the calls of Stator's client and those over
+//!   HTTP.
 //! - Every partition serves again soon after the last fault.
 //! - The global index, the other region and a stream consumer all have the same items as the table.
 //! - Every partition has three copies.
@@ -210,7 +212,8 @@ async fn change_tables(client: Client, is_over: Arc<Mutex<bool>>) -> Result<(), 
     Ok(())
 }
 
-/// Checks that all expiring items are deleted, and that the index, the other region and the stream consumer match the table.
+/// Checks that all expiring items are deleted, and that the index, the other region and the stream
+/// consumer match the table.
 async fn compare(
     client: &Client,
     other_region: &Client,

@@ -25,7 +25,8 @@ pub(crate) struct NodeStorage {
 }
 
 impl NodeStorage {
-    /// Simulates a crash of the storage: the engine may lose unflushed writes. With `power_cut`, the disks may also lose unsynced pages.
+    /// Simulates a crash of the storage: the engine may lose unflushed writes. With `power_cut`,
+    /// the disks may also lose unsynced pages.
     pub(crate) fn crash(&self, power_cut: bool, draw: u64) {
         let crash = if power_cut { Crash::Pages(draw) } else { Crash::KeepAll };
         for disk in lock(&self.disks).values_mut() {

@@ -92,7 +92,8 @@ async fn count(scan: stator::request::read::ScanBuilder) -> u64 {
     }
 }
 
-/// Waits until no follower lags, and no replica has much to apply. Returns how many snapshots the third node installed.
+/// Waits until no follower lags, and no replica has much to apply. Returns how many snapshots the
+/// third node installed.
 async fn caught_up(nodes: &Nodes, scale: Scale) -> f64 {
     let deadline = Instant::now() + Duration::from_secs(scale.of(600, 90));
     loop {

@@ -1,7 +1,7 @@
 //! The README's first command in a new clone, as new users run it.
 //!
-//! The command is read from the README. At the small scale, nothing is cloned or built: this build's program runs with
-//! the command's arguments, on free ports.
+//! The command is read from the README. At the small scale, nothing is cloned or built: this
+//! build's program runs with the command's arguments, on free ports.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;

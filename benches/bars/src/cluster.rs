@@ -161,7 +161,8 @@ pub(crate) fn peak_resident_bytes(pid: u64) -> u64 {
     proc_bytes(pid, "status", "VmHWM:").expect("the process runs")
 }
 
-/// The resident memory of a running process, in bytes, without freed memory that the system can reclaim.
+/// The resident memory of a running process, in bytes, without freed memory that the system can
+/// reclaim.
 pub(crate) fn held_bytes(pid: u64) -> Option<u64> {
     let told = |name| proc_bytes(pid, "smaps_rollup", name);
     told("Rss:")?.checked_sub(told("LazyFree:")?)

@@ -49,7 +49,8 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
             outcome.figure(format!("{engine} {workload}"), told);
             let is_sound = rate > 0.0 && middle("errors") == 0.0;
             outcome.require_in_full(scale, is_sound, format!("{engine} {workload}: errors"));
-            // This must hold even on a slow machine: requests that started in time were answered at some point.
+            // This must hold even on a slow machine: requests that started in time were answered at
+            // some point.
             let is_any_done = middle("max_ms") > 0.0;
             outcome.require(is_any_done, format!("{engine} {workload}: nothing was answered"));
         }

@@ -1,4 +1,5 @@
-//! How fast a lost node is replaced, what that costs the writers, and how replicas spread after a join.
+//! How fast a lost node is replaced, what that costs the writers, and how replicas spread after a
+//! join.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -31,7 +32,8 @@ pub(crate) async fn run(scale: Scale) -> Outcome {
         nodes.push(start(dir.path(), scale, number, nodes.first()));
     }
     let items = scale.of(1_000_000, 10_000);
-    // The first two nodes stay, so that the client measures the cluster and not its own search for a node.
+    // The first two nodes stay, so that the client measures the cluster and not its own search for
+    // a node.
     let (client, transport) = connect(&nodes[..2].iter().map(endpoint).collect::<Vec<_>>());
     create(&client, TABLE, PARTITIONS).await;
     load(&client, TABLE, 0..items).await;

@@ -82,8 +82,8 @@ async fn put_all(client: &Client, table: &str, numbers: std::ops::Range<u64>) {
 
 /// A counter that one client increments and all can read.
 ///
-/// An uncertain write is repeated with the same count, on the condition that the item is not ahead of it. So a write
-/// that takes effect late changes nothing.
+/// An uncertain write is repeated with the same count, on the condition that the item is not ahead
+/// of it. So a write that takes effect late changes nothing.
 struct Counter {
     id: String,
     acknowledged: AtomicU64,
@@ -128,8 +128,8 @@ impl Callers {
         Self { items, stop, tasks, reads }
     }
 
-    /// Stops the clients, and checks that every item has its last acknowledged count. Returns the numbers of
-    /// acknowledged writes and of reads.
+    /// Stops the clients, and checks that every item has its last acknowledged count. Returns the
+    /// numbers of acknowledged writes and of reads.
     ///
     /// # Panics
     /// If an item is wrong, now or in an earlier read.

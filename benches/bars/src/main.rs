@@ -1,14 +1,15 @@
 //! Measures on real processes whether Stator reaches its targets, called bars.
 //!
-//! `scripts/bars.sh` runs all bars on a release build and writes `docs/development/benchmarks.md`, and `scripts/bars.sh kills idle`
-//! runs some. `scripts/bars.sh --small` runs them at a small scale. The results must still be correct then, but times
-//! are only printed. `cargo test` does not run them, because other tests check the same guarantees.
+//! `scripts/bars.sh` runs all bars on a release build and writes `docs/development/benchmarks.md`,
+//! and `scripts/bars.sh kills idle` runs some. `scripts/bars.sh --small` runs them at a small
+//! scale. The results must still be correct then, but times are only printed. `cargo test` does not
+//! run them, because other tests check the same guarantees.
 //!
-//! [`compare`] compares Stator with other databases. `scripts/compare.sh` runs it and writes its sections of the same
-//! page.
+//! [`compare`] compares Stator with other databases. `scripts/compare.sh` runs it and writes its
+//! sections of the same page.
 //!
-//! A bar is a function that starts processes and returns an [`Outcome`]: results, and missed targets. Bars run one
-//! after another, because each needs the whole machine.
+//! A bar is a function that starts processes and returns an [`Outcome`]: results, and missed
+//! targets. Bars run one after another, because each needs the whole machine.
 
 mod catch_up;
 mod clone;

@@ -1,7 +1,7 @@
 //! Prints results to the terminal, and writes them to a page.
 //!
-//! The page starts with a table of its sections. It has a section for each bar, so that one bar can be run again and
-//! replace only its own section.
+//! The page starts with a table of its sections. It has a section for each bar, so that one bar can
+//! be run again and replace only its own section.
 
 use std::fmt::{self, Display};
 use std::fs;

@@ -1,6 +1,8 @@
-//! Spreads replicas over zones and nodes, and then first ranks over nodes. Leaders follow the first ranks.
+//! Spreads replicas over zones and nodes, and then first ranks over nodes. Leaders follow the first
+//! ranks.
 //!
-//! Nothing begins while a partition is being repaired, or while a node is missing that may come back for its replicas.
+//! Nothing begins while a partition is being repaired, or while a node is missing that may come
+//! back for its replicas.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +17,8 @@ use crate::records::CATALOG_GROUP;
 const RANKS_AT_ONCE: usize = 64;
 /// A smaller difference between the burdens of two nodes, in bytes, is not worth copying replicas.
 const BURDEN_GAP_MIN: u64 = 1 << 30;
-/// A smaller difference between the loads of two leaders' nodes, in entries per second, is not worth moving leaders.
+/// A smaller difference between the loads of two leaders' nodes, in entries per second, is not
+/// worth moving leaders.
 const LOAD_GAP_MIN: u64 = 500;
 
 impl<'a> Planner<'a> {
@@ -79,7 +82,8 @@ impl<'a> Planner<'a> {
             && self.is_at_rest(partition)
     }
 
-    /// Whether a replica may move to even out the nodes. The catalog's replicas count but stay, because every table depends on them.
+    /// Whether a replica may move to even out the nodes. The catalog's replicas count but stay,
+    /// because every table depends on them.
     fn may_even_out(&self, at: usize, step: Move) -> bool {
         self.partitions[at].group() != CATALOG_GROUP && self.may_move_replica(at, step)
     }

@@ -65,7 +65,8 @@ impl<'a> Health<'a> {
         2 * silences.filter(|silence| **silence >= time).count() > others.count()
     }
 
-    /// Whether the node's zone has several nodes, and none answers. Such a zone is probably cut off.
+    /// Whether the node's zone has several nodes, and none answers. Such a zone is probably cut
+    /// off.
     fn is_in_missing_zone(&self, node: NodeId) -> bool {
         let mut zone = self.members().filter(|other| self.share_zone(node, *other));
         zone.clone().count() > 1 && zone.all(|node| !self.answers(node))
@@ -95,12 +96,14 @@ impl<'a> Health<'a> {
         self.reports.get(&node).is_some_and(|report| !report.refuses_entries)
     }
 
-    /// Whether a node refuses writes because of its disk. A full log does not count: it ends by itself.
+    /// Whether a node refuses writes because of its disk. A full log does not count: it ends by
+    /// itself.
     pub(super) fn has_full_disk(&self, node: NodeId) -> bool {
         self.reports.get(&node).is_some_and(|report| report.free_bytes == Some(0))
     }
 
-    /// Whether a node can take replicas with so many bytes. It needs space for their snapshots and their items together.
+    /// Whether a node can take replicas with so many bytes. It needs space for their snapshots and
+    /// their items together.
     pub(super) fn can_take(&self, node: NodeId, bytes: u64) -> bool {
         let free = self.reports.get(&node).and_then(|report| report.free_bytes);
         self.state(node) == NodeState::Active
@@ -108,7 +111,8 @@ impl<'a> Health<'a> {
             && free.is_none_or(|free| free / 2 >= bytes)
     }
 
-    /// Whether a learner on this node can still become a voter. A short silence does not end a long copy.
+    /// Whether a learner on this node can still become a voter. A short silence does not end a long
+    /// copy.
     pub(super) fn keeps_learners(&self, node: NodeId) -> bool {
         let may_return =
             || !self.lost.contains(&node) && !self.is_missed_for(node, LEARNER_SILENCE_MAX);

@@ -1,16 +1,20 @@
 //! Gives every partition, and the catalog itself, the replicas that it should have (R26, R27, R32).
 //!
-//! A pass reads the records and one report per node. Then it takes the next step for each partition of an `ACTIVE` table:
+//! A pass reads the records and one report per node. Then it takes the next step for each partition
+//! of an `ACTIVE` table:
 //!
 //! 1. It copies a newer configuration into the record, and removes the replicas that have left.
 //! 2. It creates the learners that the record lists.
-//! 3. It asks the leader for the next change, if the record is a copy of the leader's configuration. So a group is at most one change ahead of its record.
+//! 3. It asks the leader for the next change, if the record is a copy of the leader's
+//!    configuration. So a group is at most one change ahead of its record.
 //!
-//! Each step can be repeated, and two controllers may run at once. A new controller continues all repairs, and gives up the moves that only
-//! improve the balance.
+//! Each step can be repeated, and two controllers may run at once. A new controller continues all
+//! repairs, and gives up the moves that only improve the balance.
 //!
-//! - `health`: which nodes are lost. `survey`: the state of each partition. `load`: its entries per second.
-//! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the nodes.
+//! - `health`: which nodes are lost. `survey`: the state of each partition. `load`: its entries per
+//!   second.
+//! - `plan`: the next step of each partition. `balance` and `shares`: the moves that even out the
+//!   nodes.
 //! - `full_disks`: the moves off nodes that refuse writes.
 
 mod balance;
@@ -53,10 +57,12 @@ pub trait Groups {
     fn catalog(&self) -> TableRecord;
     /// The state of a node and all its replicas. `None` if it does not answer.
     async fn report(&self, of: NodeId) -> Option<NodeReport>;
-    /// Asks the leaders on a node for steps, and waits a moment for them. Returns the configurations that these groups have then.
+    /// Asks the leaders on a node for steps, and waits a moment for them. Returns the
+    /// configurations that these groups have then.
     async fn change_members(&self, at: NodeId, steps: &[Step]) -> Vec<(GroupId, Configuration)>;
-    /// Returns whether the group's replicas were recently found equal. A result is valid only for this `leader` and this `version` of the
-    /// configuration. Without one, starts a comparison in the background.
+    /// Returns whether the group's replicas were recently found equal. A result is valid only for
+    /// this `leader` and this `version` of the configuration. Without one, starts a comparison in
+    /// the background.
     fn compare(&self, leader: NodeId, group: GroupId, version: u64) -> ComparisonState;
 }
 
@@ -93,13 +99,15 @@ pub enum Progress {
 /// Moves replicas. It may be replaced by a new one at any time.
 #[derive(Default)]
 pub struct Controller {
-    /// How long a majority must miss a node before its replicas are replaced. `None` if only commands replace replicas.
+    /// How long a majority must miss a node before its replicas are replaced. `None` if only
+    /// commands replace replicas.
     replace_after: Option<Duration>,
     moves: BTreeMap<GroupId, Move>,
     loads: Loads,
     /// The lost nodes that have been logged.
     lost: BTreeSet<NodeId>,
-    /// The tables and numbers of copies that have been logged, until the controller has nothing left to do.
+    /// The tables and numbers of copies that have been logged, until the controller has nothing
+    /// left to do.
     raised: BTreeSet<(u32, usize)>,
 }
 
@@ -183,8 +191,8 @@ impl Controller {
     }
 }
 
-/// Applies `update` to the partitions of all tables that are not being deleted, and stores those that change. A table that cannot be stored stays as it was.
-/// Returns whether any was stored.
+/// Applies `update` to the partitions of all tables that are not being deleted, and stores those
+/// that change. A table that cannot be stored stays as it was. Returns whether any was stored.
 async fn update_records(
     cluster: &impl Cluster,
     tables: &mut [TableRecord],
@@ -205,7 +213,8 @@ async fn update_records(
     has_stored
 }
 
-/// Replaces the partitions of a table. Returns whether they were stored. The catalog's own table has no record.
+/// Replaces the partitions of a table. Returns whether they were stored. The catalog's own table
+/// has no record.
 async fn store(
     cluster: &impl Cluster,
     table: &mut TableRecord,
@@ -249,7 +258,8 @@ async fn create_learners(
     join_all(calls).await;
 }
 
-/// Removes the replicas that `outdated` lists and `tables` does not. A node that misses this removes them by itself, as it does a replica of the catalog.
+/// Removes the replicas that `outdated` lists and `tables` does not. A node that misses this
+/// removes them by itself, as it does a replica of the catalog.
 async fn remove_departed(
     cluster: &impl Cluster,
     health: &Health<'_>,

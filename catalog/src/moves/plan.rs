@@ -1,7 +1,8 @@
 //! Decides the next step of each partition. Does no IO.
 //!
-//! A partition's *goal* is the list of voters that it should have. Missing members of the goal are added as learners, and one joint change makes
-//! the goal the voters. A voter that should leave stays until another node can take its place.
+//! A partition's *goal* is the list of voters that it should have. Missing members of the goal are
+//! added as learners, and one joint change makes the goal the voters. A voter that should leave
+//! stays until another node can take its place.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,8 @@ const COMPARED_AHEAD: usize = 16;
 pub(super) struct Plan {
     /// The steps to request, grouped by the node that leads each partition.
     pub(super) steps: BTreeMap<NodeId, Vec<Step>>,
-    /// The groups that are about to get fewer voters, and how many. Their records must say so first.
+    /// The groups that are about to get fewer voters, and how many. Their records must say so
+    /// first.
     pub(super) shrinks: BTreeMap<GroupId, u8>,
     /// The tables that get more copies: their names and the new number, by id.
     pub(super) raised: BTreeMap<u32, (String, usize)>,
@@ -57,7 +59,8 @@ struct Incoming {
 pub(super) struct Planner<'a> {
     pub(super) health: &'a Health<'a>,
     pub(super) partitions: &'a [Partition<'a>],
-    /// The moves in progress that improve the balance or leave a full disk. All other goals follow from the records and reports.
+    /// The moves in progress that improve the balance or leave a full disk. All other goals follow
+    /// from the records and reports.
     pub(super) moves: &'a mut BTreeMap<GroupId, Move>,
     /// The replicas that each node has when all goals are reached.
     pub(super) shares: Shares,
@@ -153,7 +156,8 @@ impl<'a> Planner<'a> {
         let usable = self.learners(partition);
         let (kept, added): (Vec<_>, Vec<_>) = new.partition(|node| usable.contains(node));
         if kept.len() < partition.record.learners.len() {
-            // One missed poll of another node can make a voter count as not lost for a moment. That must not end the copy that replaces it.
+            // One missed poll of another node can make a voter count as not lost for a moment. That
+            // must not end the copy that replaces it.
             let may_be_needed = goal == partition.voters
                 && usable.len() == partition.record.learners.len()
                 && !goal.iter().all(|node| self.health.answers(*node));
@@ -272,7 +276,8 @@ impl<'a> Planner<'a> {
         incoming.bytes = incoming.bytes.saturating_add(partition.bytes);
     }
 
-    /// Adds learners, once the partition is compared and their nodes have free slots. Returns false if the partition must not be copied.
+    /// Adds learners, once the partition is compared and their nodes have free slots. Returns false
+    /// if the partition must not be copied.
     fn add_learners(
         &mut self,
         partition: &Partition<'a>,
@@ -308,7 +313,8 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Makes `goal` the voters, once it can work without the others. Returns false if it cannot be expected to.
+    /// Makes `goal` the voters, once it can work without the others. Returns false if it cannot be
+    /// expected to.
     fn set_voters(
         &mut self,
         partition: &Partition<'a>,
@@ -339,7 +345,8 @@ impl<'a> Planner<'a> {
         true
     }
 
-    /// Whether the leader's replica may be copied: copies of a damaged replica would outvote the healthy ones (R32).
+    /// Whether the leader's replica may be copied: copies of a damaged replica would outvote the
+    /// healthy ones (R32).
     fn comparison(&self, partition: &Partition<'a>, leader: Leader<'a>) -> ComparisonState {
         match partition.voters.len() {
             1 => ComparisonState::Passed,

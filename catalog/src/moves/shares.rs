@@ -1,7 +1,8 @@
 //! Spreads things evenly over nodes: replicas, or first ranks.
 //!
-//! Counts come first. A move needs a difference of at least two, so it lowers the sum of the squared counts. A swap keeps the counts, and lowers the
-//! sum of the squared weights. So the moves end.
+//! Counts come first. A move needs a difference of at least two, so it lowers the sum of the
+//! squared counts. A swap keeps the counts, and lowers the sum of the squared weights. So the moves
+//! end.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -111,7 +112,8 @@ impl Shares {
         })
     }
 
-    /// Chooses a partition of the table that is most uneven between two nodes, with the weight that evens out their weights best.
+    /// Chooses a partition of the table that is most uneven between two nodes, with the weight that
+    /// evens out their weights best.
     fn best_to_move(&self, movable: Vec<usize>, Move { from, to }: Move) -> Option<usize> {
         movable.first()?;
         let mut surplus: BTreeMap<u32, i64> = BTreeMap::new();
@@ -127,7 +129,8 @@ impl Shares {
         })
     }
 
-    /// Finds two opposite moves that correct a large skew: the heaviest node has half as much weight again as another, and at least `gap_min` more.
+    /// Finds two opposite moves that correct a large skew: the heaviest node has half as much
+    /// weight again as another, and at least `gap_min` more.
     pub(super) fn next_swap(
         &self,
         gap_min: u64,

@@ -11,7 +11,8 @@ use super::report::{ReplicaReport, ReplicaState};
 use crate::nodes::{catalog_copies, table_copies};
 use crate::records::{CATALOG_TABLE, PartitionRecord, TableRecord};
 
-/// How many entries a replica may lag and count as caught up. The reports are from different moments, and the leader checks again.
+/// How many entries a replica may lag and count as caught up. The reports are from different
+/// moments, and the leader checks again.
 const LAG_MAX: u64 = 1000;
 /// One entry per second burdens a node as much as this many stored bytes.
 const BYTES_PER_LOAD: u64 = 1 << 20;
@@ -24,7 +25,8 @@ pub(super) struct Partition<'a> {
     pub(super) copies: u8,
     /// The nodes of its voters, ordered by rank.
     pub(super) voters: Vec<NodeId>,
-    /// Its leader, if the table is active and the record is a copy of the leader's configuration. Only then may a step be requested.
+    /// Its leader, if the table is active and the record is a copy of the leader's configuration.
+    /// Only then may a step be requested.
     pub(super) leader: Option<Leader<'a>>,
     /// Whether a step has begun whose result is not in the record yet.
     pub(super) is_changing: bool,
@@ -49,7 +51,8 @@ fn reports<'a>(
     record.replicas().filter_map(|it| Some((it.node, health.replica(it.node, record.group)?)))
 }
 
-/// The newest committed configuration that a replica reports. After a lost quorum, it may be on a node that the record does not list.
+/// The newest committed configuration that a replica reports. After a lost quorum, it may be on a
+/// node that the record does not list.
 pub(super) fn newest_configuration<'a>(
     health: &Health<'a>,
     record: &PartitionRecord,
@@ -58,7 +61,8 @@ pub(super) fn newest_configuration<'a>(
     known.max_by_key(|configuration| configuration.index)
 }
 
-/// Describes the partitions of all tables that are not being deleted. `copies` is the cluster's setting.
+/// Describes the partitions of all tables that are not being deleted. `copies` is the cluster's
+/// setting.
 pub(super) fn survey<'a>(
     health: &Health<'a>,
     tables: &'a [TableRecord],
@@ -124,7 +128,8 @@ impl<'a> Partition<'a> {
                 .is_some_and(|it| it.state == ReplicaState::Stopped)
     }
 
-    /// Whether the replica on a node has complete data, is close to the leader, and accepts entries (R32).
+    /// Whether the replica on a node has complete data, is close to the leader, and accepts entries
+    /// (R32).
     pub(super) fn is_ready(&self, health: &Health<'a>, node: NodeId) -> bool {
         health.accepts_entries(node) && self.has_caught_up(health, node)
     }

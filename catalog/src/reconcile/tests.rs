@@ -108,8 +108,8 @@ impl Cluster for FaultyCluster {
     }
 
     async fn remove(&self, at: NodeId, _: &[&PartitionRecord]) -> Result<(), String> {
-        // Block until six calls (three nodes, two tables) have started, which proves that the controller makes them
-        // concurrently.
+        // Block until six calls (three nodes, two tables) have started, which proves that the
+        // controller makes them concurrently.
         self.asked.fetch_add(1, Ordering::Relaxed);
         let enough = |_: &mut Context<'_>| match self.asked.load(Ordering::Relaxed) {
             6.. => Poll::Ready(()),

@@ -42,7 +42,8 @@ fn a_table_record_round_trips() {
     assert_eq!(dropped, (7, table().partitions));
 }
 
-/// A table's record is one item with all of its partitions. It must fit with five copies, even if all numbers have their maximum length.
+/// A table's record is one item with all of its partitions. It must fit with five copies, even if
+/// all numbers have their maximum length.
 #[test]
 fn the_largest_table_fits_into_its_record() {
     use stator_model::limits::{ITEM_BYTES_MAX, TABLE_PARTITIONS_MAX};

@@ -130,7 +130,8 @@ async fn uncertain_writes_are_retried_on_request() {
     }
 }
 
-/// The retry may fail its condition because the first attempt was applied, so the error must stay uncertain.
+/// The retry may fail its condition because the first attempt was applied, so the error must stay
+/// uncertain.
 #[tokio::test(start_paused = true)]
 async fn a_failure_after_an_uncertain_attempt_is_uncertain() {
     let script = Script::new([
@@ -349,7 +350,8 @@ async fn a_table_needs_a_key() {
     assert!(error.is_validation());
 }
 
-/// A transport that fails and counts every call. The error text is "late" if the call's deadline has already passed.
+/// A transport that fails and counts every call. The error text is "late" if the call's deadline
+/// has already passed.
 struct Slow(Mutex<u32>);
 
 impl Transport for Slow {

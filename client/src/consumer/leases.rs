@@ -1,7 +1,8 @@
 //! Decides which shards a worker takes. The functions here are pure.
 //!
-//! Each lease has a counter that grows with every renewal. A lease has expired if its counter has not changed for the duration of a lease by
-//! the observer's own clock. So no clocks of different machines are compared.
+//! Each lease has a counter that grows with every renewal. A lease has expired if its counter has
+//! not changed for the duration of a lease by the observer's own clock. So no clocks of different
+//! machines are compared.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +19,8 @@ pub(super) struct Lease {
     pub(super) count: u64,
     /// The worker that requests the lease.
     pub(super) wanted_by: Option<String>,
-    /// The sequence number of the first unprocessed change. `None` means the oldest available change.
+    /// The sequence number of the first unprocessed change. `None` means the oldest available
+    /// change.
     pub(super) next: Option<String>,
     /// Whether the shard was processed to its end.
     pub(super) is_over: bool,
@@ -36,12 +38,14 @@ pub(super) enum Step {
 /// Observes the leases of other workers, to detect expired ones.
 #[derive(Debug, Default)]
 pub(super) struct LeaseObserver {
-    /// By shard id: the latest value of the lease's counter, and when this worker first saw that value.
+    /// By shard id: the latest value of the lease's counter, and when this worker first saw that
+    /// value.
     seen: BTreeMap<String, (u64, Instant)>,
 }
 
 impl LeaseObserver {
-    /// Decides which leases the worker named `own` takes or requests, so that the shards are spread evenly.
+    /// Decides which leases the worker named `own` takes or requests, so that the shards are spread
+    /// evenly.
     pub(super) fn steps(
         &mut self,
         own: &str,
@@ -67,7 +71,8 @@ impl LeaseObserver {
             }
         }
         let all = free.len() + owned.values().map(Vec::len).sum::<usize>();
-        // Round the share up, so that no shard is left over if the shards do not divide evenly among the workers.
+        // Round the share up, so that no shard is left over if the shards do not divide evenly
+        // among the workers.
         let share = all.div_ceil(owned.len());
         let owned_count = owned[own].len();
         let mut steps: Vec<Step> = free
@@ -141,7 +146,8 @@ mod tests {
         assert_eq!(taken(&steps), ["1"]);
         let steps = observer.steps("b", &leases, now + 2 * LEASE_DURATION, LEASE_DURATION);
         assert_eq!(taken(&steps), ["0", "1"]);
-        // A worker does not take its own leases again, even if it has not renewed them for a long time.
+        // A worker does not take its own leases again, even if it has not renewed them for a long
+        // time.
         assert_eq!(observer.steps("a", &leases[..2], now + 9 * LEASE_DURATION, LEASE_DURATION), []);
     }
 

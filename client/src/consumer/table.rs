@@ -1,5 +1,5 @@
-//! Stores the leases in a table, one item for each shard. Every change of a lease has a condition on its previous state, so that a worker
-//! that has lost a shard cannot change it.
+//! Stores the leases in a table, one item for each shard. Every change of a lease has a condition
+//! on its previous state, so that a worker that has lost a shard cannot change it.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ pub(super) struct Leases {
 const KEY: &str = "consumer";
 const SHARD: &str = "shard";
 const EXPIRES: &str = "expires";
-/// How long the lease of a finished shard is kept. This is longer than streams are kept, so that no worker starts the shard again.
+/// How long the lease of a finished shard is kept. This is longer than streams are kept, so that no
+/// worker starts the shard again.
 const FINISHED_LEASE_KEPT: Duration = Duration::from_secs(90 * 24 * 3600);
 
 impl Leases {
@@ -42,7 +43,8 @@ impl Leases {
         if described.attribute_name.is_none() {
             let expire = self.client.update_time_to_live().table_name(&self.table_name);
             match expire.attribute_name(EXPIRES).send().await {
-                // Ignore these errors: another worker has already enabled expiry on the table, or is enabling it.
+                // Ignore these errors: another worker has already enabled expiry on the table, or
+                // is enabling it.
                 Err(error) if error.is_validation() || error.is_resource_in_use() => {}
                 done => drop(done?),
             }
@@ -66,8 +68,8 @@ impl Leases {
         Ok(found.item.as_ref().map(lease))
     }
 
-    /// Creates an unowned lease for a shard that has no lease. Reading starts at sequence number `next`, or at the
-    /// oldest change if `next` is `None`.
+    /// Creates an unowned lease for a shard that has no lease. Reading starts at sequence number
+    /// `next`, or at the oldest change if `next` is `None`.
     pub(super) async fn create_lease(&self, shard_id: &str, next: Option<&str>) -> Result<()> {
         let mut put = self.client.put_item().table_name(&self.table_name);
         put = put.item(KEY, self.consumer.as_str()).item(SHARD, shard_id).item("count", 0);
@@ -78,7 +80,8 @@ impl Leases {
             .map(|_| ())
     }
 
-    /// Replaces the lease `from` with `to`. Returns false if the stored lease has changed since `from` was read.
+    /// Replaces the lease `from` with `to`. Returns false if the stored lease has changed since
+    /// `from` was read.
     pub(super) async fn change(&self, from: &Lease, to: &Lease) -> Result<bool> {
         let mut put = self.client.put_item().table_name(&self.table_name);
         put = put.item(KEY, self.consumer.as_str()).item(SHARD, to.shard_id.as_str());
@@ -93,7 +96,8 @@ impl Leases {
                 put = put.item(name, text.as_str());
             }
         }
-        // Write only if the stored counter is unchanged. Every write increments it, so no write can be applied twice.
+        // Write only if the stored counter is unchanged. Every write increments it, so no write can
+        // be applied twice.
         let put = put.condition_expression("#count = :count").resend_uncertain(false);
         let put = put.expression_attribute_names("#count", "count");
         let put = put.expression_attribute_values(":count", number(from.count));

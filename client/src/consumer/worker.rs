@@ -1,7 +1,7 @@
 //! A worker: takes shards, passes their changes to the handler, and stores the positions.
 //!
-//! Each shard has a task of its own, which alone writes the shard's lease: to renew it, to store the position, and to release it. The worker
-//! itself decides which shards to take or to request.
+//! Each shard has a task of its own, which alone writes the shard's lease: to renew it, to store
+//! the position, and to release it. The worker itself decides which shards to take or to request.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -40,7 +40,8 @@ struct Shared<H> {
     handler: Arc<H>,
 }
 
-/// Reads the table's streams, oldest first. A stream that was disabled and enabled again counts as two, and the first is read to its end.
+/// Reads the table's streams, oldest first. A stream that was disabled and enabled again counts as
+/// two, and the first is read to its end.
 pub(super) async fn run<E, F, H>(consumer: Consumer, handler: H) -> Result<()>
 where
     E: Send,
@@ -84,7 +85,8 @@ where
         shared.make_leases(since).await?;
         let mut tasks = JoinSet::new();
         let result = shared.take_shards(&mut tasks).await;
-        // The worker was stopped, has failed or has read the whole stream. Let its tasks finish their batches and release their shards.
+        // The worker was stopped, has failed or has read the whole stream. Let its tasks finish
+        // their batches and release their shards.
         end.send_replace(true);
         let mut last = Ok(());
         while let Some(ended) = tasks.join_next().await {
@@ -139,8 +141,8 @@ where
             match self.take(&mut observer, &mut in_progress, tasks).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => failures = 0,
-                // While the database is unavailable, no worker can renew its leases. Reset the observer, so that it
-                // does not treat these leases as expired.
+                // While the database is unavailable, no worker can renew its leases. Reset the
+                // observer, so that it does not treat these leases as expired.
                 Err(error) if is_temporary(&error, &mut failures) => {
                     observer = LeaseObserver::default();
                 }
@@ -158,7 +160,8 @@ where
         Ok(())
     }
 
-    /// Takes free shards, and requests one if another worker has more. Returns whether all shards have been read to their end.
+    /// Takes free shards, and requests one if another worker has more. Returns whether all shards
+    /// have been read to their end.
     async fn take(
         self: &Arc<Self>,
         observer: &mut LeaseObserver,
@@ -206,7 +209,8 @@ where
             renewed: Instant::now(),
             is_lost: false,
         };
-        // Renew the lease at once: if another worker handed it over, it may already be close to expiry.
+        // Renew the lease at once: if another worker handed it over, it may already be close to
+        // expiry.
         self.write(&mut own).await;
         let (mut pause, mut failures) = (PAUSE_MIN, 0);
         while !own.is_lost {
@@ -238,8 +242,8 @@ where
                 Some(Err(error)) => return Err(error),
             };
             if own.lease.next.is_none() {
-                // The lease has no position yet. Store the oldest change's sequence number, so that reading fails if
-                // that change is deleted before it is processed.
+                // The lease has no position yet. Store the oldest change's sequence number, so that
+                // reading fails if that change is deleted before it is processed.
                 let first = changes.first().map(|change| change.sequence_number.clone());
                 own.lease.next = first.or_else(|| reader.position());
                 self.write(&mut own).await;
@@ -262,12 +266,13 @@ where
         Ok(shard_id)
     }
 
-    /// Passes a batch to the handler until it succeeds. Returns false if the lease is lost, or if the worker is stopped after a failure.
+    /// Passes a batch to the handler until it succeeds. Returns false if the lease is lost, or if
+    /// the worker is stopped after a failure.
     async fn handle(&self, changes: Vec<ItemChange>, own: &mut OwnedShard) -> bool {
         let mut pause = PAUSE_MIN;
         loop {
-            // If the lease may have expired, for example while the process was suspended, renew it to check that this
-            // worker still owns the shard.
+            // If the lease may have expired, for example while the process was suspended, renew it
+            // to check that this worker still owns the shard.
             if own.renewed.elapsed() >= self.consumer.lease {
                 self.write(own).await;
             }
@@ -299,7 +304,8 @@ where
         self.renew_while(own, pause_or_stop).await
     }
 
-    /// Waits for a future and renews the lease when that is due. Returns `None`, and drops the future, if the lease is lost.
+    /// Waits for a future and renews the lease when that is due. Returns `None`, and drops the
+    /// future, if the lease is lost.
     async fn renew_while<T>(
         &self,
         own: &mut OwnedShard,
@@ -311,7 +317,8 @@ where
             tokio::select! {
                 biased;
                 done = &mut done => return Some(done),
-                // Sleep for at least `PAUSE_MIN`, so that failing renewals do not cause a busy loop.
+                // Sleep for at least `PAUSE_MIN`, so that failing renewals do not cause a busy
+                // loop.
                 () = sleep(due.max(PAUSE_MIN)) => self.write(own).await,
             }
             if own.is_lost {
@@ -320,7 +327,8 @@ where
         }
     }
 
-    /// Writes the lease, which renews it. The lease is lost if another worker has taken it, or if it cannot be written before it expires.
+    /// Writes the lease, which renews it. The lease is lost if another worker has taken it, or if
+    /// it cannot be written before it expires.
     async fn write(&self, own: &mut OwnedShard) {
         loop {
             let started = Instant::now();
@@ -332,8 +340,9 @@ where
                     own.lease = new;
                     return;
                 }
-                // The stored lease has changed: another worker requested or took it, or an earlier write was applied
-                // without an answer. Read it, and retry if this worker is still the owner.
+                // The stored lease has changed: another worker requested or took it, or an earlier
+                // write was applied without an answer. Read it, and retry if this worker is still
+                // the owner.
                 Ok(false) => match self.leases.get(&own.lease.shard_id).await {
                     Ok(Some(now))
                         if now.owner.as_ref() == Some(&self.name)

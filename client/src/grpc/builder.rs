@@ -35,8 +35,9 @@ pub struct GrpcTransportBuilder {
 }
 
 impl GrpcTransportBuilder {
-    /// Adds the endpoint of a node, such as `http://127.0.0.1:7400` or `127.0.0.1:7400`, or several with commas between them. The transport
-    /// learns the other nodes of the cluster from the first one that answers.
+    /// Adds the endpoint of a node, such as `http://127.0.0.1:7400` or `127.0.0.1:7400`, or several
+    /// with commas between them. The transport learns the other nodes of the cluster from the first
+    /// one that answers.
     pub fn endpoint(mut self, endpoint: impl Into<String>) -> Self {
         self.endpoints.push(endpoint.into());
         self
@@ -48,7 +49,8 @@ impl GrpcTransportBuilder {
         self
     }
 
-    /// Sets the number of connections to each node. The default is 1. A node serves each connection with one core.
+    /// Sets the number of connections to each node. The default is 1. A node serves each connection
+    /// with one core.
     pub fn channels_per_node(mut self, channels: usize) -> Self {
         self.channels_per_node = channels.max(1);
         self
@@ -60,14 +62,15 @@ impl GrpcTransportBuilder {
         self
     }
 
-    /// Sets whether to send requests directly to leaders. The default is true. If false, only the given endpoints are used, which is
-    /// necessary when they are proxies.
+    /// Sets whether to send requests directly to leaders. The default is true. If false, only the
+    /// given endpoints are used, which is necessary when they are proxies.
     pub fn direct(mut self, direct: bool) -> Self {
         self.direct = direct;
         self
     }
 
-    /// Sets whether requests for single items can use [lanes](stator_proto::lane) instead of gRPC. The default is true.
+    /// Sets whether requests for single items can use [lanes](stator_proto::lane) instead of gRPC.
+    /// The default is true.
     pub fn lanes(mut self, lanes: bool) -> Self {
         self.lanes = lanes;
         self

@@ -1,5 +1,5 @@
-//! Drains and removes nodes, and sets the number of copies. The cluster moves the replicas in the background, and
-//! [`GrpcTransport::describe_cluster`] reports the progress.
+//! Drains and removes nodes, and sets the number of copies. The cluster moves the replicas in the
+//! background, and [`GrpcTransport::describe_cluster`] reports the progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a node may take to remove lost nodes.
 const LOST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Calls a method on any node. All methods in this file can be repeated, so the next node is tried after a timeout.
+/// Calls a method on any node. All methods in this file can be repeated, so the next node is tried
+/// after a timeout.
 macro_rules! call {
     ($transport:ident.$method:ident($message:expr), $timeout:expr) => {{
         let message = $message;
@@ -45,27 +46,32 @@ impl GrpcTransport {
     /// of the catalog, and may then be outdated.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node knows it.
+    /// `ResourceNotFoundException` if the table does not exist, `UnavailableException` if no node
+    /// knows it.
     pub async fn describe_routes(&self, table_name: &str) -> Result<v1::DescribeRoutesResponse> {
         let request = v1::DescribeRoutesRequest { table_name: table_name.to_owned() };
         call!(self.describe_routes(request), TIMEOUT)
     }
 
-    /// Drains a node, cancels its drain with [`Active`](v1::NodeState::Active), or removes it for good.
+    /// Drains a node, cancels its drain with [`Active`](v1::NodeState::Active), or removes it for
+    /// good.
     ///
     /// # Errors
-    /// `ValidationException` if the node does not exist or was removed. `ResourceInUseException` for draining the only active node, and for
-    /// removing a node that answers and has replicas, or without which a partition has no quorum.
+    /// `ValidationException` if the node does not exist or was removed. `ResourceInUseException`
+    /// for draining the only active node, and for removing a node that answers and has replicas, or
+    /// without which a partition has no quorum.
     pub async fn set_node_state(&self, node_id: u64, state: v1::NodeState) -> Result<()> {
         let request = v1::SetNodeStateRequest { node_id, state: state.into() };
         call!(self.set_node_state(request), TIMEOUT).map(drop)
     }
 
-    /// Lists the partitions that have no quorum without these nodes. If you pass that list as `accepted_losses`, also removes the nodes,
-    /// and continues these partitions with the replicas that are left. **This can lose data.**
+    /// Lists the partitions that have no quorum without these nodes. If you pass that list as
+    /// `accepted_losses`, also removes the nodes, and continues these partitions with the replicas
+    /// that are left. **This can lose data.**
     ///
     /// # Errors
-    /// The cluster refuses if one of the nodes answers, or if more would be lost than you accept. `UnavailableException` if no node is reachable.
+    /// The cluster refuses if one of the nodes answers, or if more would be lost than you accept.
+    /// `UnavailableException` if no node is reachable.
     pub async fn remove_lost_nodes(
         &self,
         node_ids: &[u64],
@@ -82,15 +88,18 @@ impl GrpcTransport {
     /// Sets the number of copies for all tables without a setting of their own: 1, 3 or 5.
     ///
     /// # Errors
-    /// `ValidationException` for another number, `ResourceInUseException` while some nodes run an older version.
+    /// `ValidationException` for another number, `ResourceInUseException` while some nodes run an
+    /// older version.
     pub async fn set_cluster_copies(&self, copies: u32) -> Result<()> {
         call!(self.set_cluster_copies(v1::SetClusterCopiesRequest { copies }), TIMEOUT).map(drop)
     }
 
-    /// Sets the number of copies of a table and its global indexes. With `None`, the table follows the cluster's setting.
+    /// Sets the number of copies of a table and its global indexes. With `None`, the table follows
+    /// the cluster's setting.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the table does not exist, and the errors of [`set_cluster_copies`](Self::set_cluster_copies).
+    /// `ResourceNotFoundException` if the table does not exist, and the errors of
+    /// [`set_cluster_copies`](Self::set_cluster_copies).
     pub async fn set_table_copies(&self, table_name: &str, copies: Option<u32>) -> Result<()> {
         let request = v1::SetTableCopiesRequest { table_name: table_name.to_owned(), copies };
         call!(self.set_table_copies(request), TIMEOUT).map(drop)

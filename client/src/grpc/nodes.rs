@@ -32,7 +32,8 @@ const NODES_MAX: usize = 4096;
 /// All known nodes, by endpoint.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    /// The nodes whose endpoints the user configured. They are tried after the nodes that the routes suggest.
+    /// The nodes whose endpoints the user configured. They are tried after the nodes that the
+    /// routes suggest.
     seeds: Vec<Arc<Node>>,
     /// The other nodes that the cached routes name.
     discovered: Mutex<BTreeMap<String, Arc<Node>>>,
@@ -61,8 +62,8 @@ impl Nodes {
         Ok(Self { seeds, discovered: Mutex::default(), turn: AtomicUsize::new(0), connections })
     }
 
-    /// Returns the nodes to try, in order: the preferred ones, the configured ones in rotation, and then all others that
-    /// are known. Nodes to avoid come last.
+    /// Returns the nodes to try, in order: the preferred ones, the configured ones in rotation, and
+    /// then all others that are known. Nodes to avoid come last.
     pub(super) fn candidates<'a>(&'a self, preferred: &'a [Arc<str>]) -> Candidates<'a> {
         let mut nodes: Vec<_> = preferred.iter().filter_map(|name| self.node(name)).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.seeds.len();
@@ -77,7 +78,8 @@ impl Nodes {
         Candidates { nodes: self, preferred, next: nodes.into_iter(), avoided: Some(avoided) }
     }
 
-    /// Makes `endpoints` the discovered nodes, which closes the connections to nodes that have left.
+    /// Makes `endpoints` the discovered nodes, which closes the connections to nodes that have
+    /// left.
     pub(super) fn set_discovered(&self, endpoints: &BTreeSet<String>) {
         self.discovered().retain(|endpoint, _| endpoints.contains(endpoint));
         endpoints.iter().for_each(|endpoint| drop(self.node(endpoint)));
@@ -106,7 +108,8 @@ impl Nodes {
     }
 }
 
-/// The nodes to try for a request. Most requests need only the first, so the discovered nodes are listed on demand.
+/// The nodes to try for a request. Most requests need only the first, so the discovered nodes are
+/// listed on demand.
 pub(super) struct Candidates<'a> {
     nodes: &'a Nodes,
     preferred: &'a [Arc<str>],
@@ -179,7 +182,8 @@ impl Node {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
-            // Ping idle connections too. Otherwise, keep-alive pings may never start for a call that begins on an idle connection.
+            // Ping idle connections too. Otherwise, keep-alive pings may never start for a call
+            // that begins on an idle connection.
             .keep_alive_while_idle(true)
             .http2_max_header_list_size(HEADERS_BYTES_MAX);
         Ok(Self {
@@ -197,8 +201,9 @@ impl Node {
         &self.endpoint
     }
 
-    /// Returns the first lane with spare capacity, or else the last open one, so that calls share socket writes. If no
-    /// lane is open, opens one in the background and returns `None`, and the caller uses gRPC.
+    /// Returns the first lane with spare capacity, or else the last open one, so that calls share
+    /// socket writes. If no lane is open, opens one in the background and returns `None`, and the
+    /// caller uses gRPC.
     pub(super) fn lane(self: &Arc<Self>) -> Option<Arc<Lane>> {
         let mut last = None;
         for number in 0..self.lanes.len() {
@@ -211,12 +216,14 @@ impl Node {
         last
     }
 
-    /// Whether the node's first lane closed with an unanswered ping, and the node has not responded since.
+    /// Whether the node's first lane closed with an unanswered ping, and the node has not responded
+    /// since.
     pub(super) fn is_silent(&self) -> bool {
         !self.lanes.is_empty() && self.lock_lane(0).is_silent
     }
 
-    /// Returns the lane with this number and its number of pending calls. If it is not open, this starts to open it.
+    /// Returns the lane with this number and its number of pending calls. If it is not open, this
+    /// starts to open it.
     fn open_lane(self: &Arc<Self>, number: usize) -> Option<(Arc<Lane>, usize)> {
         let mut slot = self.lock_lane(number);
         if let Some(lane) = &slot.lane
@@ -229,8 +236,8 @@ impl Node {
         }
         if !slot.is_opening && slot.retry_at.is_none_or(|then| then <= Instant::now()) {
             slot.is_opening = true;
-            // Unlock before spawning, to avoid a deadlock: a runtime that is shutting down drops the task at once, and
-            // the task's destructor locks the slot.
+            // Unlock before spawning, to avoid a deadlock: a runtime that is shutting down drops
+            // the task at once, and the task's destructor locks the slot.
             drop(slot);
             let task = OpenLaneTask { node: Arc::clone(self), turn: number };
             tokio::spawn(task.run());
@@ -246,7 +253,8 @@ impl Node {
     pub(super) async fn client(&self) -> Result<StatorClient<Channel>, Unreachable> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % self.channels.len();
         let slot = &self.channels[turn];
-        // Try twice: a cached channel is dead if the tokio runtime that created it has shut down. The second attempt creates a new channel.
+        // Try twice: a cached channel is dead if the tokio runtime that created it has shut down.
+        // The second attempt creates a new channel.
         for _ in 0..2 {
             let mut channel = self.channel(slot);
             match poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx)).await {
@@ -271,11 +279,12 @@ impl Node {
         *self.health.lock().unwrap_or_else(PoisonError::into_inner) = Health::default();
     }
 
-    /// Records that the node was unreachable or did not answer. It is avoided for a second, and after each further
-    /// failure for twice as long.
+    /// Records that the node was unreachable or did not answer. It is avoided for a second, and
+    /// after each further failure for twice as long.
     pub(super) fn report_failure(&self) {
         let mut health = self.health.lock().unwrap_or_else(PoisonError::into_inner);
-        // Ignore failures while the node is already avoided, so that concurrent calls count one outage only once.
+        // Ignore failures while the node is already avoided, so that concurrent calls count one
+        // outage only once.
         if health.avoided_until.is_some_and(|until| Instant::now() < until) {
             return;
         }
@@ -290,7 +299,8 @@ impl Node {
     }
 }
 
-/// A task that opens a lane. If the task fails or is cancelled, its destructor sets the time of the next attempt.
+/// A task that opens a lane. If the task fails or is cancelled, its destructor sets the time of the
+/// next attempt.
 struct OpenLaneTask {
     node: Arc<Node>,
     turn: usize,
@@ -306,7 +316,8 @@ impl OpenLaneTask {
         let mut slot = self.node.lock_lane(self.turn);
         match opened {
             Ok(Ok(lane)) => *slot = LaneSlot { lane: Some(Arc::new(lane)), ..LaneSlot::default() },
-            // The attempt failed without a timeout: the node is down or does not support lanes. Clear the flag, so that requests try gRPC.
+            // The attempt failed without a timeout: the node is down or does not support lanes.
+            // Clear the flag, so that requests try gRPC.
             Ok(Err(_)) => slot.is_silent = false,
             Err(_) => {}
         }

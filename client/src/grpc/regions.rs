@@ -10,15 +10,17 @@ use super::GrpcTransport;
 use super::nodes::Node;
 use crate::endpoints::parse_endpoints;
 
-/// The timeout for adding, removing and listing regions. It is long because the node may have to call a distant cluster.
+/// The timeout for adding, removing and listing regions. It is long because the node may have to
+/// call a distant cluster.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 impl GrpcTransport {
-    /// Connects this cluster with the cluster of another region, so that tables can be in both. `endpoints` are those of the other cluster.
-    /// One is enough.
+    /// Connects this cluster with the cluster of another region, so that tables can be in both.
+    /// `endpoints` are those of the other cluster. One is enough.
     ///
     /// # Errors
-    /// `ValidationException` if the other cluster has another region name, `UnavailableException` if it does not answer.
+    /// `ValidationException` if the other cluster has another region name, `UnavailableException`
+    /// if it does not answer.
     pub async fn add_region(
         &self,
         region_name: &str,
@@ -35,8 +37,9 @@ impl GrpcTransport {
         Ok(answer.region.unwrap_or_default())
     }
 
-    /// Removes a region from this cluster. If `is_lost` is true, the region is lost for good: tables that are in it continue without it, and
-    /// writes that were not replicated from there are lost.
+    /// Removes a region from this cluster. If `is_lost` is true, the region is lost for good:
+    /// tables that are in it continue without it, and writes that were not replicated from there
+    /// are lost.
     ///
     /// # Errors
     /// `ResourceInUseException` if tables are in the region and `is_lost` is false.

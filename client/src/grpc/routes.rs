@@ -20,7 +20,8 @@ mod tests;
 
 /// The minimum time between two requests for the routes of a table.
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
-/// Routes in use are requested again after this time. Followers can move without any sign to a client that calls only leaders.
+/// Routes in use are requested again after this time. Followers can move without any sign to a
+/// client that calls only leaders.
 const REFRESH_AFTER: Duration = Duration::from_secs(30);
 
 /// The routes of all tables that the client has used.
@@ -177,8 +178,8 @@ impl RouteCache {
         });
     }
 
-    /// Starts a refresh of a table's routes, which lasts until [`end_refresh`](Self::end_refresh). Returns false if a
-    /// refresh is in progress or ended less than `REFRESH_PAUSE` ago.
+    /// Starts a refresh of a table's routes, which lasts until [`end_refresh`](Self::end_refresh).
+    /// Returns false if a refresh is in progress or ended less than `REFRESH_PAUSE` ago.
     pub(super) fn begin_refresh(&self, table_name: &str) -> bool {
         let now = Instant::now();
         self.change(table_name, |entry| {
@@ -189,7 +190,8 @@ impl RouteCache {
         })
     }
 
-    /// Records that the refresh of a table's routes has ended, so that another can start after `REFRESH_PAUSE`.
+    /// Records that the refresh of a table's routes has ended, so that another can start after
+    /// `REFRESH_PAUSE`.
     pub(super) fn end_refresh(&self, table_name: &str) {
         let mut tables = self.tables.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(entry) = tables.get_mut(table_name) {
@@ -208,7 +210,8 @@ impl RouteCache {
         change(tables.entry(table_name.to_owned()).or_default())
     }
 
-    /// Updates the partition that contains this hash. `change` also receives the table's id and generation.
+    /// Updates the partition that contains this hash. `change` also receives the table's id and
+    /// generation.
     fn update_partition(
         &self,
         table_name: &str,
@@ -275,8 +278,9 @@ impl TableRoutes {
     }
 }
 
-/// Returns the table whose items a request reads or writes, and whether only the leader can serve it. `None` for
-/// batches, which concern many partitions, and for operations on tables. Any node can receive those.
+/// Returns the table whose items a request reads or writes, and whether only the leader can serve
+/// it. `None` for batches, which concern many partitions, and for operations on tables. Any node
+/// can receive those.
 fn target(request: &Request) -> Option<(&str, bool)> {
     let strongly = match request {
         Request::PutItem(_) | Request::UpdateItem(_) | Request::DeleteItem(_) => true,

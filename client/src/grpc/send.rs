@@ -28,15 +28,15 @@ const SHORTEST: Duration = Duration::from_millis(1);
 
 /// The response of a node.
 pub(super) struct NodeResponse {
-    /// `Err` is an error from the node or the connection. `Ok(Err(_))` means that the node's response could not be decoded,
-    /// or that the request was too large to send.
+    /// `Err` is an error from the node or the connection. `Ok(Err(_))` means that the node's
+    /// response could not be decoded, or that the request was too large to send.
     pub(super) result: Result<Result<Answered>, Received>,
     /// Whether the node forwarded the request, so that the routes should be updated.
     pub(super) forwarded: bool,
 }
 
-/// Sends a request to a node and waits for the response. It uses a lane if `by_lane` is true, the request is
-/// suitable, and a lane is open. Lanes carry no [`RequestOptions`].
+/// Sends a request to a node and waits for the response. It uses a lane if `by_lane` is true, the
+/// request is suitable, and a lane is open. Lanes carry no [`RequestOptions`].
 pub(super) async fn send(
     node: &Arc<Node>,
     request: &Request,
@@ -83,7 +83,8 @@ async fn send_by_grpc(
                 $($(Request::$operation(typed) => {
                     let mut message = v1::$message::from(typed);
                     message.set_capacity_level(wanted.return_consumed_capacity);
-                    // tonic would reset the stream, which looks like a write with an unknown outcome.
+                    // tonic would reset the stream, which looks like a write with an unknown
+                    // outcome.
                     let bytes = message.encoded_len();
                     if bytes > metadata::MESSAGE_BYTES_MAX {
                         let result = Ok(Err(too_large(request, bytes)));
@@ -94,7 +95,8 @@ async fn send_by_grpc(
                         Ok(Answer::$operation(message.try_into()?))
                     })
                 })?)*
-                // `Request` can have operations that this client does not support. Fail them without sending.
+                // `Request` can have operations that this client does not support. Fail them
+                // without sending.
                 other => {
                     let status = Status::unimplemented(other.operation());
                     Ok(NodeResponse { result: Err(from_status(&status, effect)), forwarded: false })
@@ -132,8 +134,8 @@ fn silent_node() -> Unreachable {
     Unreachable { is_silent: true, ..Unreachable::because("the node does not answer") }
 }
 
-/// Sends a request over a lane. Returns `None` if it must be sent over gRPC, because the request or the answer is too
-/// large, or the lane was closed before the node processed the request.
+/// Sends a request over a lane. Returns `None` if it must be sent over gRPC, because the request or
+/// the answer is too large, or the lane was closed before the node processed the request.
 async fn send_by_lane(
     lane: &Lane,
     request: &Request,
@@ -169,7 +171,8 @@ async fn send_by_lane(
 fn with_metadata<T>(message: T, options: &CallOptions) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     let deadline = Instant::from_std(options.deadline);
-    // Round down to milliseconds, so that most calls send the same `grpc-timeout` header and HTTP/2 can compress it.
+    // Round down to milliseconds, so that most calls send the same `grpc-timeout` header and HTTP/2
+    // can compress it.
     let left = deadline.saturating_duration_since(Instant::now());
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     request.set_timeout(Duration::from_millis(left_ms).max(SHORTEST));

@@ -76,7 +76,8 @@ fn low_and_high() -> (String, String) {
     (names().find(|name| is_low(name)).unwrap(), names().find(|name| !is_low(name)).unwrap())
 }
 
-/// Routes with two nodes: `low` leads the lower half, `high` the upper one, and both have replicas of both.
+/// Routes with two nodes: `low` leads the lower half, `high` the upper one, and both have replicas
+/// of both.
 fn routes(low: &str, high: &str, generation: u64) -> v1::DescribeRoutesResponse {
     let node = |node_id, endpoint: &str| {
         let endpoint = endpoint.to_owned();
@@ -99,7 +100,8 @@ fn routes(low: &str, high: &str, generation: u64) -> v1::DescribeRoutesResponse 
     }
 }
 
-/// Starts two fake nodes that each lead half of the table, and a transport that has loaded their routes.
+/// Starts two fake nodes that each lead half of the table, and a transport that has loaded their
+/// routes.
 async fn two_nodes() -> (Arc<Fake>, Arc<Fake>, GrpcTransport) {
     let (one, two) = (Fake::start().await, Fake::start().await);
     for node in [&one, &two] {
@@ -409,7 +411,8 @@ async fn routes_of_a_deleted_table_are_removed() {
     assert!(!transport.shared.routes.knows("t"));
 }
 
-/// A channel dies when the tokio runtime that created it shuts down. The transport must create a new channel on the next runtime.
+/// A channel dies when the tokio runtime that created it shuts down. The transport must create a
+/// new channel on the next runtime.
 #[test]
 fn a_transport_outlives_the_runtime_that_it_was_first_used_on() {
     let runtime = || tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
@@ -428,7 +431,8 @@ fn routes_are_refreshed_after_a_runtime_ended() {
     node.set_routes(routes(&node.endpoint, &node.endpoint, 1));
     let transport = transport(&[&node.endpoint]);
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    // This runtime is dropped right after the call, so the background task that loads the routes never runs.
+    // This runtime is dropped right after the call, so the background task that loads the routes
+    // never runs.
     runtime().block_on(call(&transport, put("a"))).unwrap();
     assert_eq!(node.route_requests(), 0);
     let caller_retries = async {
@@ -473,7 +477,8 @@ fn endpoints_are_checked() {
         let built = GrpcTransport::builder().endpoint(endpoint).build();
         assert!(built.is_err(), "{endpoint:?} was accepted");
     }
-    // An endpoint that is configured without `http://` must match the same endpoint in a route, which has the scheme.
+    // An endpoint that is configured without `http://` must match the same endpoint in a route,
+    // which has the scheme.
     let transport = transport(&["127.0.0.1:7400", "http://127.0.0.1:7401/"]);
     let preferred = ["http://127.0.0.1:7400".into()];
     let nodes: Vec<_> = transport.shared.nodes.candidates(&preferred).collect();

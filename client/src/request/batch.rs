@@ -1,5 +1,5 @@
-//! Reads and writes batches of items. The request builders return unprocessed items to the caller, as DynamoDB does.
-//! [`Client::write_all`] and [`Client::get_all`] retry them.
+//! Reads and writes batches of items. The request builders return unprocessed items to the caller,
+//! as DynamoDB does. [`Client::write_all`] and [`Client::get_all`] retry them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,8 +28,8 @@ impl Client {
         BatchWriteItemBuilder::new(self, BatchWriteItem::default())
     }
 
-    /// Puts and deletes any number of items in one table, in consecutive batches of 25. Unprocessed items are sent again after a pause,
-    /// before the next batch.
+    /// Puts and deletes any number of items in one table, in consecutive batches of 25. Unprocessed
+    /// items are sent again after a pause, before the next batch.
     ///
     /// ```
     /// # #[tokio::main]
@@ -49,11 +49,12 @@ impl Client {
     /// # }
     /// ```
     ///
-    /// Returns the writes that were not done after the last attempt. They were certainly not applied.
+    /// Returns the writes that were not done after the last attempt. They were certainly not
+    /// applied.
     ///
     /// # Errors
-    /// The error of the first batch that failed. If it is uncertain, some of that batch's items may have been written. Later batches are not
-    /// sent.
+    /// The error of the first batch that failed. If it is uncertain, some of that batch's items may
+    /// have been written. Later batches are not sent.
     pub async fn write_all(
         &self,
         table_name: impl Into<String>,
@@ -79,8 +80,9 @@ impl Client {
         Ok(waiting.into())
     }
 
-    /// Reads any number of items of one table by key, in consecutive batches of 100. Unprocessed keys are requested again after a pause.
-    /// Returns the items found, in any order, and the keys that were not read after the last attempt.
+    /// Reads any number of items of one table by key, in consecutive batches of 100. Unprocessed
+    /// keys are requested again after a pause. Returns the items found, in any order, and the keys
+    /// that were not read after the last attempt.
     ///
     /// # Errors
     /// The error of the first batch that failed.
@@ -117,7 +119,8 @@ impl Client {
         Ok((found, waiting.into()))
     }
 
-    /// Pauses after a batch with unprocessed items. Only batches without progress count as attempts. Returns false after the last attempt.
+    /// Pauses after a batch with unprocessed items. Only batches without progress count as
+    /// attempts. Returns false after the last attempt.
     async fn pause_between_batches(&self, whole: bool, progress: bool, idle: &mut u32) -> bool {
         if progress {
             *idle = 0;
@@ -131,8 +134,9 @@ impl Client {
     }
 }
 
-/// Returns the size of the next batch. Unprocessed requests (`left_over`) are retried in a batch of their own, so that
-/// they never share a batch with a later request for the same item, or run after it.
+/// Returns the size of the next batch. Unprocessed requests (`left_over`) are retried in a batch of
+/// their own, so that they never share a batch with a later request for the same item, or run after
+/// it.
 fn next_batch(left_over: usize, waiting: usize, max: usize) -> usize {
     if left_over > 0 { left_over } else { waiting }.min(max)
 }
@@ -178,8 +182,8 @@ impl BatchGetItemBuilder {
         self
     }
 
-    /// Adds the keys and the options of a read from one table. Without `consistent_read: true`, the reads are
-    /// eventually consistent, unlike those of [`key`](Self::key).
+    /// Adds the keys and the options of a read from one table. Without `consistent_read: true`, the
+    /// reads are eventually consistent, unlike those of [`key`](Self::key).
     pub fn request_items(
         mut self,
         table_name: impl Into<String>,

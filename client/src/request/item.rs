@@ -163,7 +163,8 @@ impl PutItemBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item may have been written.
+    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item
+    /// may have been written.
     pub async fn send(self) -> Result<WriteOutput> {
         let put = self.request;
         let request = PutItem {
@@ -254,7 +255,8 @@ builder! {
 impl UpdateItemBuilder {
     setters! { table_name key condition names values returns capacity }
 
-    /// Sets the update expression, such as `SET plays = :n`. Without one, the request only creates the item if it does not exist.
+    /// Sets the update expression, such as `SET plays = :n`. Without one, the request only creates
+    /// the item if it does not exist.
     pub fn update_expression(mut self, text: impl Into<String>) -> Self {
         self.request.update_expression = Some(text.into());
         self
@@ -263,7 +265,8 @@ impl UpdateItemBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item may have been changed.
+    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item
+    /// may have been changed.
     pub async fn send(self) -> Result<WriteOutput> {
         let (answer, consumed) =
             self.client.call_with_capacity(self.request, self.settings).await?;
@@ -309,7 +312,8 @@ impl DeleteItemBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item may have been deleted.
+    /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item
+    /// may have been deleted.
     pub async fn send(self) -> Result<WriteOutput> {
         let (answer, consumed) =
             self.client.call_with_capacity(self.request, self.settings).await?;

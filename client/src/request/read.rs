@@ -56,7 +56,8 @@ pub struct Page {
     pub count: u32,
     /// The number of items read, before the filter.
     pub scanned_count: u32,
-    /// Where the next page starts. `None` after the last page. [`item_to_json`](crate::item_to_json) turns it into a page token.
+    /// Where the next page starts. `None` after the last page.
+    /// [`item_to_json`](crate::item_to_json) turns it into a page token.
     pub last_evaluated_key: Option<Item>,
     /// The consumed capacity, if requested.
     pub consumed_capacity: Option<ConsumedCapacity>,
@@ -130,8 +131,8 @@ builder! {
 impl QueryBuilder {
     setters! { table_name projection names values page consistent_read capacity }
 
-    /// Sets the key condition: the partition key, optionally with a condition on the sort key, such as `artist = :a AND begins_with(song,
-    /// :s)`.
+    /// Sets the key condition: the partition key, optionally with a condition on the sort key, such
+    /// as `artist = :a AND begins_with(song, :s)`.
     pub fn key_condition_expression(mut self, text: impl Into<String>) -> Self {
         self.request.key_condition_expression = text.into();
         self
@@ -180,7 +181,8 @@ macro_rules! paged {
                 })
             }
 
-            /// Returns a paginator, which requests each page after the caller has consumed the previous one.
+            /// Returns a paginator, which requests each page after the caller has consumed the
+            /// previous one.
             pub fn into_paginator(self) -> $paginator {
                 $paginator { first: self }
             }
@@ -205,8 +207,9 @@ macro_rules! paged {
                 Items { pages: self }
             }
 
-            /// Returns the pages as a stream. The timeout applies to each page. The stream ends after an error. A new request can continue
-            /// at the `last_evaluated_key` of the last page.
+            /// Returns the pages as a stream. The timeout applies to each page. The stream ends
+            /// after an error. A new request can continue at the `last_evaluated_key` of the last
+            /// page.
             pub fn send(self) -> impl Stream<Item = Result<Page>> + Send + Unpin {
                 Box::pin(stream::try_unfold(Some(self.first), |next| async move {
                     let Some(builder) = next else { return Ok(None) };

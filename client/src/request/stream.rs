@@ -1,6 +1,7 @@
 //! Lists, describes and reads DynamoDB streams.
 //!
-//! To follow the changes of a table, use [`Client::follow`] instead, which sends these requests for you.
+//! To follow the changes of a table, use [`Client::follow`] instead, which sends these requests for
+//! you.
 
 use stator_model::Item;
 use stator_model::api::{
@@ -54,8 +55,9 @@ pub struct ItemChange {
     pub sequence_number: String,
     /// Whether the database deleted the item because its time to live expired.
     pub by_expiry: bool,
-    /// The region whose version lost, if two regions wrote the item concurrently. The old image is then the version that lost, and the new
-    /// image the one that stays. Only streams with the view [`StreamView::ImagesAndConflicts`](crate::StreamView) contain such records.
+    /// The region whose version lost, if two regions wrote the item concurrently. The old image is
+    /// then the version that lost, and the new image the one that stays. Only streams with the view
+    /// [`StreamView::ImagesAndConflicts`](crate::StreamView) contain such records.
     pub lost_region: Option<String>,
 }
 
@@ -124,7 +126,8 @@ builder! {
 }
 
 impl DescribeStreamBuilder {
-    /// Sets the stream: the ARN from ListStreams or from [`TableDescription::latest_stream`](stator_model::schema::TableDescription).
+    /// Sets the stream: the ARN from ListStreams or from
+    /// [`TableDescription::latest_stream`](stator_model::schema::TableDescription).
     pub fn stream_arn(mut self, arn: impl Into<String>) -> Self {
         self.request.stream_arn = arn.into();
         self
@@ -184,7 +187,8 @@ impl GetShardIteratorBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ResourceNotFoundException` if the stream or shard does not exist, `TrimmedDataAccessException` if the change was deleted.
+    /// `ResourceNotFoundException` if the stream or shard does not exist,
+    /// `TrimmedDataAccessException` if the change was deleted.
     pub async fn send(self) -> Result<GetShardIteratorAnswer> {
         self.client.call(self.request, self.settings).await
     }
@@ -211,7 +215,8 @@ impl GetRecordsBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ExpiredIteratorException` if the iterator is older than 15 minutes, `TrimmedDataAccessException` if the changes were deleted.
+    /// `ExpiredIteratorException` if the iterator is older than 15 minutes,
+    /// `TrimmedDataAccessException` if the changes were deleted.
     pub async fn send(self) -> Result<Records> {
         let answer = self.client.call(self.request, self.settings).await?;
         let records = answer.records.into_iter().map(ItemChange::of);

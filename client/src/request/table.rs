@@ -52,7 +52,8 @@ impl Client {
     }
 }
 
-/// The fields of a CreateTable request while it is being built. The partition key is `None` until the caller sets it.
+/// The fields of a CreateTable request while it is being built. The partition key is `None` until
+/// the caller sets it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CreateTableFields {
     table_name: String,
@@ -107,8 +108,9 @@ impl CreateTableBuilder {
         self
     }
 
-    /// Adds a local index: another attribute that orders the items with the same partition key, and the attributes that a read returns. The
-    /// table needs a sort key. Local indexes cannot be added later.
+    /// Adds a local index: another attribute that orders the items with the same partition key, and
+    /// the attributes that a read returns. The table needs a sort key. Local indexes cannot be
+    /// added later.
     pub fn local_index(
         mut self,
         name: impl Into<String>,
@@ -133,7 +135,8 @@ impl CreateTableBuilder {
         self
     }
 
-    /// Sets the number of copies of each partition: 1, 3 or 5. The default is the cluster's setting.
+    /// Sets the number of copies of each partition: 1, 3 or 5. The default is the cluster's
+    /// setting.
     pub fn copies(mut self, copies: u32) -> Self {
         self.request.copies = Some(copies);
         self
@@ -145,14 +148,15 @@ impl CreateTableBuilder {
         self
     }
 
-    /// Enables a stream of the table's changes. `view` selects whether its records contain the old item, the new item,
-    /// both, or only the key.
+    /// Enables a stream of the table's changes. `view` selects whether its records contain the old
+    /// item, the new item, both, or only the key.
     pub fn stream(mut self, view: StreamView) -> Self {
         self.request.stream = Some(view);
         self
     }
 
-    /// Sends the request. The table accepts requests once it is `ACTIVE`, see [`Client::wait_until_active`].
+    /// Sends the request. The table accepts requests once it is `ACTIVE`, see
+    /// [`Client::wait_until_active`].
     ///
     /// # Errors
     /// `ResourceInUseException` if the table exists.
@@ -250,8 +254,8 @@ impl UpdateTableBuilder {
         self
     }
 
-    /// Enables a stream of the table's changes. `view` selects whether its records contain the old item, the new item,
-    /// both, or only the key.
+    /// Enables a stream of the table's changes. `view` selects whether its records contain the old
+    /// item, the new item, both, or only the key.
     pub fn start_stream(mut self, view: StreamView) -> Self {
         self.request.stream = Some(StreamSwitch::On(view));
         self
@@ -307,8 +311,8 @@ impl UpdateTableBuilder {
         self
     }
 
-    /// Adds the table to another region. It becomes `ACTIVE` there when the initial sync is complete. Both regions then accept writes and
-    /// replicate them to each other.
+    /// Adds the table to another region. It becomes `ACTIVE` there when the initial sync is
+    /// complete. Both regions then accept writes and replicate them to each other.
     pub fn add_region(mut self, region_name: impl Into<String>) -> Self {
         self.request.replica_update = Some(ReplicaUpdate::Create(region_name.into()));
         self
@@ -370,14 +374,15 @@ builder! {
 impl UpdateTimeToLiveBuilder {
     setters! { table_name }
 
-    /// Sets the attribute with the expiry time, a number of seconds since the Unix epoch. Fractions are ignored.
+    /// Sets the attribute with the expiry time, a number of seconds since the Unix epoch. Fractions
+    /// are ignored.
     pub fn attribute_name(mut self, name: impl Into<String>) -> Self {
         self.request.attribute_name = name.into();
         self
     }
 
-    /// Sets whether reads hide items that have expired but are not deleted yet. The default is false, as in DynamoDB. Conditions of writes
-    /// see such items in any case.
+    /// Sets whether reads hide items that have expired but are not deleted yet. The default is
+    /// false, as in DynamoDB. Conditions of writes see such items in any case.
     pub fn hide_expired(mut self, hide: bool) -> Self {
         self.request.hide_expired = hide;
         self
@@ -392,9 +397,10 @@ impl UpdateTimeToLiveBuilder {
     /// Sends the request.
     ///
     /// # Errors
-    /// `ValidationException` with the code [`TimeToLiveAlreadyEnabled`](crate::ErrorCode::TimeToLiveAlreadyEnabled) or
-    /// [`TimeToLiveAlreadyDisabled`](crate::ErrorCode::TimeToLiveAlreadyDisabled) if nothing would change. `ResourceNotFoundException` if
-    /// the table does not exist.
+    /// `ValidationException` with the code
+    /// [`TimeToLiveAlreadyEnabled`](crate::ErrorCode::TimeToLiveAlreadyEnabled) or
+    /// [`TimeToLiveAlreadyDisabled`](crate::ErrorCode::TimeToLiveAlreadyDisabled) if nothing would
+    /// change. `ResourceNotFoundException` if the table does not exist.
     pub async fn send(self) -> Result<UpdateTimeToLiveAnswer> {
         self.client.call(self.request, self.settings).await
     }

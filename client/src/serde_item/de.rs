@@ -16,7 +16,8 @@ use super::path_error::PathError;
 
 type Result<T> = std::result::Result<T, PathError>;
 
-/// Deserializes an attribute value. `level` is its nesting depth, which is checked against the database's limit.
+/// Deserializes an attribute value. `level` is its nesting depth, which is checked against the
+/// database's limit.
 #[derive(Debug)]
 pub(super) struct ValueDeserializer {
     value: AttributeValue,
@@ -102,7 +103,8 @@ impl<'de> Deserializer<'de> for ValueDeserializer {
 
     fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match &self.value {
-            // Parse the number's text instead of calling `to_i128`, because a value such as 2e38 fits in a `u128` but not in an `i128`.
+            // Parse the number's text instead of calling `to_i128`, because a value such as 2e38
+            // fits in a `u128` but not in an `i128`.
             AttributeValue::N(number) => match number.to_string().parse() {
                 Ok(value) => visitor.visit_u128(value),
                 Err(_) => Err(PathError::invalid_value(Unexpected::Other("number"), &visitor)),
@@ -113,7 +115,8 @@ impl<'de> Deserializer<'de> for ValueDeserializer {
 
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match &self.value {
-            // Parse the target type directly, because rounding to f64 first could change the result.
+            // Parse the target type directly, because rounding to f64 first could change the
+            // result.
             AttributeValue::N(number) => match number.to_string().parse() {
                 Ok(value) => visitor.visit_f32(value),
                 Err(_) => visitor.visit_f64(number.to_f64()),

@@ -10,7 +10,8 @@ use crate::error::Error;
 #[derive(Debug)]
 pub(super) struct PathError {
     message: String,
-    /// The path of the attribute, such as `.address.lines[2]`. Empty if the error concerns the outermost value.
+    /// The path of the attribute, such as `.address.lines[2]`. Empty if the error concerns the
+    /// outermost value.
     path: String,
 }
 

@@ -108,7 +108,8 @@ impl Serializer for ValueSerializer {
     }
 
     fn serialize_f32(self, value: f32) -> Result<AttributeValue> {
-        // Format the f32 itself, because as an f64 it would have more digits. The parser refuses infinities.
+        // Format the f32 itself, because as an f64 it would have more digits. The parser refuses
+        // infinities.
         number(format_args!("{value:e}"))
     }
 
@@ -158,7 +159,8 @@ impl Serializer for ValueSerializer {
         name: &'static str,
         value: &T,
     ) -> Result<AttributeValue> {
-        // A set is first serialized as a list, which adds a nesting level. Subtract one level, because sets do not count as nesting.
+        // A set is first serialized as a list, which adds a nesting level. Subtract one level,
+        // because sets do not count as nesting.
         let is_set = matches!(name, STRING_SET | NUMBER_SET | BINARY_SET);
         let level = if is_set { self.level.saturating_sub(1) } else { self.level };
         let plain = value.serialize(Self { level })?;

@@ -1,4 +1,5 @@
-//! Stores a [`Number`] field with all of its 38 digits. Mark it with `#[serde(with = "stator_client::serde_number")]`.
+//! Stores a [`Number`] field with all of its 38 digits. Mark it with
+//! `#[serde(with = "stator_client::serde_number")]`.
 
 use std::fmt;
 

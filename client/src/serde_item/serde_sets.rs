@@ -1,7 +1,9 @@
-//! Stores a field as a DynamoDB set. Mark it with `#[serde(with = "stator_client::serde_sets::string_set")]`. The field can have any type
-//! that serde treats as a sequence, such as `Vec`, `BTreeSet` or `HashSet`.
+//! Stores a field as a DynamoDB set. Mark it with
+//! `#[serde(with = "stator_client::serde_sets::string_set")]`. The field can have any type that
+//! serde treats as a sequence, such as `Vec`, `BTreeSet` or `HashSet`.
 //!
-//! DynamoDB has no empty sets. So mark a field that may be empty with `#[serde(default, skip_serializing_if = "Vec::is_empty")]` as well.
+//! DynamoDB has no empty sets. So mark a field that may be empty with
+//! `#[serde(default, skip_serializing_if = "Vec::is_empty")]` as well.
 //!
 //! ```
 //! use std::collections::BTreeSet;
@@ -28,7 +30,8 @@ macro_rules! sets {
         pub mod $module {
             use super::{Deserialize, Deserializer, Serialize, Serializer};
 
-            /// Serializes a sequence as a set. Other formats, such as JSON, receive a plain sequence.
+            /// Serializes a sequence as a set. Other formats, such as JSON, receive a plain
+            /// sequence.
             ///
             /// # Errors
             /// `ValidationException` if the set is empty, or a member has another type.

@@ -166,7 +166,8 @@ fn values_of_unknown_type_survive_a_round_trip() {
     assert_eq!(value["strings"], serde_json::json!(["a", "b"]));
 }
 
-/// Serde buffers the content of tagged enums and flattened fields. Their values must still survive a round trip.
+/// Serde buffers the content of tagged enums and flattened fields. Their values must still survive
+/// a round trip.
 #[test]
 fn flattened_and_tagged_types_work() {
     #[derive(Serialize, Deserialize, Debug, PartialEq)]

@@ -8,20 +8,21 @@ use crate::host::{Answer, Effects};
 use crate::read_index::ReadIndexRequest;
 use crate::types::Refusal;
 
-/// An operation that waits until a log index is applied. It may first need a quorum to confirm the leadership (read
-/// index).
+/// An operation that waits until a log index is applied. It may first need a quorum to confirm the
+/// leadership (read index).
 pub(super) enum Waiter<O, T> {
     /// A client's strong read. The client reads the engine itself when it is allowed to.
     Reader { token: T, deadline_ns: u64 },
-    /// The outcome of a request that changed nothing, with the index of the newest entry that it depends on (R4).
+    /// The outcome of a request that changed nothing, with the index of the newest entry that it
+    /// depends on (R4).
     Outcome { token: T, outcome: O, bytes: usize, rests_on: u64, deadline_ns: u64 },
     /// A renewal of the lease.
     Renewal { term: u64, requested_ns: u64 },
 }
 
 impl<O, T> Waiter<O, T> {
-    /// Called when a quorum has confirmed the read index request. Returns the index of the newest entry that this
-    /// waiter depends on, or 0.
+    /// Called when a quorum has confirmed the read index request. Returns the index of the newest
+    /// entry that this waiter depends on, or 0.
     fn on_confirmed(&mut self, request: &ReadIndexRequest) -> u64 {
         match self {
             Self::Reader { .. } => 0,
@@ -59,7 +60,8 @@ impl<O, T> Waiter<O, T> {
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// Queues a strong read until a quorum confirms the leadership. Used when the leader has no valid lease.
+    /// Queues a strong read until a quorum confirms the leadership. Used when the leader has no
+    /// valid lease.
     pub(crate) fn read(&mut self, cx: &mut Context<'_, E, T>, token: T, deadline_ns: u64) {
         self.sleep.wake();
         self.record_unleased_read(cx);
@@ -70,8 +72,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Queues the answer to a request that changed nothing. Like a strong read, it needs a lease or a quorum, and waits
-    /// until entry `rests_on` is applied (R4).
+    /// Queues the answer to a request that changed nothing. Like a strong read, it needs a lease or
+    /// a quorum, and waits until entry `rests_on` is applied (R4).
     pub(super) fn answer_unchanged(
         &mut self,
         cx: &Context<'_, E, T>,
@@ -89,7 +91,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Requests a read index from the quorum if a reader waits for one or the lease needs a renewal.
+    /// Requests a read index from the quorum if a reader waits for one or the lease needs a
+    /// renewal.
     pub(super) fn request_read_index(&mut self, cx: &mut Context<'_, E, T>) {
         let Some(leading) = self.leading else {
             if self.reads.len() > 0 && !self.is_about_to_lead() {
@@ -98,7 +101,8 @@ impl<E: Evaluator, T> Group<E, T> {
             }
             return;
         };
-        // raft-rs drops the read index request of a leader that has not committed an entry of its term.
+        // raft-rs drops the read index request of a leader that has not committed an entry of its
+        // term.
         if !self.node.raft.commit_to_current_term() {
             return;
         }
@@ -144,8 +148,8 @@ impl<E: Evaluator, T> Group<E, T> {
                 Waiter::Outcome { token, outcome, .. } => {
                     cx.effects.answer(token, Answer::Outcome(outcome));
                 }
-                // Granting the lease is safe: a replica drops all waiters when it stops leading, so this one has led
-                // since it requested the renewal (R5).
+                // Granting the lease is safe: a replica drops all waiters when it stops leading, so
+                // this one has led since it requested the renewal (R5).
                 Waiter::Renewal { term, requested_ns } => {
                     self.renewals -= 1;
                     let is_late = planted(Mutation::LeaseFromTheAnswer);
@@ -156,7 +160,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Answers requests whose deadline has passed. Proposed requests keep waiting, because they may still be applied.
+    /// Answers requests whose deadline has passed. Proposed requests keep waiting, because they may
+    /// still be applied.
     pub(super) fn expire(&mut self, cx: &mut Context<'_, E, T>) {
         for token in self.waiting.expire(cx.now_ns) {
             cx.effects.refuse(token, Refusal::Expired);
@@ -183,14 +188,16 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Refuses the requests of a draft entry that will not be proposed. They are certainly not applied.
+    /// Refuses the requests of a draft entry that will not be proposed. They are certainly not
+    /// applied.
     pub(super) fn refuse_drafted(&mut self, effects: &mut Effects<E, T>, refusal: &Refusal) {
         for (token, _) in self.drafted.drain(..) {
             effects.refuse(token, refusal.clone());
         }
     }
 
-    /// Answers all clients, because this replica stops leading or stops. Proposed requests may still be applied.
+    /// Answers all clients, because this replica stops leading or stops. Proposed requests may
+    /// still be applied.
     pub(super) fn refuse_all(&mut self, effects: &mut Effects<E, T>, refusal: &Refusal) {
         for (token, _) in self.pending.abandon() {
             let is_failed = planted(Mutation::UncertainAsFailed);

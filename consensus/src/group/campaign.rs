@@ -30,11 +30,13 @@ impl<E: Evaluator, T> Group<E, T> {
         true
     }
 
-    /// The election timeout of this replica. It depends on the rank, so that no two replicas campaign at once and the simulator can replay a run.
+    /// The election timeout of this replica. It depends on the rank, so that no two replicas
+    /// campaign at once and the simulator can replay a run.
     fn election_ticks(&self, config: &Config) -> usize {
         let (raft, configuration) = (&self.node.raft, self.configuration());
         let rank = configuration.all().position(|member| member.replica == self.spec.replica);
-        // Replicas with different configurations can have the same rank, and would split the vote for ever (R26).
+        // Replicas with different configurations can have the same rank, and would split the vote
+        // for ever (R26).
         let jitter = match raft.state {
             StateRole::Candidate => (raft.id ^ raft.term << 8).wrapping_mul(GOLDEN_RATIO) >> 63,
             _ => 0,
@@ -42,8 +44,9 @@ impl<E: Evaluator, T> Group<E, T> {
         config.election_ticks + 2 * rank.unwrap_or(0) + jitter as usize
     }
 
-    /// Whether this replica may campaign now: it must have its data (R12, R18), and its promise not to vote must have
-    /// expired (R2). A sole voter wins at once, so it must have synced its log first (R6).
+    /// Whether this replica may campaign now: it must have its data (R12, R18), and its promise not
+    /// to vote must have expired (R2). A sole voter wins at once, so it must have synced its log
+    /// first (R6).
     pub(super) fn may_campaign(&self, cx: &Context<'_, E, T>) -> bool {
         let log = &self.node.raft.raft_log;
         let wins_at_once = self.configuration().is_only_voter(self.spec.replica);
@@ -55,8 +58,9 @@ impl<E: Evaluator, T> Group<E, T> {
             && self.has_caught_up(cx.config)
     }
 
-    /// Whether to accept a leadership transfer (`MsgTimeoutNow`). The current leader must have sent it (R3), and this
-    /// replica must have its data. The transfer releases the replica from its promise not to campaign.
+    /// Whether to accept a leadership transfer (`MsgTimeoutNow`). The current leader must have sent
+    /// it (R3), and this replica must have its data. The transfer releases the replica from its
+    /// promise not to campaign.
     pub(super) fn may_accept_transfer(&self, cx: &Context<'_, E, T>, order: &Message) -> bool {
         let raft = &self.node.raft;
         (order.term, order.from) == (raft.term, raft.leader_id)
@@ -65,8 +69,8 @@ impl<E: Evaluator, T> Group<E, T> {
             && self.has_caught_up(cx.config)
     }
 
-    /// Whether the replica has data, has installed its snapshot, and has little left to apply. When raft-rs campaigns,
-    /// it loads all committed, unapplied entries, and panics if one is missing.
+    /// Whether the replica has data, has installed its snapshot, and has little left to apply. When
+    /// raft-rs campaigns, it loads all committed, unapplied entries, and panics if one is missing.
     fn has_caught_up(&self, config: &Config) -> bool {
         self.node.raft.raft_log.last_index() > 0
             && !self.apply_queue.lacks_snapshot()

@@ -1,8 +1,9 @@
 //! The messages that a leader leaves out on a crowded host, which has many groups that are awake.
 //!
-//! There, heartbeats and lease renewals would outnumber the messages with entries. So a leader skips a heartbeat if its followers have just had another
-//! message, and renews its lease only for some seconds after a read has lacked one. Neither affects safety: followers hear from it at least every second heartbeat interval, and a
-//! read without a lease asks a quorum.
+//! There, heartbeats and lease renewals would outnumber the messages with entries. So a leader
+//! skips a heartbeat if its followers have just had another message, and renews its lease only for
+//! some seconds after a read has lacked one. Neither affects safety: followers hear from it at
+//! least every second heartbeat interval, and a read without a lease asks a quorum.
 
 use raft::eraftpb::MessageType;
 use raft::{Progress, ProgressState};
@@ -37,8 +38,8 @@ impl<E: Evaluator, T> Group<E, T> {
             && self.lease.needs_renewal(cx.now_ns)
     }
 
-    /// Drops the heartbeats that a tick has caused, if all followers have acknowledged the whole log. Other followers need them, because their answers make
-    /// the leader repeat lost messages.
+    /// Drops the heartbeats that a tick has caused, if all followers have acknowledged the whole
+    /// log. Other followers need them, because their answers make the leader repeat lost messages.
     pub(super) fn skip_heartbeats(&mut self, cx: &Context<'_, E, T>) {
         if !cx.is_crowded || cx.tick > self.activity.skips_heartbeats_until {
             return;

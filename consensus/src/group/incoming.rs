@@ -40,9 +40,9 @@ impl<E: Evaluator, T> Group<E, T> {
             MessageType::MsgAppend if cx.log_full_since.is_some() => {
                 self.drop_new_entries(cx, &mut message);
             }
-            // Drop new entries if this follower applies too slowly or its node lacks disk space or memory (R11, R12);
-            // the leader resends them. Only committed entries count as backlog, because uncommitted ones may need the
-            // dropped entries to commit.
+            // Drop new entries if this follower applies too slowly or its node lacks disk space or
+            // memory (R11, R12); the leader resends them. Only committed entries count as backlog,
+            // because uncommitted ones may need the dropped entries to commit.
             MessageType::MsgAppend
                 if !message.entries.is_empty()
                     && (!accepted.include(&message, peer.payload.len())
@@ -85,14 +85,16 @@ impl<E: Evaluator, T> Group<E, T> {
             || host_backlog > cx.config.host_apply_backlog_bytes_max
     }
 
-    /// Whether this is an outdated rejection of an index that the follower has since acknowledged. It could make
-    /// raft-rs go back to truncated entries, and then never send to that follower again.
+    /// Whether this is an outdated rejection of an index that the follower has since acknowledged.
+    /// It could make raft-rs go back to truncated entries, and then never send to that follower
+    /// again.
     fn is_stale_rejection(&self, answer: &Message) -> bool {
         let matched = self.node.raft.prs().get(answer.from).map_or(0, |progress| progress.matched);
         answer.reject && answer.request_snapshot == INVALID_INDEX && answer.index <= matched
     }
 
-    /// A deliberate bug for mutation tests: changes an append so that it passes Raft's log matching check.
+    /// A deliberate bug for mutation tests: changes an append so that it passes Raft's log matching
+    /// check.
     fn force_match(&self, mut message: Message) -> Message {
         if message.get_msg_type() == MessageType::MsgAppend
             && message.index <= self.node.raft.raft_log.last_index()

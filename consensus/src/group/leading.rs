@@ -1,12 +1,14 @@
 //! Leadership, evaluation and proposals (R1, R4, R7).
 //!
-//! The leader evaluates the requests of a turn one after another into one entry, or into several if they do not fit. It
-//! reserves memory before it evaluates a request. If Raft refuses the entry nevertheless, the leader removes the
-//! entry's images from the overlay and answers all requests that saw them as not applied.
+//! The leader evaluates the requests of a turn one after another into one entry, or into several if
+//! they do not fit. It reserves memory before it evaluates a request. If Raft refuses the entry
+//! nevertheless, the leader removes the entry's images from the overlay and answers all requests
+//! that saw them as not applied.
 //!
-//! The engine may be replaced during an evaluation, by a snapshot or when it is reopened. Like any reader, the leader
-//! compares the data's generation before and after, and withdraws the entry if it differs. It also withdraws the entry
-//! if the engine could not be read. Only damaged data stops the replica.
+//! The engine may be replaced during an evaluation, by a snapshot or when it is reopened. Like any
+//! reader, the leader compares the data's generation before and after, and withdraws the entry if
+//! it differs. It also withdraws the entry if the engine could not be read. Only damaged data stops
+//! the replica.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -27,16 +29,18 @@ const ENTRY_SPARE_BYTES: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Leading {
     pub(super) term: u64,
-    /// Whether the first entry of this term is applied. Until then, the leader evaluates no requests.
+    /// Whether the first entry of this term is applied. Until then, the leader evaluates no
+    /// requests.
     pub(super) ready: bool,
 }
 
 /// How the evaluation of requests into an entry ended.
 enum FillResult {
-    /// The entry is full, or there are no more requests. `outcome_bytes` is the size of the answers held until the
-    /// entry is applied.
+    /// The entry is full, or there are no more requests. `outcome_bytes` is the size of the answers
+    /// held until the entry is applied.
     Complete { outcome_bytes: usize },
-    /// The data was replaced or could not be read during the evaluation, so the entry must be discarded.
+    /// The data was replaced or could not be read during the evaluation, so the entry must be
+    /// discarded.
     DataChanged,
 }
 
@@ -55,7 +59,8 @@ impl<E: Evaluator, T> Group<E, T> {
         token: T,
     ) {
         self.sleep.wake();
-        // The token stays in a field while the evaluator runs, so that it is answered even if the evaluator panics.
+        // The token stays in a field while the evaluator runs, so that it is answered even if the
+        // evaluator panics.
         self.evaluating = Some(token);
         let weight = self.evaluator.weight(&request);
         let Some(token) = self.evaluating.take() else { return };
@@ -75,14 +80,14 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.others.in_flight + self.footprint().in_flight
     }
 
-    /// Whether this replica is a candidate or the only voter. Requests may wait for its election, up to their
-    /// deadlines.
+    /// Whether this replica is a candidate or the only voter. Requests may wait for its election,
+    /// up to their deadlines.
     pub(super) fn is_about_to_lead(&self) -> bool {
         self.is_alone() || self.node.raft.state == StateRole::Candidate
     }
 
-    /// Starts or stops leading to match Raft's role and term. Reads both directly, because raft-rs's `SoftState` can
-    /// hide a change of term (R6).
+    /// Starts or stops leading to match Raft's role and term. Reads both directly, because
+    /// raft-rs's `SoftState` can hide a change of term (R6).
     pub(super) fn update_leadership(&mut self, cx: &mut Context<'_, E, T>) -> Result<(), Fault> {
         let raft = &self.node.raft;
         let leads = (raft.state == StateRole::Leader).then_some(raft.term);
@@ -123,8 +128,8 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.effects.leader_changes.push(LeaderChange { group: self.spec.group, term, leader, here });
     }
 
-    /// Starts to serve once the first entry of the leader's term is applied. Only then does the engine contain
-    /// everything that earlier leaders committed.
+    /// Starts to serve once the first entry of the leader's term is applied. Only then does the
+    /// engine contain everything that earlier leaders committed.
     fn start_serving(&mut self) -> Result<(), Fault> {
         let Some(leading) = self.leading.filter(|leading| !leading.ready) else { return Ok(()) };
         if !self.node.raft.apply_to_current_term() && !planted(Mutation::LeadsEarly) {
@@ -191,8 +196,8 @@ impl<E: Evaluator, T> Group<E, T> {
     ) -> Result<FillResult, Fault> {
         let (mut reserved, mut outcome_bytes) = (0usize, 0usize);
         while let Some(weight) = self.waiting.next_weight() {
-            // Use the entry's actual size if it exceeds the estimates: the item images of an update can be larger than
-            // estimated.
+            // Use the entry's actual size if it exceeds the estimates: the item images of an update
+            // can be larger than estimated.
             let with_next = reserved.max(draft.payload.len()).saturating_add(weight);
             if reserved > 0 && with_next > cx.config.entry_bytes_max {
                 break;
@@ -210,8 +215,8 @@ impl<E: Evaluator, T> Group<E, T> {
             reserved = with_next;
             self.evaluating = Some(token);
             let evaluated = self.evaluator.evaluate(request, draft);
-            // Check for replaced data before handling an evaluation error. Reads fail while the engine is being
-            // reopened, and that must not stop the replica.
+            // Check for replaced data before handling an evaluation error. Reads fail while the
+            // engine is being reopened, and that must not stop the replica.
             if !self.lease.view().holds_unleased(ticket) {
                 return Ok(FillResult::DataChanged);
             }
@@ -246,7 +251,8 @@ impl<E: Evaluator, T> Group<E, T> {
             && self.reads.len() < cx.config.waiting_max
     }
 
-    /// Proposes an entry, if this replica still leads the term in which the entry was evaluated (R1).
+    /// Proposes an entry, if this replica still leads the term in which the entry was evaluated
+    /// (R1).
     fn propose(&mut self, cx: &mut Context<'_, E, T>, draft: Draft, outcome_bytes: usize) {
         let (index, term) = (draft.index, draft.term);
         let data = self.evaluator.seal(draft);
@@ -276,8 +282,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Drops an entry that was not proposed. Its requests are certainly not applied, because no log contains the entry
-    /// (R7).
+    /// Drops an entry that was not proposed. Its requests are certainly not applied, because no log
+    /// contains the entry (R7).
     fn withdraw_entry(&mut self, cx: &mut Context<'_, E, T>, index: u64) {
         cx.effects.taken_back += 1;
         if !planted(Mutation::RefusedImageStays) {

@@ -7,10 +7,11 @@
 //!                           └── the log is kept from here on, up to a size and a time limit ────────┘
 //! ```
 //!
-//! The time limit starts again with each [`SnapshotGoesOn`](crate::Event::SnapshotGoesOn), because large snapshots take
-//! longer. A transfer ends with [`SnapshotSent`](crate::Event::SnapshotSent), at the time limit, when the leader loses
-//! its leadership, or when the follower has caught up without it. The host's caller and raft-rs are notified: raft-rs
-//! never sends anything again to a follower whose snapshot was lost without a report.
+//! The time limit starts again with each [`SnapshotGoesOn`](crate::Event::SnapshotGoesOn), because
+//! large snapshots take longer. A transfer ends with [`SnapshotSent`](crate::Event::SnapshotSent),
+//! at the time limit, when the leader loses its leadership, or when the follower has caught up
+//! without it. The host's caller and raft-rs are notified: raft-rs never sends anything again to a
+//! follower whose snapshot was lost without a report.
 
 use raft::SnapshotStatus;
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
@@ -26,8 +27,9 @@ use crate::types::{Configuration, ReplicaId};
 /// Ticks after which a follower repeats its request for a snapshot, which may have been lost.
 const REQUEST_TICKS: u64 = 40;
 
-/// Ticks for which outgoing snapshots may delay the truncation of a full log, which blocks the writes of all groups.
-/// After that, the log is truncated and a slow receiver needs another snapshot.
+/// Ticks for which outgoing snapshots may delay the truncation of a full log, which blocks the
+/// writes of all groups. After that, the log is truncated and a slow receiver needs another
+/// snapshot.
 const FULL_TICKS: u64 = 100;
 
 /// A snapshot that is being prepared for a follower or sent to it.
@@ -46,8 +48,8 @@ impl OutgoingSnapshot {
         self.grown = self.grown.saturating_add(bytes);
     }
 
-    /// The index after which truncation must keep all entries. `None` if the log has grown too much or has been full
-    /// for too long.
+    /// The index after which truncation must keep all entries. `None` if the log has grown too much
+    /// or has been full for too long.
     fn pinned<E: Evaluator, T>(&self, cx: &Context<'_, E, T>) -> Option<u64> {
         let has_waited = cx.log_full_since.is_some_and(|since| cx.tick >= since + FULL_TICKS);
         let is_kept = self.grown <= cx.config.snapshot_log_bytes_max && !has_waited;
@@ -56,7 +58,8 @@ impl OutgoingSnapshot {
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// Asks the host's caller to prepare a snapshot, if raft-rs needed one for a follower and none was ready.
+    /// Asks the host's caller to prepare a snapshot, if raft-rs needed one for a follower and none
+    /// was ready.
     pub(super) fn prepare_snapshot(&mut self, cx: &mut Context<'_, E, T>) {
         let Some(to) = self.node.store().take_snapshot_needed_by() else { return };
         if self.leading.is_none() || self.outgoing.is_some() {
@@ -72,16 +75,16 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.effects.snapshots_wanted.push((self.spec.group, to));
     }
 
-    /// Handles the loss of the snapshot that this replica's log starts from: stops applying entries and, on a leader,
-    /// transfers the leadership.
+    /// Handles the loss of the snapshot that this replica's log starts from: stops applying entries
+    /// and, on a leader, transfers the leadership.
     pub(crate) fn snapshot_lost(&mut self, cx: &Context<'_, E, T>) {
         self.sleep.wake();
         self.apply_queue.lose_snapshot();
         self.transfer_leadership(cx, None);
     }
 
-    /// Asks the leader for a snapshot to replace a lost one, and retries until raft-rs allows the request. While the
-    /// request is pending, the replica accepts no entries.
+    /// Asks the leader for a snapshot to replace a lost one, and retries until raft-rs allows the
+    /// request. While the request is pending, the replica accepts no entries.
     pub(super) fn request_snapshot(&mut self, cx: &Context<'_, E, T>) {
         if !self.apply_queue.lacks_snapshot()
             || self.leading.is_some()
@@ -98,11 +101,12 @@ impl<E: Evaluator, T> Group<E, T> {
         // Fails if the log has no entry of the leader's term yet.
         let mut is_asked = self.node.request_snapshot().is_ok();
         if !is_asked && cx.log_full_since.is_some() {
-            // raft-rs wants an entry of the leader's term first, but a full log may not get that far, so set the request
-            // directly; the next reply to the leader carries it. The snapshot must cover the whole log, because this
-            // replica may have acknowledged all of it.
-            // A pending request blocks all appends, so skip every second one: the leader may need this replica to
-            // acknowledge its first, empty entry before it can commit anything.
+            // raft-rs wants an entry of the leader's term first, but a full log may not get that
+            // far, so set the request directly; the next reply to the leader carries it. The
+            // snapshot must cover the whole log, because this replica may have acknowledged all of
+            // it. A pending request blocks all appends, so skip every second one: the leader may
+            // need this replica to acknowledge its first, empty entry before it can commit
+            // anything.
             if !was_pending {
                 let raft = &mut self.node.raft;
                 raft.pending_request_snapshot = raft.raft_log.last_index();
@@ -112,8 +116,9 @@ impl<E: Evaluator, T> Group<E, T> {
         self.request_tick = cx.tick + if is_asked { REQUEST_TICKS } else { 1 };
     }
 
-    /// Cuts an append before its first entry that would take space in a full log. Raft must still get the rest: the log may be full of entries that this
-    /// replica can truncate only after it has learned that they are committed, or that a new leader's empty entry replaces them.
+    /// Cuts an append before its first entry that would take space in a full log. Raft must still
+    /// get the rest: the log may be full of entries that this replica can truncate only after it
+    /// has learned that they are committed, or that a new leader's empty entry replaces them.
     pub(super) fn drop_new_entries(&self, cx: &mut Context<'_, E, T>, append: &mut Message) {
         let log = &self.node.raft.raft_log;
         let is_new =
@@ -124,9 +129,9 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Removes a follower's snapshot request from `message` if the requested index is uncommitted; the follower repeats
-    /// it later. Otherwise raft-rs would stop sending entries to a follower that the commit may need. Returns false if
-    /// the message must be dropped.
+    /// Removes a follower's snapshot request from `message` if the requested index is uncommitted;
+    /// the follower repeats it later. Otherwise raft-rs would stop sending entries to a follower
+    /// that the commit may need. Returns false if the message must be dropped.
     pub(super) fn defer_snapshot_request(&mut self, message: &mut Message) -> bool {
         let raft = &mut self.node.raft;
         if message.request_snapshot <= raft.raft_log.committed
@@ -138,16 +143,16 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(progress) = raft.mut_prs().get_mut(message.from) {
             progress.recent_active = true;
         }
-        // The request names the follower's last synced entry. If the leader's log has that entry, turn the message into
-        // an acknowledgement of it.
+        // The request names the follower's last synced entry. If the leader's log has that entry,
+        // turn the message into an acknowledgement of it.
         let (index, term) = (message.reject_hint, message.log_term);
         (message.reject, message.index) = (false, index);
         message.request_snapshot = raft::INVALID_INDEX;
         term > 0 && raft.raft_log.match_term(index, term)
     }
 
-    /// Wakes a sleeping leader if this replica needs a snapshot and knows no leader. Such a replica may not campaign,
-    /// so it only sends pre-vote requests and ignores the answers.
+    /// Wakes a sleeping leader if this replica needs a snapshot and knows no leader. Such a replica
+    /// may not campaign, so it only sends pre-vote requests and ignores the answers.
     pub(super) fn wake_leader(&mut self, cx: &mut Context<'_, E, T>) {
         let raft = &self.node.raft;
         if !self.apply_queue.lacks_snapshot()
@@ -227,7 +232,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Cancels a snapshot that has reached its time limit, or that its follower does not need any more.
+    /// Cancels a snapshot that has reached its time limit, or that its follower does not need any
+    /// more.
     pub(super) fn tick_snapshot(&mut self, cx: &mut Context<'_, E, T>) {
         let Some(outgoing) = self.outgoing else { return };
         let progress = self.node.raft.prs().get(outgoing.to.0);
@@ -247,13 +253,14 @@ impl<E: Evaluator, T> Group<E, T> {
         self.apply_queue.flush(index);
     }
 
-    /// On the leader: the number of other voters that lag. These are being sent a snapshot, cannot be reached, or lack
-    /// many entries.
+    /// On the leader: the number of other voters that lag. These are being sent a snapshot, cannot
+    /// be reached, or lack many entries.
     pub(super) fn lagging_followers(&self) -> usize {
         let raft = &self.node.raft;
         let is_behind = |progress: &raft::Progress| {
-            // Only a follower in the `Replicate` state may trail the commit index. The probe state alone does not mean
-            // lag: an up-to-date follower stays in it until there is something to send.
+            // Only a follower in the `Replicate` state may trail the commit index. The probe state
+            // alone does not mean lag: an up-to-date follower stays in it until there is something
+            // to send.
             let slack =
                 if progress.state == raft::ProgressState::Replicate { MANY_ENTRIES } else { 0 };
             progress.matched + slack < raft.raft_log.committed
@@ -263,9 +270,10 @@ impl<E: Evaluator, T> Group<E, T> {
         led.filter(|voter| raft.prs().get(voter.replica.0).is_some_and(is_behind)).count()
     }
 
-    /// Returns the last index that this replica can truncate, normally the last one that the engine has flushed. If the
-    /// log needs space (`is_pressed`), a replica that waits for a snapshot can truncate all committed entries: the
-    /// snapshot covers them, and a full log could block the request for it.
+    /// Returns the last index that this replica can truncate, normally the last one that the engine
+    /// has flushed. If the log needs space (`is_pressed`), a replica that waits for a snapshot can
+    /// truncate all committed entries: the snapshot covers them, and a full log could block the
+    /// request for it.
     fn last_unneeded(&self, is_pressed: bool) -> u64 {
         let log = &self.node.raft.raft_log;
         let covered = is_pressed
@@ -276,8 +284,8 @@ impl<E: Evaluator, T> Group<E, T> {
         to.min(log.persisted)
     }
 
-    /// Truncates entries that the engine has flushed and no follower needs. If the log needs space, `pressed_to` is the
-    /// last index to truncate, and lagging followers get a snapshot instead.
+    /// Truncates entries that the engine has flushed and no follower needs. If the log needs space,
+    /// `pressed_to` is the last index to truncate, and lagging followers get a snapshot instead.
     pub(crate) fn truncate(&mut self, cx: &mut Context<'_, E, T>, pressed_to: Option<u64>) {
         let mark = self.node.store().mark().0;
         let mut to = self.last_unneeded(pressed_to.is_some());
@@ -295,7 +303,8 @@ impl<E: Evaluator, T> Group<E, T> {
             if to < mark + cx.config.truncate_entries {
                 return;
             }
-            // Keeps some entries, because this replica may lead next, with a follower that lags a little.
+            // Keeps some entries, because this replica may lead next, with a follower that lags a
+            // little.
             to -= cx.config.truncate_entries / 2;
         }
         if to <= mark {

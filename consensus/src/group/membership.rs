@@ -1,7 +1,8 @@
 //! Changes of a group's members (R25 to R29). [`Configuration`] describes the steps.
 //!
-//! The controller asks the leader for each step, and learns the result from the replica's view. A leader ignores a request that it cannot carry out
-//! safely now, and the controller repeats it. Only a joint configuration is left without a request, because the group may be the catalog.
+//! The controller asks the leader for each step, and learns the result from the replica's view. A
+//! leader ignores a request that it cannot carry out safely now, and the controller repeats it.
+//! Only a joint configuration is left without a request, because the group may be the catalog.
 
 use std::sync::Arc;
 
@@ -49,7 +50,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.configuration().role_of(self.spec.replica)
     }
 
-    /// Proposes a change if this replica leads, and the configuration in effect has the index `expected` (R27).
+    /// Proposes a change if this replica leads, and the configuration in effect has the index
+    /// `expected` (R27).
     pub(crate) fn change_members(
         &mut self,
         cx: &mut Context<'_, E, T>,
@@ -92,7 +94,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.propose_configuration(cx, next);
     }
 
-    /// Whether this replica may propose a configuration. It must have committed an entry of its term and all earlier configurations.
+    /// Whether this replica may propose a configuration. It must have committed an entry of its
+    /// term and all earlier configurations.
     fn may_change_members(&self, cx: &Context<'_, E, T>) -> bool {
         let raft = &self.node.raft;
         self.leading.is_some_and(|leading| leading.ready && leading.term == raft.term)
@@ -102,7 +105,8 @@ impl<E: Evaluator, T> Group<E, T> {
             && cx.log_full_since.is_none()
     }
 
-    /// Whether the group can commit in the configuration `next`: a quorum and all incoming voters have caught up (R32).
+    /// Whether the group can commit in the configuration `next`: a quorum and all incoming voters
+    /// have caught up (R32).
     fn is_ready_for(&self, next: &Configuration) -> bool {
         let raft = &self.node.raft;
         let has_caught_up = |member: Member| {
@@ -183,7 +187,8 @@ impl<E: Evaluator, T> Group<E, T> {
             self.publish_configuration(cx);
             match state {
                 StateRole::Leader => self.continue_leading(),
-                // Votes carry a commit index. A candidate that learns of its retirement from them must not win.
+                // Votes carry a commit index. A candidate that learns of its retirement from them
+                // must not win.
                 StateRole::Candidate | StateRole::PreCandidate => {
                     self.node.raft.become_follower(term, INVALID_ID);
                 }

@@ -1,21 +1,27 @@
 //! One replica of a group: a `RawNode` and the state around it.
 //!
-//! In each turn, the host passes the group its events one by one (`step`, `submit`, ...) and then calls `finish`, which
-//! updates the leadership, evaluates requests, requests a read index, handles Raft's readies, and queues entries for
-//! the applier. The order matters: requests are evaluated after all messages of the turn, and the lease is checked with
-//! a time taken after the mailbox was drained (R4).
+//! In each turn, the host passes the group its events one by one (`step`, `submit`, ...) and then
+//! calls `finish`, which updates the leadership, evaluates requests, requests a read index, handles
+//! Raft's readies, and queues entries for the applier. The order matters: requests are evaluated
+//! after all messages of the turn, and the lease is checked with a time taken after the mailbox was
+//! drained (R4).
 //!
-//! - `start`: the initial state of a replica. `leading`: leadership, evaluation, proposals. `answers`: answers to
-//!   requests and reads.
-//! - `incoming`: messages of peers. `ready`: Raft's readies, the log, the applier. `log_space`: truncation, and snapshots for followers.
-//! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep of idle groups.
-//! - `membership`: changes of the group's members. `status`: the reported state of a replica. `crowded`: fewer messages among many groups.
+//! - `start`: the initial state of a replica. `leading`: leadership, evaluation, proposals.
+//!   `answers`: answers to requests and reads.
+//! - `incoming`: messages of peers. `ready`: Raft's readies, the log, the applier. `log_space`:
+//!   truncation, and snapshots for followers.
+//! - `campaign`: when a replica may campaign. `transfer`: leadership transfers. `sleeping`: sleep
+//!   of idle groups.
+//! - `membership`: changes of the group's members. `status`: the reported state of a replica.
+//!   `crowded`: fewer messages among many groups.
 //! - `stall`: urgent appends, for followers that are short of disk space.
 //!
 //! # Invariants
-//! - Every token is answered exactly once, even if the replica stops on a fault. So tokens are always in a field of the
-//!   group, never only in a local variable, while the evaluator or raft-rs runs.
-//! - A replica campaigns only if `may_campaign` allows it, or `may_accept_transfer` for a leadership transfer.
+//! - Every token is answered exactly once, even if the replica stops on a fault. So tokens are
+//!   always in a field of the group, never only in a local variable, while the evaluator or raft-rs
+//!   runs.
+//! - A replica campaigns only if `may_campaign` allows it, or `may_accept_transfer` for a
+//!   leadership transfer.
 
 mod answers;
 mod campaign;
@@ -81,7 +87,8 @@ pub(crate) struct Context<'a, E: Evaluator, T> {
     pub(crate) is_crowded: bool,
     /// The tick at which the log became full, while it is full.
     pub(crate) log_full_since: Option<u64>,
-    /// Whether the node is handing over all its leaderships before it stops. If so, its replicas do not campaign.
+    /// Whether the node is handing over all its leaderships before it stops. If so, its replicas do
+    /// not campaign.
     pub(crate) retiring: bool,
     /// Memory used by the other groups of the host.
     pub(crate) others: Footprint,
@@ -162,8 +169,8 @@ impl<E: Evaluator, T> Group<E, T> {
         view.set_leader(None);
         let mut outbox = Outbox::new();
         if fresh {
-            // Nothing is sent before the records that create the group are synced. Otherwise, a crash could make the
-            // replica new again, and it would not remember what it had sent.
+            // Nothing is sent before the records that create the group are synced. Otherwise, a
+            // crash could make the replica new again, and it would not remember what it had sent.
             outbox.push(PendingReady {
                 number: 0,
                 turn: cx.turn,
@@ -232,7 +239,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Advances the clock by one tick. Returns whether `finish` has work to do; for most groups it has none.
+    /// Advances the clock by one tick. Returns whether `finish` has work to do; for most groups it
+    /// has none.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_, E, T>) -> bool {
         self.expire(cx);
         self.tick_transfer(cx);
@@ -245,7 +253,8 @@ impl<E: Evaluator, T> Group<E, T> {
         is_ready || self.has_unfinished(cx)
     }
 
-    /// Whether the passing of time may cause work: a lease to renew, a request to retry, memory to free.
+    /// Whether the passing of time may cause work: a lease to renew, a request to retry, memory to
+    /// free.
     fn has_unfinished(&self, cx: &Context<'_, E, T>) -> bool {
         let is_steady_leader = |leading: Leading| leading.ready && !self.renews_lease(cx);
         !self.leading.is_none_or(is_steady_leader)
@@ -256,8 +265,8 @@ impl<E: Evaluator, T> Group<E, T> {
             || self.is_cache_over_limit(cx)
     }
 
-    /// Reports an unreachable follower to raft-rs, which then probes the follower's log before it sends more entries
-    /// (R9).
+    /// Reports an unreachable follower to raft-rs, which then probes the follower's log before it
+    /// sends more entries (R9).
     pub(crate) fn unreachable(&mut self, replica: ReplicaId) {
         if self.leading.is_some() && replica != self.spec.replica {
             self.node.report_unreachable(replica.0);
@@ -271,14 +280,15 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Sends the commit index to the followers once the whole log is committed, unless the host has used up its
-    /// broadcasts for this tick. This replaces raft-rs's broadcast after every commit, which would double the number of
-    /// messages.
+    /// Sends the commit index to the followers once the whole log is committed, unless the host has
+    /// used up its broadcasts for this tick. This replaces raft-rs's broadcast after every commit,
+    /// which would double the number of messages.
     fn broadcast_commit(&mut self, cx: &mut Context<'_, E, T>) {
         let log = &self.node.raft.raft_log;
         let committed = log.committed;
         let is_new = committed == log.last_index() && committed > self.last_broadcast_commit;
-        // Skip the broadcast if all followers already know the commit index, for example from a heartbeat.
+        // Skip the broadcast if all followers already know the commit index, for example from a
+        // heartbeat.
         let raft = &self.node.raft;
         let lacks = |(id, progress): (&u64, &raft::Progress)| {
             *id != raft.id && progress.committed_index < committed
@@ -339,7 +349,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Whether no client waits for an answer, nothing waits for the log, and all committed entries are applied.
+    /// Whether no client waits for an answer, nothing waits for the log, and all committed entries
+    /// are applied.
     pub(crate) fn is_idle(&self) -> bool {
         self.pending.is_empty()
             && self.waiting.is_empty()

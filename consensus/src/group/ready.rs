@@ -1,4 +1,5 @@
-//! Handles each `Ready` of raft-rs: a batch of records to write, messages to send and entries to apply (R6, R11).
+//! Handles each `Ready` of raft-rs: a batch of records to write, messages to send and entries to
+//! apply (R6, R11).
 //!
 //! ```text
 //!  ready ──▶ entries, hard state ──▶ the turn's log write ──▶ persisted(turn) ──▶ messages
@@ -22,8 +23,8 @@ use crate::store::to_log;
 #[derive(Debug, Default)]
 pub(crate) struct ReadyOutput {
     messages: Vec<Message>,
-    /// The applier installs a snapshot only after the log has recorded it. Otherwise, a crash could leave the
-    /// snapshot's data next to a log that does not know it.
+    /// The applier installs a snapshot only after the log has recorded it. Otherwise, a crash could
+    /// leave the snapshot's data next to a log that does not know it.
     install: Option<InstallJob>,
 }
 
@@ -37,11 +38,12 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Records that entries up to `index` are applied, and notifies raft-rs, readers and the evaluator.
+    /// Records that entries up to `index` are applied, and notifies raft-rs, readers and the
+    /// evaluator.
     pub(crate) fn applied(&mut self, index: u64) {
         let log = &self.node.raft.raft_log;
-        // Ignore an index that this replica has not reached, because raft-rs would panic. It is a late report from
-        // before the replica restarted.
+        // Ignore an index that this replica has not reached, because raft-rs would panic. It is a
+        // late report from before the replica restarted.
         if index > log.committed.min(log.persisted) || !self.apply_queue.apply(index) {
             return;
         }
@@ -97,8 +99,8 @@ impl<E: Evaluator, T> Group<E, T> {
             self.send(cx, std::mem::take(&mut output.messages));
         }
 
-        // Hold back even a leader's messages until a new term or vote is synced. Otherwise a crash could make the
-        // replica forget a term in which it has sent messages.
+        // Hold back even a leader's messages until a new term or vote is synced. Otherwise a crash
+        // could make the replica forget a term in which it has sent messages.
         if changes_vote || self.outbox.has_unsynced_vote() {
             output.messages.splice(0..0, at_once);
         } else {
@@ -130,8 +132,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().append(entries);
     }
 
-    /// Updates the hard state in memory, and logs it if `write` is set. A new commit index alone needs no write,
-    /// because recovery derives it from the applied index (R12).
+    /// Updates the hard state in memory, and logs it if `write` is set. A new commit index alone
+    /// needs no write, because recovery derives it from the applied index (R12).
     fn write_hard_state(&mut self, cx: &mut Context<'_, E, T>, state: HardState, write: bool) {
         if write {
             let HardState { term, vote, commit, .. } = state;
@@ -141,8 +143,8 @@ impl<E: Evaluator, T> Group<E, T> {
         self.node.mut_store().set_hard_state(state);
     }
 
-    /// Resets the log to a received snapshot, and returns the job that installs the snapshot's data in the engine
-    /// (R18).
+    /// Resets the log to a received snapshot, and returns the job that installs the snapshot's data
+    /// in the engine (R18).
     fn accept_snapshot(&mut self, cx: &mut Context<'_, E, T>, snapshot: &Snapshot) -> InstallJob {
         let group = self.spec.group;
         let metadata = snapshot.get_metadata();
@@ -177,7 +179,8 @@ impl<E: Evaluator, T> Group<E, T> {
                 .map_err(|error| format!("committed entries cannot be read back: {error}"))?;
             let Some(last) = entries.last() else { break };
             self.apply_queue.enqueue(last.index, bytes);
-            // The host must learn when entries are applied if clients wait for them, or if the backlog is filling up.
+            // The host must learn when entries are applied if clients wait for them, or if the
+            // backlog is filling up.
             let is_awaited = self.node.raft.state != StateRole::Follower
                 || self.apply_queue.bytes() > bytes_max / 2;
             cx.effects.apply.push(ApplyJob { group: self.spec.group, entries, is_awaited });
@@ -185,7 +188,8 @@ impl<E: Evaluator, T> Group<E, T> {
         Ok(())
     }
 
-    /// Shrinks the entry cache to the group's limit, or as far as possible if the host's limit is exceeded.
+    /// Shrinks the entry cache to the group's limit, or as far as possible if the host's limit is
+    /// exceeded.
     pub(super) fn shrink_cache(&mut self, cx: &Context<'_, E, T>) {
         let bytes_max = if self.is_cache_over_limit(cx) { 0 } else { cx.config.cache_bytes_max };
         self.shrink_cache_to(bytes_max);

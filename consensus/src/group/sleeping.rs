@@ -58,8 +58,8 @@ impl<E: Evaluator, T> Group<E, T> {
         cx.effects.send.push((node, message));
     }
 
-    /// Handles a leader's sleep message. This replica sleeps if it is idle, follows that leader and has committed the
-    /// leader's whole log.
+    /// Handles a leader's sleep message. This replica sleeps if it is idle, follows that leader and
+    /// has committed the leader's whole log.
     pub(crate) fn receive_sleep(&mut self, message: &PeerMessage) {
         let raft = &self.node.raft;
         let Some(sleep) = SleepMessage::decode(&message.payload) else { return };
@@ -75,7 +75,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Stops ticking and frees cached entries. A sleeping leader has no lease, so its first strong read asks a quorum.
+    /// Stops ticking and frees cached entries. A sleeping leader has no lease, so its first strong
+    /// read asks a quorum.
     fn go_to_sleep(&mut self) {
         self.sleep.begin();
         if !self.is_alone() {
@@ -96,13 +97,14 @@ impl<E: Evaluator, T> Group<E, T> {
             cx.effects.wakes += 1;
             self.sleep.wake();
         } else if self.leading.is_some() {
-            // Resend the sleep message: the follower is still answering, so the first one was lost or came too late.
+            // Resend the sleep message: the follower is still answering, so the first one was lost
+            // or came too late.
             self.send_sleep(cx, ReplicaId(message.from));
         }
     }
 
-    /// Whether a message was in flight when the group went to sleep, and contains nothing new. If such messages woke
-    /// replicas, a group might never sleep.
+    /// Whether a message was in flight when the group went to sleep, and contains nothing new. If
+    /// such messages woke replicas, a group might never sleep.
     fn predates_sleep(&self, message: &Message) -> bool {
         let raft = &self.node.raft;
         if message.term != raft.term || !message.context.is_empty() {

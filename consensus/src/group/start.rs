@@ -14,15 +14,15 @@ use crate::read_back::LimitedLogReader;
 use crate::store::Store;
 use crate::types::{Configuration, GroupSpec};
 
-/// Index and term of the artificial snapshot that every log starts from. Because of it, an empty replica can start only
-/// from a real snapshot (R14).
+/// Index and term of the artificial snapshot that every log starts from. Because of it, an empty
+/// replica can start only from a real snapshot (R14).
 pub const FIRST_MARK: (u64, u64) = (10, 5);
 
 /// An election timeout that never passes.
 const NEVER_TICKS: usize = usize::MAX / 2;
 
-/// The state of a replica that recovery found. The default is an empty replica, which neither campaigns nor leads until
-/// it has received a snapshot.
+/// The state of a replica that recovery found. The default is an empty replica, which neither
+/// campaigns nor leads until it has received a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// The current term, from Raft's hard state.
@@ -31,14 +31,15 @@ pub struct Recovered {
     pub vote: u64,
     /// The commit index in the log.
     pub commit: u64,
-    /// Index and term of the truncation mark. If the log was reset to a snapshot that the engine does not contain yet,
-    /// the snapshot is installed from its files before the replica starts (R18).
+    /// Index and term of the truncation mark. If the log was reset to a snapshot that the engine
+    /// does not contain yet, the snapshot is installed from its files before the replica starts
+    /// (R18).
     pub mark: (u64, u64),
     /// The term of each log entry after the truncation point, `mark`.
     pub terms: Vec<u64>,
-    /// Index and term of the last entry applied to the engine (R12). They are below the mark if the snapshot that the
-    /// log was reset to is lost. Such a replica keeps its log and its vote, but it neither applies entries nor leads,
-    /// and asks its leader for another snapshot.
+    /// Index and term of the last entry applied to the engine (R12). They are below the mark if the
+    /// snapshot that the log was reset to is lost. Such a replica keeps its log and its vote, but
+    /// it neither applies entries nor leads, and asks its leader for another snapshot.
     pub applied: (u64, u64),
     /// The last configuration entry that the engine has applied, if any (R26).
     pub configuration: Option<Arc<Configuration>>,
@@ -54,7 +55,8 @@ impl Recovered {
         Self { term, commit: index, mark: FIRST_MARK, applied: FIRST_MARK, ..Self::default() }
     }
 
-    /// Whether the state still equals [`Recovered::fresh`], in which case the log may have no record of the group yet.
+    /// Whether the state still equals [`Recovered::fresh`], in which case the log may have no
+    /// record of the group yet.
     pub(crate) fn is_new(&self) -> bool {
         self.mark == FIRST_MARK
             && self.terms.is_empty()
@@ -71,9 +73,9 @@ impl Recovered {
         self.mark.0 + self.terms.len() as u64
     }
 
-    /// Returns the hard state to start with, corrected for a crash between log writes. The term is raised to the last
-    /// entry's term. The commit index is raised to the applied index and the truncation point, and capped at the last
-    /// entry.
+    /// Returns the hard state to start with, corrected for a crash between log writes. The term is
+    /// raised to the last entry's term. The commit index is raised to the applied index and the
+    /// truncation point, and capped at the last entry.
     fn hard_state(&self) -> HardState {
         let last_term = self.terms.last().copied().unwrap_or(self.mark.1);
         let mut state = HardState::default();
@@ -92,7 +94,8 @@ impl Recovered {
         state
     }
 
-    /// Fails if the log lacks the last applied entry, or has it with another term. No crash can cause that.
+    /// Fails if the log lacks the last applied entry, or has it with another term. No crash can
+    /// cause that.
     fn check(&self, store: &Store) -> Result<(), Fault> {
         let (applied, term) = self.applied;
         let (mark, last) = (self.mark.0, self.last());
@@ -110,14 +113,16 @@ fn check_spec(spec: &GroupSpec) -> Result<(), Fault> {
     if ids.len() != spec.members.len() || ids.contains(&0) {
         return Err("the ids of the group's members are not distinct and above zero".to_owned());
     }
-    // Nobody would confirm the read index requests of a leader that is not one of its own voters (R8).
+    // Nobody would confirm the read index requests of a leader that is not one of its own voters
+    // (R8).
     if !ids.contains(&spec.replica.0) {
         return Err(format!("replica {} is not a member of its group", spec.replica.0));
     }
     Ok(())
 }
 
-/// Creates Raft's node for a replica. Also returns its configurations, which have not taken effect in raft-rs if they are only in the log.
+/// Creates Raft's node for a replica. Also returns its configurations, which have not taken effect
+/// in raft-rs if they are only in the log.
 pub(super) fn raft_node(
     config: &Config,
     spec: &GroupSpec,
@@ -144,17 +149,19 @@ pub(super) fn raft_node(
         id: spec.replica.0,
         election_tick: config.election_ticks,
         heartbeat_tick: config.heartbeat_ticks,
-        // raft-rs never campaigns by itself: `Group::campaign_if_due` decides, by the replica's current rank.
+        // raft-rs never campaigns by itself: `Group::campaign_if_due` decides, by the replica's
+        // current rank.
         min_election_tick: NEVER_TICKS,
         max_election_tick: NEVER_TICKS + 1,
-        // Start at the truncation point even if the engine is behind it (a lost snapshot): raft-rs can only apply
-        // entries that are in the log.
+        // Start at the truncation point even if the engine is behind it (a lost snapshot): raft-rs
+        // can only apply entries that are in the log.
         applied: recovered.applied.0.max(recovered.mark.0),
         max_size_per_msg: config.message_bytes_max,
         max_inflight_msgs: config.messages_in_flight_max,
         check_quorum: true,
         pre_vote: true,
-        // The host reserves memory before it evaluates requests (R7). The limit of raft-rs is only a second safeguard.
+        // The host reserves memory before it evaluates requests (R7). The limit of raft-rs is only
+        // a second safeguard.
         max_uncommitted_size: (config.in_flight_bytes_max + 2 * config.entry_bytes_max) as u64,
         max_committed_size_per_ready: config.apply_bytes_max,
         // `Group::broadcast_commit` sends the commit index instead, with fewer messages.

@@ -5,7 +5,8 @@ use stator_storage::machine::Evaluator;
 use super::Group;
 use crate::types::{NodeId, ReplicaId};
 
-/// The number of missing entries at which a replica counts as lagging. A smaller gap is normal during writes.
+/// The number of missing entries at which a replica counts as lagging. A smaller gap is normal
+/// during writes.
 pub(super) const MANY_ENTRIES: u64 = 100;
 
 /// The state of a replica, for monitoring.
@@ -31,14 +32,14 @@ pub struct GroupStatus {
     pub applied: u64,
     /// Whether the group sleeps.
     pub asleep: bool,
-    /// On the leader: the number of followers that are being sent a snapshot, cannot be reached, or lack more than a
-    /// hundred entries.
+    /// On the leader: the number of followers that are being sent a snapshot, cannot be reached, or
+    /// lack more than a hundred entries.
     pub behind: usize,
 }
 
 impl GroupStatus {
-    /// Whether a hundred or more committed entries are not applied yet. A snapshot counts for the entries that it
-    /// replaces.
+    /// Whether a hundred or more committed entries are not applied yet. A snapshot counts for the
+    /// entries that it replaces.
     #[must_use]
     pub const fn is_unapplied(&self) -> bool {
         self.applied + MANY_ENTRIES <= self.committed

@@ -1,16 +1,19 @@
 //! Leadership transfers (R3).
 //!
-//! The leader accepts no more requests and names the target as the leader instead. It waits for the entries in flight,
-//! gives up its lease for the rest of the term, and then asks raft-rs for the transfer. It must give up the lease,
-//! because followers obey an order to campaign in spite of their promises, even if it arrives late. If the transfer
-//! fails, the leader serves again, and confirms strong reads with a quorum.
+//! The leader accepts no more requests and names the target as the leader instead. It waits for the
+//! entries in flight, gives up its lease for the rest of the term, and then asks raft-rs for the
+//! transfer. It must give up the lease, because followers obey an order to campaign in spite of
+//! their promises, even if it arrives late. If the transfer fails, the leader serves again, and
+//! confirms strong reads with a quorum.
 //!
-//! The target is the replica with the longest log among those that are reachable and seem to have their data. A leader
-//! cannot know this for sure: a replica whose engine is being rebuilt refuses the transfer, but may not have requested
-//! its snapshot yet. So the target of a failed transfer is tried again last.
+//! The target is the replica with the longest log among those that are reachable and seem to have
+//! their data. A leader cannot know this for sure: a replica whose engine is being rebuilt refuses
+//! the transfer, but may not have requested its snapshot yet. So the target of a failed transfer is
+//! tried again last.
 //!
-//! After an election timeout, entries in flight only have to be committed, not applied, because a full engine may not
-//! be able to apply them. Their clients are answered "uncertain" when the leadership ends.
+//! After an election timeout, entries in flight only have to be committed, not applied, because a
+//! full engine may not be able to apply them. Their clients are answered "uncertain" when the
+//! leadership ends.
 
 use raft::{INVALID_INDEX, ProgressState};
 use stator_storage::machine::Evaluator;
@@ -23,17 +26,18 @@ use crate::types::{ReplicaId, Role};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transfer {
     pub(super) to: ReplicaId,
-    /// Whether raft-rs has started the transfer. Before that, the leader waits for the entries in flight.
+    /// Whether raft-rs has started the transfer. Before that, the leader waits for the entries in
+    /// flight.
     begun: bool,
-    /// Until this tick, the transfer waits until entries in flight are applied. After it, they only have to be
-    /// committed.
+    /// Until this tick, the transfer waits until entries in flight are applied. After it, they only
+    /// have to be committed.
     apply_until_tick: u64,
     until_tick: u64,
 }
 
 impl<E: Evaluator, T> Group<E, T> {
-    /// Transfers the leadership to `to`, or to the replica with the longest log. Does nothing if that replica is not
-    /// known to be reachable, or needs a snapshot first.
+    /// Transfers the leadership to `to`, or to the replica with the longest log. Does nothing if
+    /// that replica is not known to be reachable, or needs a snapshot first.
     pub(crate) fn transfer_leadership(&mut self, cx: &Context<'_, E, T>, to: Option<ReplicaId>) {
         if self.leading.is_none() || self.transfer.is_some() {
             return;
@@ -61,8 +65,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Once the entries in flight are done, gives up the lease for the rest of the term and starts the transfer in
-    /// raft-rs.
+    /// Once the entries in flight are done, gives up the lease for the rest of the term and starts
+    /// the transfer in raft-rs.
     pub(super) fn begin_transfer(&mut self, cx: &mut Context<'_, E, T>) {
         let committed = self.node.raft.raft_log.committed;
         let Some(transfer) = self.transfer.as_mut().filter(|transfer| !transfer.begun) else {
@@ -79,8 +83,8 @@ impl<E: Evaluator, T> Group<E, T> {
         }
     }
 
-    /// Aborts a leadership transfer that failed or timed out. Starts one if the node is about to stop, or if the leader
-    /// has lost its data.
+    /// Aborts a leadership transfer that failed or timed out. Starts one if the node is about to
+    /// stop, or if the leader has lost its data.
     pub(super) fn tick_transfer(&mut self, cx: &Context<'_, E, T>) {
         if let Some(transfer) = self.transfer {
             let is_refused = transfer.begun && self.node.raft.lead_transferee.is_none();

@@ -30,8 +30,8 @@ pub struct ApplyJob {
     pub is_awaited: bool,
 }
 
-/// A received snapshot that replaces the replica's data. The log is already reset to it, so it is installed again after
-/// a crash.
+/// A received snapshot that replaces the replica's data. The log is already reset to it, so it is
+/// installed again after a crash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstallJob {
     /// The group whose data the snapshot replaces.
@@ -57,10 +57,11 @@ pub struct LeaderChange {
     pub here: bool,
 }
 
-/// The output of one `Host::turn`: the work that the caller must carry out, and counters for metrics.
+/// The output of one `Host::turn`: the work that the caller must carry out, and counters for
+/// metrics.
 pub struct Effects<E: Evaluator, T> {
-    /// The turn's number. Pass it back in [`Event::Persisted`](super::Event::Persisted) once the records in `log` are
-    /// synced.
+    /// The turn's number. Pass it back in [`Event::Persisted`](super::Event::Persisted) once the
+    /// records in `log` are synced.
     pub turn: u64,
     /// Records to write to the node's log, as one batch.
     pub log: Vec<Record>,
@@ -76,14 +77,15 @@ pub struct Effects<E: Evaluator, T> {
     pub install: Vec<InstallJob>,
     /// Answers to clients, each with the token of its request.
     pub answers: Vec<(T, Answer<E::Outcome>)>,
-    /// Followers that need a snapshot. A group requests one at a time, until it is sent or cancelled.
+    /// Followers that need a snapshot. A group requests one at a time, until it is sent or
+    /// cancelled.
     pub snapshots_wanted: Vec<(GroupId, ReplicaId)>,
     /// Groups whose outgoing snapshot is cancelled, so that it can be deleted.
     pub snapshots_over: Vec<GroupId>,
     /// Replicas that stopped on a fault, with the reason.
     pub faults: Vec<(GroupId, String)>,
-    /// Groups whose removal the log has synced. Only now may their data be deleted (R8): a replica that is in the log
-    /// but not in the engine would look like lost data after a crash.
+    /// Groups whose removal the log has synced. Only now may their data be deleted (R8): a replica
+    /// that is in the log but not in the engine would look like lost data after a crash.
     pub removed: Vec<GroupId>,
     /// Changes of leaders.
     pub leader_changes: Vec<LeaderChange>,
@@ -103,7 +105,8 @@ pub struct Effects<E: Evaluator, T> {
     pub truncations: u64,
     /// Messages of peers that were refused because no correct replica sends them.
     pub refused_messages: u64,
-    /// Messages of peers with entries that were dropped because this node has no room for them or applies too slowly.
+    /// Messages of peers with entries that were dropped because this node has no room for them or
+    /// applies too slowly.
     pub throttled_messages: u64,
     /// Bytes of the appends that were stored only because they are urgent (R32).
     pub urgent_bytes: u64,

@@ -15,8 +15,8 @@ pub struct StartGroup<E: Evaluator> {
     pub spec: GroupSpec,
     /// What recovery found, or [`Recovered::fresh`].
     pub recovered: Recovered,
-    /// Whether the group was just created, or restored after the loss of its quorum. If so, no lease can exist yet, and the first-ranked replica campaigns at
-    /// once.
+    /// Whether the group was just created, or restored after the loss of its quorum. If so, no
+    /// lease can exist yet, and the first-ranked replica campaigns at once.
     pub fresh: bool,
     /// Evaluates requests while this replica leads.
     pub evaluator: E,
@@ -40,8 +40,8 @@ pub enum Event<E: Evaluator, T> {
         /// The request for the leader to evaluate.
         request: E::Request,
         /// The host refuses the request if it is still waiting at this time, by the clock of
-        /// [`Host::turn`](super::Host::turn). A proposed request does not expire, so a client that stops waiting must
-        /// treat it as possibly applied.
+        /// [`Host::turn`](super::Host::turn). A proposed request does not expire, so a client that
+        /// stops waiting must treat it as possibly applied.
         deadline_ns: u64,
         /// Identifies the client in the answer.
         token: T,
@@ -56,8 +56,8 @@ pub enum Event<E: Evaluator, T> {
         /// Identifies the client in the answer.
         token: T,
     },
-    /// The log has synced the records that one call of [`Host::turn`](super::Host::turn) returned, and those of all earlier
-    /// calls.
+    /// The log has synced the records that one call of [`Host::turn`](super::Host::turn) returned,
+    /// and those of all earlier calls.
     Persisted {
         /// The number of the turn whose records are synced, from `Effects::turn`.
         turn: u64,
@@ -83,7 +83,8 @@ pub enum Event<E: Evaluator, T> {
         /// The last entry to truncate.
         index: u64,
     },
-    /// An outgoing message of a group was dropped, because there was no connection or no room in the queue.
+    /// An outgoing message of a group was dropped, because there was no connection or no room in
+    /// the queue.
     Dropped {
         /// The group that sent the message.
         group: GroupId,
@@ -121,8 +122,8 @@ pub enum Event<E: Evaluator, T> {
         /// Whether the receiver got the complete snapshot.
         arrived: bool,
     },
-    /// The snapshot that a replica's log starts from is lost: the engine does not contain it, and its files are missing
-    /// or damaged. The applier has dropped its jobs for the replica.
+    /// The snapshot that a replica's log starts from is lost: the engine does not contain it, and
+    /// its files are missing or damaged. The applier has dropped its jobs for the replica.
     SnapshotLost {
         /// The group whose replica needs another snapshot.
         group: GroupId,
@@ -134,7 +135,8 @@ pub enum Event<E: Evaluator, T> {
         /// The new leader; `None` selects the replica with the longest log.
         to: Option<ReplicaId>,
     },
-    /// Change the members of a group, if its leader is here and can do so safely now. The replica's view shows the result.
+    /// Change the members of a group, if its leader is here and can do so safely now. The replica's
+    /// view shows the result.
     ChangeMembers {
         /// The group to change.
         group: GroupId,
@@ -143,8 +145,9 @@ pub enum Event<E: Evaluator, T> {
         /// The step to take.
         change: Change,
     },
-    /// The node is about to stop: transfer all leaderships, and let no replica here campaign. This is done when
-    /// [`Host::leads`](super::Host::leads) is zero. Groups with a single replica keep their leader.
+    /// The node is about to stop: transfer all leaderships, and let no replica here campaign. This
+    /// is done when [`Host::leads`](super::Host::leads) is zero. Groups with a single replica keep
+    /// their leader.
     Retire,
     /// Start a replica.
     Start(Box<StartGroup<E>>),
@@ -155,12 +158,13 @@ pub enum Event<E: Evaluator, T> {
         /// Why the replica stops. Waiting clients get this text in their error.
         reason: String,
     },
-    /// Remove a replica from this node for good (R8). If it leads, transfer its leadership first: see
-    /// [`Event::HandOver`].
+    /// Remove a replica from this node for good (R8). If it leads, transfer its leadership first:
+    /// see [`Event::HandOver`].
     Remove {
         /// The group whose replica to remove.
         group: GroupId,
-        /// The index of the entry that added the replica. Only replicas that are added later can start here again (R30).
+        /// The index of the entry that added the replica. Only replicas that are added later can
+        /// start here again (R30).
         added_at: u64,
     },
 }

@@ -71,7 +71,8 @@ impl<E: Evaluator, T> Host<E, T> {
                 self.removed.insert(id, Removed { added_at, unsynced_turn: Some(self.turn) });
                 effects.log.push(Record::Tombstone { group: id, added_at });
             }
-            // The removal is already synced. Report it again, because the caller may have missed the first report.
+            // The removal is already synced. Report it again, because the caller may have missed
+            // the first report.
             Some(Removed { unsynced_turn: None, .. }) => effects.removed.push(id),
             Some(_) => {}
         }

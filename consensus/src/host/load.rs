@@ -1,7 +1,9 @@
-//! What a busy host leaves out or puts off: work that only makes eventually consistent reads fresher.
+//! What a busy host leaves out or puts off: work that only makes eventually consistent reads
+//! fresher.
 //!
-//! A quiet host tells followers of each commit at once, and they apply it at once. Under load, that would double the messages, and each entry would need a
-//! batch of the engine. So commits wait for the next entry or heartbeat, and all followers of the host apply their entries together.
+//! A quiet host tells followers of each commit at once, and they apply it at once. Under load, that
+//! would double the messages, and each entry would need a batch of the engine. So commits wait for
+//! the next entry or heartbeat, and all followers of the host apply their entries together.
 
 use std::collections::BTreeSet;
 

@@ -1,14 +1,17 @@
 //! The host: drives many replicas, one turn at a time.
 //!
-//! All inputs of a host are [`Event`]s, and all outputs of a turn are in its [`Effects`]. The caller drains its
-//! mailbox, calls [`Host::turn`] once with all events, and carries out the effects: one log write for all groups,
-//! messages, jobs for the applier, answers. The records of all groups in a turn share one write and one sync.
+//! All inputs of a host are [`Event`]s, and all outputs of a turn are in its [`Effects`]. The
+//! caller drains its mailbox, calls [`Host::turn`] once with all events, and carries out the
+//! effects: one log write for all groups, messages, jobs for the applier, answers. The records of
+//! all groups in a turn share one write and one sync.
 //!
-//! The cost of a turn depends on the number of groups with events, and the cost of a tick on the number of groups that
-//! are awake. The host visits all groups only if a node falls silent or the connection to it breaks.
+//! The cost of a turn depends on the number of groups with events, and the cost of a tick on the
+//! number of groups that are awake. The host visits all groups only if a node falls silent or the
+//! connection to it breaks.
 //!
-//! Each group runs under `catch_unwind`. A fault or a panic stops that replica only, and its clients are answered. Its
-//! records in the turn's log write are then a prefix of the intended ones, as after a crash.
+//! Each group runs under `catch_unwind`. A fault or a panic stops that replica only, and its
+//! clients are answered. Its records in the turn's log write are then a prefix of the intended
+//! ones, as after a crash.
 
 mod effects;
 mod event;
@@ -33,7 +36,8 @@ use crate::read_back::{LimitedLogReader, LogReader};
 use crate::sleep::Peers;
 use crate::types::{Class, GroupId, NodeId, PeerMessage, Refusal};
 
-/// The groups that accept entries from leaders on other nodes. A leader later sends refused entries again.
+/// The groups that accept entries from leaders on other nodes. A leader later sends refused entries
+/// again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcceptedEntries {
     /// All groups accept entries.
@@ -107,8 +111,8 @@ impl<E: Evaluator, T> Host<E, T> {
         }
     }
 
-    /// Sets the callback that checks, just before a request is evaluated, whether its client still waits. If `claim`
-    /// returns false, the request is refused and never applied.
+    /// Sets the callback that checks, just before a request is evaluated, whether its client still
+    /// waits. If `claim` returns false, the request is refused and never applied.
     #[must_use]
     pub fn claiming(self, claim: fn(&T) -> bool) -> Self {
         Self { claim, ..self }
@@ -130,14 +134,16 @@ impl<E: Evaluator, T> Host<E, T> {
         self.groups.iter().filter(|(_, group)| group.is_leading()).map(|(id, _)| *id)
     }
 
-    /// The number of groups led here that another replica could lead. [`Event::Retire`] is done when it is zero.
+    /// The number of groups led here that another replica could lead. [`Event::Retire`] is done
+    /// when it is zero.
     #[must_use]
     pub fn leads(&self) -> usize {
         self.groups.values().filter(|group| group.is_leading() && !group.is_alone()).count()
     }
 
-    /// Sets which groups accept entries from leaders on other nodes; by default, all do. A node that is short of space
-    /// uses this to refuse entries while it still votes and answers heartbeats.
+    /// Sets which groups accept entries from leaders on other nodes; by default, all do. A node
+    /// that is short of space uses this to refuse entries while it still votes and answers
+    /// heartbeats.
     pub const fn set_accepted(&mut self, accepted: AcceptedEntries) {
         self.accepted = accepted;
     }
@@ -148,13 +154,14 @@ impl<E: Evaluator, T> Host<E, T> {
         self.urgent_bytes_max = bytes;
     }
 
-    /// Sets whether the log is too full for new entries. If it stays full for some time, it is truncated even if an
-    /// outgoing snapshot needs it.
+    /// Sets whether the log is too full for new entries. If it stays full for some time, it is
+    /// truncated even if an outgoing snapshot needs it.
     pub fn set_log_full(&mut self, is_full: bool) {
         self.log_full_since = is_full.then(|| self.log_full_since.unwrap_or(self.tick));
     }
 
-    /// Whether no client waits for an answer, nothing waits for the log, and all committed entries are applied.
+    /// Whether no client waits for an answer, nothing waits for the log, and all committed entries
+    /// are applied.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.unsynced.is_empty() && self.groups.values().all(|group| group.is_idle())
@@ -172,8 +179,8 @@ impl<E: Evaluator, T> Host<E, T> {
         self.footprint.in_flight
     }
 
-    /// Processes the events of one turn. `now_ns` is the monotonic time, taken after the mailbox was drained (R4).
-    /// `wall_ms` is the wall clock time, for stamps.
+    /// Processes the events of one turn. `now_ns` is the monotonic time, taken after the mailbox
+    /// was drained (R4). `wall_ms` is the wall clock time, for stamps.
     pub fn turn(
         &mut self,
         now_ns: u64,
@@ -238,8 +245,8 @@ impl<E: Evaluator, T> Host<E, T> {
                 });
             }
             Event::Persisted { turn: synced } => self.persisted(turn, effects, synced),
-            // Notify only the affected group. While a node is down, this event arrives for every dropped message, so
-            // visiting all groups would be too slow.
+            // Notify only the affected group. While a node is down, this event arrives for every
+            // dropped message, so visiting all groups would be too slow.
             Event::Dropped { group, to } => {
                 if let Some(group) = self.groups.get_mut(&group) {
                     group.unreachable(to);
@@ -250,7 +257,8 @@ impl<E: Evaluator, T> Host<E, T> {
             }
             Event::Start(start) => self.start(turn, effects, *start),
             Event::Stop { group, reason } => {
-                // Truncate all flushed entries first, because a stopped replica cannot truncate its log later.
+                // Truncate all flushed entries first, because a stopped replica cannot truncate its
+                // log later.
                 self.with_group(turn, effects, group, |group, cx| {
                     group.truncate(cx, Some(u64::MAX));
                     Ok(())

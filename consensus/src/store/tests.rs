@@ -97,8 +97,8 @@ fn entries_must_be_read_back_as_they_were_written() {
     store.committed(11, 12, u64::MAX).expect_err("another term");
 }
 
-/// Reads entries from `low` on, as raft-rs does for a follower, and returns their indexes. `None` if the read must be
-/// retried later.
+/// Reads entries from `low` on, as raft-rs does for a follower, and returns their indexes. `None`
+/// if the read must be retried later.
 fn for_follower(store: &Store, low: u64) -> Option<Vec<u64>> {
     let bytes_max = 100;
     match store.entries(low, store.last() + 1, bytes_max, GetEntriesContext::empty(true)) {
@@ -108,7 +108,8 @@ fn for_follower(store: &Store, low: u64) -> Option<Vec<u64>> {
     }
 }
 
-/// Creates `N` stores with entries 11 to 16, of which 11 to 14 are not cached and must be read from `disk`.
+/// Creates `N` stores with entries 11 to 16, of which 11 to 14 are not cached and must be read from
+/// `disk`.
 fn lagging<const N: usize>(reader: &Arc<LimitedLogReader>, disk: &Disk) -> [Store; N] {
     let entries: Vec<Entry> = (11..=16).map(|index| entry(index, 6, 100)).collect();
     sync(disk, &entries[..4]);

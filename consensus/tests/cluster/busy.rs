@@ -7,7 +7,8 @@ use stator_consensus::{Config, Event, ReplicaId};
 use crate::helpers::{GROUP, heal_and_check, put_and_wait};
 use crate::world::{MS, World};
 
-/// A cluster that has been busy for several ticks, and whose node 2 has just put off committed entries.
+/// A cluster that has been busy for several ticks, and whose node 2 has just put off committed
+/// entries.
 fn deferring() -> World {
     let config = Config {
         busy_entries: 1,

@@ -1,4 +1,5 @@
-//! Configurations in the messages of peers (R26, R28). The simulator tests changes of members as a whole.
+//! Configurations in the messages of peers (R26, R28). The simulator tests changes of members as a
+//! whole.
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -8,7 +9,8 @@ use crate::helpers::GROUP;
 use crate::hostile::{inject, message, settled, term, wrap};
 use crate::world::{MS, SECOND, World};
 
-/// A group whose replica on node 3 gets only the messages of the test. Returns its term and its last index, too.
+/// A group whose replica on node 3 gets only the messages of the test. Returns its term and its
+/// last index, too.
 fn isolated_follower() -> (World, u64, u64) {
     let mut world = settled(1);
     world.isolate(3);

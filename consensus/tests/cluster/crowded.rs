@@ -17,7 +17,8 @@ fn crowded() -> World {
     world
 }
 
-/// Writes every 100 ms for two seconds. Returns how many heartbeats of the group node 2 has received.
+/// Writes every 100 ms for two seconds. Returns how many heartbeats of the group node 2 has
+/// received.
 fn heartbeats_during_writes(world: &mut World) -> usize {
     world.records_messages = true;
     for value in 1..=20 {

@@ -1,5 +1,5 @@
-//! A node's log as the host sees it. Batches are staged, then synced. A crash keeps the synced records and a prefix of
-//! the others.
+//! A node's log as the host sees it. Batches are staged, then synced. A crash keeps the synced
+//! records and a prefix of the others.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -72,7 +72,8 @@ struct Inner {
     staged: VecDeque<(u64, Vec<Record>)>,
 }
 
-/// A simulated log, shared by the test node, which writes it, and the host, which reads entries back.
+/// A simulated log, shared by the test node, which writes it, and the host, which reads entries
+/// back.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk(Arc<Mutex<Inner>>);
 
@@ -82,7 +83,8 @@ impl Disk {
     }
 
     pub(crate) fn stage(&self, turn: u64, mut records: Vec<Record>) {
-        // Like the real log, writes hard states last, so that a commit index never names an entry that is not written.
+        // Like the real log, writes hard states last, so that a commit index never names an entry
+        // that is not written.
         records.sort_by_key(|record| matches!(record, Record::HardState { .. }));
         self.with(|inner| {
             records.iter().for_each(|record| inner.with_staged.apply(record));

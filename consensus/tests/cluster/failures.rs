@@ -69,7 +69,8 @@ fn a_dropped_message_affects_only_its_group() {
         await_result(&mut world, token, &OpResult::Done);
     }
     world.run(200 * MS);
-    // Slow down the network, so that the leader proposes all writes below before any acknowledgement arrives.
+    // Slow down the network, so that the leader proposes all writes below before any
+    // acknowledgement arrives.
     world.conditions = Conditions { delay: (20 * MS, 21 * MS), ..Conditions::default() };
     world.records_messages = true;
     world.send_event(1, Event::Dropped { group: GROUP, to: ReplicaId(103) });

@@ -1,4 +1,5 @@
-//! Followers whose log is full still learn what is committed, and get the snapshots that free the log.
+//! Followers whose log is full still learn what is committed, and get the snapshots that free the
+//! log.
 
 use stator_consensus::{AcceptedEntries, Event};
 
@@ -55,7 +56,8 @@ fn a_full_log_that_requests_a_snapshot_accepts_the_first_entry_of_a_new_leader()
     heal_and_check(&mut world);
 }
 
-/// The leader needs this follower's acknowledgement before it can make the snapshot that the follower requests.
+/// The leader needs this follower's acknowledgement before it can make the snapshot that the
+/// follower requests.
 #[test]
 fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit() {
     let mut world = World::with_group(2, 86, small());
@@ -82,8 +84,8 @@ fn a_request_for_a_snapshot_of_uncommitted_entries_does_not_block_their_commit()
     heal_and_check(&mut world);
 }
 
-/// raft-rs requests a snapshot only once the log has an entry of the leader's term. A full log may not reach that
-/// entry, but the request must still be sent.
+/// raft-rs requests a snapshot only once the log has an entry of the leader's term. A full log may
+/// not reach that entry, but the request must still be sent.
 #[test]
 fn a_full_log_does_not_block_the_request_for_a_snapshot() {
     let mut world = World::with_group(3, 84, small());

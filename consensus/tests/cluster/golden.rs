@@ -1,6 +1,8 @@
-//! Scripted turns of a host: events in, effects out, line by line. `STATOR_BLESS=1` updates the traces.
+//! Scripted turns of a host: events in, effects out, line by line. `STATOR_BLESS=1` updates the
+//! traces.
 //!
-//! Each line of a script is `time-ms event...`, for one turn. The indented lines below it are the effects:
+//! Each line of a script is `time-ms event...`, for one turn. The indented lines below it are the
+//! effects:
 //!
 //! ```text
 //! 10 put 1=7 @a        a client's put, with a token
@@ -93,8 +95,8 @@ impl ScriptedHost {
         }))
     }
 
-    /// Parses a peer's message: its type, then `name=number`, and `ctx=term.counter` for the context of a read index
-    /// request.
+    /// Parses a peer's message: its type, then `name=number`, and `ctx=term.counter` for the
+    /// context of a read index request.
     fn message(&self, from: u64, words: &[&str]) -> PeerMessage {
         let mut message = Message::default();
         (message.from, message.to) = (from, 1);

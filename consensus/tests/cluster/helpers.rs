@@ -32,7 +32,8 @@ pub(crate) fn await_lease(world: &mut World, node: u64) {
     });
 }
 
-/// Heals the network, restarts crashed nodes, waits until the replicas converge, and checks the run.
+/// Heals the network, restarts crashed nodes, waits until the replicas converge, and checks the
+/// run.
 pub(crate) fn heal_and_check(world: &mut World) {
     world.heal();
     for id in world.ids() {

@@ -1,8 +1,9 @@
 //! Records what clients observed, and checks that it is linearizable.
 //!
-//! Each register has one writer, which writes increasing values one after another. So a history is linearizable if each
-//! read returns at least the last value acknowledged before it began, at most the last value requested before it ended,
-//! and no older value than a read that ended before it began.
+//! Each register has one writer, which writes increasing values one after another. So a history is
+//! linearizable if each read returns at least the last value acknowledged before it began, at most
+//! the last value requested before it ended, and no older value than a read that ended before it
+//! began.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +57,8 @@ impl History {
             | Request::Big { key, value, .. }
             | Request::LargeOutcome { key, value, .. }
             | Request::Underestimated { key, value, .. } => (key, OpKind::Write(value)),
-            // No register ever holds `u64::MAX`, so this condition fails and returns the value, like a read.
+            // No register ever holds `u64::MAX`, so this condition fails and returns the value,
+            // like a read.
             Request::PutIf { key, expected: u64::MAX, .. } => (key, OpKind::Read),
             Request::PutIf { key, value, .. } => (key, OpKind::Write(value)),
             Request::Fail { .. }
@@ -156,7 +158,8 @@ fn check_register(register: (GroupId, u8), operations: &[&Operation]) {
             (OpKind::Read, Some((at, OpResult::Value(value)))) => observed.push((*at, *value)),
             _ => {}
         }
-        // Leave writes that were certainly not applied out of `requested`, so that reading their value fails the check.
+        // Leave writes that were certainly not applied out of `requested`, so that reading their
+        // value fails the check.
         let is_not_applied = matches!(
             &operation.end,
             Some((_, OpResult::Refused(refusal))) if *refusal != Refusal::Uncertain

@@ -1,4 +1,5 @@
-//! Messages that no correct replica sends are dropped. They cause no panic, no fault and no lost value.
+//! Messages that no correct replica sends are dropped. They cause no panic, no fault and no lost
+//! value.
 
 use bytes::Bytes;
 use protobuf::{Message as _, ProtobufEnum as _};
@@ -225,7 +226,8 @@ fn proposals_reads_and_transfers_from_peers_are_refused() {
     world.check();
 }
 
-/// R2: a higher term makes raft-rs forget a follower's promise not to vote, so the host must enforce the promise.
+/// R2: a higher term makes raft-rs forget a follower's promise not to vote, so the host must
+/// enforce the promise.
 #[test]
 fn a_promise_outlives_a_higher_term() {
     let mut world = settled(5);
@@ -251,7 +253,8 @@ fn a_promise_outlives_a_higher_term() {
     assert!(world.nodes[&1].views[&GROUP].begin(clock).is_some());
 }
 
-/// R5: a leader that is deposed by a higher term may vote for another one at once, so its lease must end at once.
+/// R5: a leader that is deposed by a higher term may vote for another one at once, so its lease
+/// must end at once.
 #[test]
 fn a_deposed_leader_holds_no_lease() {
     let mut world = settled(12);
@@ -286,8 +289,8 @@ fn a_promise_outlives_a_restart() {
     );
 }
 
-/// R2: a replica does not campaign within an election timeout of the leader's last message, however fast its ticks
-/// come.
+/// R2: a replica does not campaign within an election timeout of the leader's last message, however
+/// fast its ticks come.
 #[test]
 fn a_promise_forbids_campaigning() {
     let mut world = settled(11);
@@ -305,7 +308,8 @@ fn a_promise_forbids_campaigning() {
     );
 }
 
-/// R2: a follower that has promised not to vote still accepts the vote request of a leadership transfer.
+/// R2: a follower that has promised not to vote still accepts the vote request of a leadership
+/// transfer.
 #[test]
 fn a_transfer_overrides_the_promise() {
     let mut world = settled(7);
@@ -321,7 +325,8 @@ fn a_transfer_overrides_the_promise() {
     assert_eq!(world.status(2, GROUP).expect("the replica exists").term, before + 1);
 }
 
-/// R3: an order to campaign is ignored if it is of an earlier term, or does not come from the leader.
+/// R3: an order to campaign is ignored if it is of an earlier term, or does not come from the
+/// leader.
 #[test]
 fn a_stale_order_to_campaign_is_dropped() {
     let mut world = settled(8);
@@ -337,7 +342,8 @@ fn a_stale_order_to_campaign_is_dropped() {
     assert_eq!(world.status(2, GROUP).expect("the replica exists").leader, Some(NodeId(2)));
 }
 
-/// R5: replaying old heartbeat responses to an isolated leader neither extends its lease nor confirms its reads.
+/// R5: replaying old heartbeat responses to an isolated leader neither extends its lease nor
+/// confirms its reads.
 #[test]
 fn repeated_answers_do_not_extend_a_lease() {
     let mut world = settled(9);

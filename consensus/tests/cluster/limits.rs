@@ -60,8 +60,8 @@ fn outcomes_count_against_the_limit_of_bytes_in_flight() {
     };
     let mut world = World::with_group(3, 16, config);
     put_and_wait(&mut world, 1);
-    // Three cases with large outcomes: writes that share one entry, writes in separate entries, and requests that write
-    // nothing.
+    // Three cases with large outcomes: writes that share one entry, writes in separate entries, and
+    // requests that write nothing.
     for (nth, pause) in [0, MS / 100, MS / 100].into_iter().enumerate() {
         let submit = |value| {
             let (key, len) = (value as u8, 1000);
@@ -115,7 +115,8 @@ fn a_host_limits_the_bytes_in_flight_of_all_its_groups() {
     heal_and_check(&mut world);
 }
 
-/// Checks that ten requests of one turn become five entries, because the size of an entry is limited.
+/// Checks that ten requests of one turn become five entries, because the size of an entry is
+/// limited.
 fn check_five_entries(request: impl Fn(u8) -> Request) {
     let config = Config { entry_bytes_max: 2 << 10, ..Config::default() };
     let mut world = World::with_group(3, 18, config);
@@ -136,8 +137,8 @@ fn a_turn_splits_its_requests_into_several_entries() {
 
 #[test]
 fn the_size_of_an_entry_is_limited_by_its_real_content() {
-    // Each entry holds two requests: the second fits by its estimated size, but its real size leaves no space for a
-    // third.
+    // Each entry holds two requests: the second fits by its estimated size, but its real size
+    // leaves no space for a third.
     check_five_entries(|key| Request::Underestimated { key, value: 1, len: 1600 });
 }
 
@@ -201,7 +202,8 @@ fn a_follower_without_space_accepts_entries_only_while_the_quorum_needs_it() {
     heal_and_check(&mut world);
 }
 
-/// A follower limits the entries that it accepts per turn, because the log can free space only between turns.
+/// A follower limits the entries that it accepts per turn, because the log can free space only
+/// between turns.
 #[test]
 fn a_turn_accepts_a_limited_number_of_entries() {
     let config = Config { turn_message_bytes_max: 1000, ..Config::default() };

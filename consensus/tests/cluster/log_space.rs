@@ -21,8 +21,8 @@ fn request_truncation(world: &mut World, id: u64) {
     world.run(100 * MS);
 }
 
-/// A replica that waits for a snapshot must still truncate. Otherwise its entries could fill the log and block the
-/// snapshot's installation.
+/// A replica that waits for a snapshot must still truncate. Otherwise its entries could fill the
+/// log and block the snapshot's installation.
 #[test]
 fn a_replica_without_data_truncates_its_log_under_pressure() {
     for restarts in [false, true] {

@@ -1,4 +1,5 @@
-//! When a leader enters a joint configuration (R28, R32), and what a replica may assume about its group's voters (R2, R26).
+//! When a leader enters a joint configuration (R28, R32), and what a replica may assume about its
+//! group's voters (R2, R26).
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ fn a_leader_waits_until_a_quorum_of_the_new_voters_answers() {
     world.check();
 }
 
-/// Node 3 answers and has the whole log, so only its request for a snapshot shows that it has no data.
+/// Node 3 answers and has the whole log, so only its request for a snapshot shows that it has no
+/// data.
 #[test]
 fn a_leader_waits_until_a_quorum_of_the_new_voters_has_its_data() {
     let config = Config { sleep_ticks: 0, snapshot_ticks: 20, ..Config::default() };
@@ -84,7 +86,8 @@ fn a_learner_that_has_not_caught_up_gets_no_vote() {
     put_and_wait(&mut world, 2);
 }
 
-/// No leader can rule this out, because the new voter may also fail a moment later. If it never returns, only a command helps (R33).
+/// No leader can rule this out, because the new voter may also fail a moment later. If it never
+/// returns, only a command helps (R33).
 #[test]
 fn a_joint_configuration_waits_for_a_new_voter_that_has_just_failed() {
     let mut world = settled(1);
@@ -101,7 +104,8 @@ fn a_joint_configuration_waits_for_a_new_voter_that_has_just_failed() {
     world.check();
 }
 
-/// The lost snapshot may have contained other voters, and one of them may hold a lease that rests on this replica's promise.
+/// The lost snapshot may have contained other voters, and one of them may hold a lease that rests
+/// on this replica's promise.
 #[test]
 fn a_replica_that_lost_its_snapshot_keeps_its_promise_although_it_knows_no_other_voter() {
     let mut world = World::new(2, 1, Config { truncate_entries: 8, ..Config::default() });

@@ -42,8 +42,8 @@ pub(crate) struct Node {
     pub(crate) mailbox: VecDeque<NodeEvent>,
     pub(crate) jobs: VecDeque<Job>,
     pub(crate) applier_busy: bool,
-    /// Received snapshots, by group and index. They survive a crash: their files are synced before the host gets the
-    /// message.
+    /// Received snapshots, by group and index. They survive a crash: their files are synced before
+    /// the host gets the message.
     pub(crate) received: BTreeMap<(GroupId, u64), Data>,
     pub(crate) turn_due: bool,
     /// The time at which the simulated disk will finish its queued log writes.
@@ -110,8 +110,8 @@ impl Node {
                 continue;
             };
             if open(&engine).data.applied.0 < recovered.mark.0 {
-                // The log was reset to a snapshot that the engine lost or never got. If the snapshot's files are lost,
-                // too, the replica starts without data.
+                // The log was reset to a snapshot that the engine lost or never got. If the
+                // snapshot's files are lost, too, the replica starts without data.
                 if let Some(data) = self.received.get(&(spec.group, recovered.mark.0)) {
                     open(&engine).install(data.clone());
                 }

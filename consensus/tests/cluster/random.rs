@@ -1,5 +1,5 @@
-//! Random runs with clients, crashes, broken connections, pauses, transfers and truncations. A seed replays a run
-//! exactly.
+//! Random runs with clients, crashes, broken connections, pauses, transfers and truncations. A seed
+//! replays a run exactly.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ struct Client {
     target: u64,
     waits_for: Option<Token>,
     idle_until: u64,
-    /// When the client stops waiting for the current request. This is after the request's deadline, so an abandoned
-    /// write cannot be applied after the next one.
+    /// When the client stops waiting for the current request. This is after the request's deadline,
+    /// so an abandoned write cannot be applied after the next one.
     gives_up_at: u64,
     value: u64,
 }

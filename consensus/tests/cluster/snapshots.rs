@@ -12,7 +12,8 @@ pub(crate) fn small() -> Config {
     Config { truncate_entries: 8, cache_bytes_max: 64, ..Config::default() }
 }
 
-/// Creates a cluster in which node 3 is down, and the other nodes have truncated entries that it needs.
+/// Creates a cluster in which node 3 is down, and the other nodes have truncated entries that it
+/// needs.
 fn lagging_follower(seed: u64) -> World {
     lagging_follower_with(seed, small())
 }
@@ -154,8 +155,8 @@ fn a_replica_whose_snapshot_is_missing_at_start_gets_another() {
     }
 }
 
-/// A replica without data may not campaign, so it must wake the sleeping leader with pre-vote requests to get a
-/// snapshot.
+/// A replica without data may not campaign, so it must wake the sleeping leader with pre-vote
+/// requests to get a snapshot.
 #[test]
 fn a_replica_with_an_empty_engine_wakes_a_sleeping_leader() {
     let mut world = lagging_follower(100);
@@ -271,7 +272,8 @@ fn a_replica_without_data_does_not_lead_even_if_nobody_else_can() {
     heal_and_check(&mut world);
 }
 
-/// R12: raft-rs panics when a replica campaigns before it has installed the snapshot that its log starts from.
+/// R12: raft-rs panics when a replica campaigns before it has installed the snapshot that its log
+/// starts from.
 #[test]
 fn a_replica_that_is_still_installing_does_not_campaign() {
     let mut world = lagging_follower(60);

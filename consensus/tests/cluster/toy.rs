@@ -112,7 +112,8 @@ impl Engine {
         self.unflushed.push(self.data.clone());
     }
 
-    /// Applies entries in one batch. Returns how many were skipped because they were evaluated in another term.
+    /// Applies entries in one batch. Returns how many were skipped because they were evaluated in
+    /// another term.
     pub(crate) fn apply(&mut self, entries: &[Committed]) -> usize {
         let mut skipped = 0;
         for entry in entries {

@@ -1,4 +1,5 @@
-//! Files for `aws dynamodb batch-write-item`: an object with an array of requests for each table. The object may be the value of `RequestItems`.
+//! Files for `aws dynamodb batch-write-item`: an object with an array of requests for each table.
+//! The object may be the value of `RequestItems`.
 
 use super::{Input, Kind, read_json};
 use crate::json::Layout;
@@ -18,8 +19,8 @@ fn is_whole_request(sample: &Sample) -> bool {
 
 pub(crate) const KIND: Kind = Kind {
     name: "requests of a batch",
-    // Accept a complete request, or an object whose members are all arrays. Such an object cannot be an item, because a
-    // key is never an array.
+    // Accept a complete request, or an object whose members are all arrays. Such an object cannot
+    // be an item, because a key is never an array.
     is: |sample| {
         let has_lists =
             !sample.members.is_empty() && sample.members.iter().all(|(_, first)| *first == b'[');

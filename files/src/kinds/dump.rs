@@ -1,5 +1,5 @@
-//! Files of `stator dump`: a line with the table's schema, a line for each item in DynamoDB JSON, and a line with the number of items. If the last
-//! line is missing, the file is incomplete.
+//! Files of `stator dump`: a line with the table's schema, a line for each item in DynamoDB JSON,
+//! and a line with the number of items. If the last line is missing, the file is incomplete.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -192,7 +192,8 @@ fn read(input: Input<'_, '_>) -> Result<(), String> {
         if std::mem::take(&mut is_first) {
             return Ok(());
         }
-        // Detect the footer by its bare number. An item cannot match, because its values are typed objects such as `{"N": "1"}`.
+        // Detect the footer by its bare number. An item cannot match, because its values are typed
+        // objects such as `{"N": "1"}`.
         let object = object.map(Value::Object);
         if let Some(Value::Number(number)) = object.as_ref().map(|it| &it["stator_dump_end"]) {
             declared = number.as_u64();

@@ -50,7 +50,8 @@ pub(crate) struct Input<'a, 's> {
 /// # Errors
 /// If no kind fits. The error says what to do.
 pub(crate) fn recognize(sample: &Sample, options: &Options) -> Result<&'static Kind, String> {
-    // The header of a CSV dump can start with any name, but not as JSON does: a name with a quote is in quotes.
+    // The header of a CSV dump can start with any name, but not as JSON does: a name with a quote
+    // is in quotes.
     let inner = sample.text.trim_start_matches(['[', '{', ' ', '\t', '\r', '\n']);
     if options.from_dump && !(sample.is_json() && inner.starts_with('"')) {
         return Ok(&table::KIND);

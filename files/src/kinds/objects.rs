@@ -1,5 +1,5 @@
-//! JSON lines, other sequences of objects, and arrays of objects. Each object is an item in plain or DynamoDB JSON, a record of a full or incremental
-//! export to S3, or a request of a batch.
+//! JSON lines, other sequences of objects, and arrays of objects. Each object is an item in plain
+//! or DynamoDB JSON, a record of a full or incremental export to S3, or a request of a batch.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _, Read};
@@ -13,8 +13,8 @@ use crate::json::{self, Fault, Layout};
 use crate::sample::Sample;
 use crate::text::{Allowance, Text};
 
-/// The maximum number of lines from the start of a broken JSON line to its syntax error. A line that
-/// ends before a value takes the next line as that value.
+/// The maximum number of lines from the start of a broken JSON line to its syntax error. A line
+/// that ends before a value takes the next line as that value.
 const BROKEN_LINES_MAX: usize = 8;
 
 pub(crate) const KIND: Kind = Kind {
@@ -36,8 +36,9 @@ fn has_lines(sample: &Sample) -> bool {
     !sample.is_array && lines.take(2).any(|line| line.starts_with('{') && line.ends_with('}'))
 }
 
-/// Parses each object on its own, so that the lines after a syntax error can be read. A valid object
-/// may span lines. A syntax error then ends the file, because a later line may be a nested object.
+/// Parses each object on its own, so that the lines after a syntax error can be read. A valid
+/// object may span lines. A syntax error then ends the file, because a later line may be a nested
+/// object.
 fn read_lines(input: Input<'_, '_>) -> Result<(), String> {
     let mut converter = Converter::new(input.sink);
     let mut splitter = Splitter::new(input.text);

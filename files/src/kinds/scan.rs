@@ -1,5 +1,5 @@
-//! The output of `aws dynamodb scan` and `query`, and answers of SDKs saved as JSON: an object with an array of
-//! `Items`. Several pages can follow each other.
+//! The output of `aws dynamodb scan` and `query`, and answers of SDKs saved as JSON: an object with
+//! an array of `Items`. Several pages can follow each other.
 
 use super::{Input, Kind, read_json};
 use crate::json::Layout;

@@ -1,8 +1,8 @@
 //! Tables of text: CSV, TSV and similar formats.
 //!
-//! The header is the first of the widest rows that name all primary key columns. It determines the separator, and rows
-//! above it are ignored. Columns are strings, unless they are keys or the user gives a type. Empty cells, empty rows
-//! and repeated headers are skipped.
+//! The header is the first of the widest rows that name all primary key columns. It determines the
+//! separator, and rows above it are ignored. Columns are strings, unless they are keys or the user
+//! gives a type. Empty cells, empty rows and repeated headers are skipped.
 
 mod column;
 mod formula;
@@ -115,7 +115,8 @@ fn next(
     Ok(is_row.then(|| rows.get_mut().next_row()))
 }
 
-/// Whether a row repeats the header, as happens when files are concatenated. A leading byte order mark is ignored.
+/// Whether a row repeats the header, as happens when files are concatenated. A leading byte order
+/// mark is ignored.
 fn repeats(row: &StringRecord, header: &StringRecord) -> bool {
     let cells = row.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
     cells.eq(header.iter().map(str::trim))

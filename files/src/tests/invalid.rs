@@ -101,7 +101,8 @@ fn mixed_typed_and_plain_attributes_are_reported() {
         let why = refusal(text);
         assert!(why.contains(part), "{text}: {why}");
     }
-    // In a plain item, a non-key value such as `{"S": "x"}` is read as a map, with one warning per file.
+    // In a plain item, a non-key value such as `{"S": "x"}` is read as a map, with one warning per
+    // file.
     let song = json!({"artist": "a", "year": 1, "title": {"S": "x"}});
     let expected = Change::Put(item_from_plain_json(&song).unwrap());
     let text = format!("{song}\n{song}");

@@ -1,8 +1,9 @@
-//! Runs sequences of calls against a live node. gRPC calls go directly to its service, without a socket or HTTP/2. Lanes use a
-//! socket.
+//! Runs sequences of calls against a live node. gRPC calls go directly to its service, without a
+//! socket or HTTP/2. Lanes use a socket.
 //!
-//! A node is reused for many inputs, so a failure may depend on earlier ones. On a panic, all inputs that the node has received
-//! are written, as one input, to the path in `STATOR_FUZZ_SERIES`.
+//! A node is reused for many inputs, so a failure may depend on earlier ones. On a panic, all
+//! inputs that the node has received are written, as one input, to the path in
+//! `STATOR_FUZZ_SERIES`.
 
 use std::cell::{Cell, RefCell};
 use std::panic::PanicHookInfo;
@@ -149,7 +150,8 @@ impl RunningNode {
         service.streaming(request, PathAndQuery::from_static(path), Raw).await
     }
 
-    /// Opens a stream with one message. It stays open until the result is dropped. Returns `None` if it is refused.
+    /// Opens a stream with one message. It stays open until the result is dropped. Returns `None`
+    /// if it is refused.
     pub(super) fn open(
         &self,
         path: &'static str,
@@ -200,7 +202,8 @@ pub(super) fn add_headers(metadata: &mut MetadataMap, names: &[&'static str], gi
     }
 }
 
-/// State that is shared by consecutive inputs. It is created on first use, and recreated after `INPUTS_MAX` inputs.
+/// State that is shared by consecutive inputs. It is created on first use, and recreated after
+/// `INPUTS_MAX` inputs.
 pub(super) struct Fixture<T: Send + 'static>(RefCell<Option<(usize, T)>>);
 
 impl<T: Send> Fixture<T> {
@@ -210,14 +213,16 @@ impl<T: Send> Fixture<T> {
 }
 
 impl<T: Send> Drop for Fixture<T> {
-    /// Drops the state on another thread, because a runtime cannot be shut down in a thread-local's destructor.
+    /// Drops the state on another thread, because a runtime cannot be shut down in a thread-local's
+    /// destructor.
     fn drop(&mut self) {
         let fixture = self.0.take();
         std::thread::spawn(move || drop(fixture)).join().ok();
     }
 }
 
-/// Runs one input against the fixture, which `start` creates if needed. Discards the fixture if `input` returns true.
+/// Runs one input against the fixture, which `start` creates if needed. Discards the fixture if
+/// `input` returns true.
 pub(super) fn run_input<T: Send>(
     fixture: &'static LocalKey<Fixture<T>>,
     start: fn() -> T,

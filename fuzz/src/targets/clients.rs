@@ -1,4 +1,5 @@
-//! Fuzzes the client service of an in-memory node with sequences of calls that have arbitrary messages and headers.
+//! Fuzzes the client service of an in-memory node with sequences of calls that have arbitrary
+//! messages and headers.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -98,7 +99,8 @@ fn answer(
     Some((path, answered.map_err(|status| refusal(path, is_valid, &status))))
 }
 
-/// Returns the replies on a lane: one for each call, unless an invalid frame makes the node close it.
+/// Returns the replies on a lane: one for each call, unless an invalid frame makes the node close
+/// it.
 fn lane(running: &RunningNode, mut pieces: Vec<Bytes>) -> std::io::Result<Vec<Bytes>> {
     let expected = lane::fuzz_read(&pieces.concat()).len();
     pieces.insert(0, Bytes::from_static(&HELLO));
@@ -133,7 +135,8 @@ fn probe_table(running: &RunningNode) -> bool {
     refused.is_none()
 }
 
-/// Checks an error and returns its kind. Only an undecodable message may cause an internal error, or one from gRPC itself.
+/// Checks an error and returns its kind. Only an undecodable message may cause an internal error,
+/// or one from gRPC itself.
 fn refusal(path: &str, is_valid: bool, status: &Status) -> ErrorKind {
     let received = from_status(status, Effect::Read);
     assert!(received.from_stator || !is_valid, "{path} is not answered by the node: {status}");

@@ -1,4 +1,5 @@
-//! Targets for every decoder and parser of untrusted bytes. None may panic, and decoded values must survive a round trip.
+//! Targets for every decoder and parser of untrusted bytes. None may panic, and decoded values must
+//! survive a round trip.
 
 use bytes::Bytes;
 use stator_model::api::{GetItemAnswer, Names, Values};
@@ -213,7 +214,8 @@ pub fn key_conditions(data: &[u8]) {
     }
 }
 
-/// PartiQL statements, planned for tables with all kinds of keys. The request can then be prepared, or is refused.
+/// PartiQL statements, planned for tables with all kinds of keys. The request can then be prepared,
+/// or is refused.
 pub fn partiql(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let parameters = [AttributeValue::from("text"), 7.into()];
@@ -353,7 +355,8 @@ fn operation(data: &[u8]) -> Option<(Operation, Bytes)> {
     Some((operation, Bytes::copy_from_slice(rest)))
 }
 
-/// Requests of every operation, decoded, validated and prepared. Encoding a request for forwarding must not change it.
+/// Requests of every operation, decoded, validated and prepared. Encoding a request for forwarding
+/// must not change it.
 pub fn requests(data: &[u8]) {
     let Some((operation, bytes)) = operation(data) else { return };
     let Ok(request) = decode_request(operation, bytes) else { return };
@@ -377,7 +380,8 @@ pub fn requests(data: &[u8]) {
             _ => {}
         }
     }
-    // An empty key, which validation refuses, is encoded like a missing key. So compare only after the first round trip.
+    // An empty key, which validation refuses, is encoded like a missing key. So compare only after
+    // the first round trip.
     let again = |request| {
         let (operation, bytes) = encode_request(request).expect("a decoded message encodes");
         decode_request(operation, bytes).expect("an encoded message decodes")
@@ -396,7 +400,8 @@ pub fn requests(data: &[u8]) {
 pub fn answers(data: &[u8]) {
     let Some((operation, bytes)) = operation(data) else { return };
     let Ok(answer) = decode_answer(operation, bytes) else { return };
-    // An empty key, which no node returns, is encoded like a missing key. So compare only after the first round trip.
+    // An empty key, which no node returns, is encoded like a missing key. So compare only after the
+    // first round trip.
     let again = |answer| {
         let bytes = encode_answer(answer).expect("a decoded message encodes");
         decode_answer(operation, bytes).expect("an encoded message decodes")

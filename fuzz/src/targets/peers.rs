@@ -1,7 +1,7 @@
 //! Fuzzes the peer service: identity headers, Raft messages, forwarded requests and snapshots.
 //!
-//! The node creates a cluster alone, and a fake second node joins it. The inputs act as that node. Both are members of one
-//! group.
+//! The node creates a cluster alone, and a fake second node joins it. The inputs act as that node.
+//! Both are members of one group.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,5 +1,5 @@
-//! Sends a replica arbitrary Raft messages, mixed with ticks, writes and restarts. The replica must not stop. The host,
-//! evaluator and applier are real; the log and time are simulated.
+//! Sends a replica arbitrary Raft messages, mixed with ticks, writes and restarts. The replica must
+//! not stop. The host, evaluator and applier are real; the log and time are simulated.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -34,8 +34,8 @@ impl ReturnConsumedCapacity {
 
 /// The capacity that a request consumed in one table and its indexes, by DynamoDB's rules.
 ///
-/// One unit is a strongly consistent read of 4 KB, two eventually consistent reads of 4 KB, or a write of 1 KB. Stator does not limit or
-/// bill capacity.
+/// One unit is a strongly consistent read of 4 KB, two eventually consistent reads of 4 KB, or a
+/// write of 1 KB. Stator does not limit or bill capacity.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ConsumedCapacity {
@@ -45,9 +45,11 @@ pub struct ConsumedCapacity {
     pub capacity_units: f64,
     /// The units of the table alone. `None` if only the total was requested.
     pub table: Option<f64>,
-    /// The units of each local index that was read or changed, by name. Empty if only the total was requested.
+    /// The units of each local index that was read or changed, by name. Empty if only the total was
+    /// requested.
     pub local_secondary_indexes: BTreeMap<String, f64>,
-    /// The units of each global index that was read or changed, by name. Empty if only the total was requested.
+    /// The units of each global index that was read or changed, by name. Empty if only the total
+    /// was requested.
     pub global_secondary_indexes: BTreeMap<String, f64>,
 }
 

@@ -5,11 +5,13 @@
 pub struct UpdateTimeToLive {
     /// The table's name.
     pub table_name: String,
-    /// The attribute with the expiry time, a number of seconds since the Unix epoch. Fractions are ignored.
+    /// The attribute with the expiry time, a number of seconds since the Unix epoch. Fractions are
+    /// ignored.
     pub attribute_name: String,
     /// Whether items expire.
     pub enabled: bool,
-    /// Whether reads hide items that have expired but are not deleted yet. DynamoDB always returns them.
+    /// Whether reads hide items that have expired but are not deleted yet. DynamoDB always returns
+    /// them.
     pub hide_expired: bool,
 }
 

@@ -71,8 +71,8 @@ pub struct PutItemAnswer {
     pub item_collection_metrics: Option<ItemCollectionMetrics>,
 }
 
-/// The size of an item collection: all items with one partition key, and their entries in local indexes. A write that would make it larger
-/// than 10 GB is refused.
+/// The size of an item collection: all items with one partition key, and their entries in local
+/// indexes. A write that would make it larger than 10 GB is refused.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ItemCollectionMetrics {
     /// The partition key.
@@ -119,7 +119,8 @@ pub struct UpdateItem {
     pub table_name: String,
     /// The item's primary key.
     pub key: Item,
-    /// The changes to apply. With `None`, an existing item stays unchanged, and a missing item is created with only its key.
+    /// The changes to apply. With `None`, an existing item stays unchanged, and a missing item is
+    /// created with only its key.
     pub update_expression: Option<String>,
     /// A condition that must be true for the write to be applied.
     pub condition_expression: Option<String>,

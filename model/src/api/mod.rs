@@ -1,10 +1,13 @@
 //! The typed API: a request type and an answer type for each operation.
 //!
-//! A request contains what the caller wrote: names, expression texts and values. It is checked in two steps. The method `validate` checks
-//! what does not depend on the table (see [`validate`]). The method `prepare` checks the request against the table's key schema and returns
-//! an executable form, such as [`crate::write::PreparedWrite`]. Calls over the network and within a process take the same two steps.
+//! A request contains what the caller wrote: names, expression texts and values. It is checked in
+//! two steps. The method `validate` checks what does not depend on the table (see [`validate`]).
+//! The method `prepare` checks the request against the table's key schema and returns an executable
+//! form, such as [`crate::write::PreparedWrite`]. Calls over the network and within a process take
+//! the same two steps.
 //!
-//! Items are [`EncodedItem`](crate::EncodedItem)s: bytes that a node stores and returns without decoding them.
+//! Items are [`EncodedItem`](crate::EncodedItem)s: bytes that a node stores and returns without
+//! decoding them.
 
 mod batches;
 mod capacity;

@@ -34,7 +34,8 @@ pub struct Query {
     pub expression_attribute_names: Names,
     /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
-    /// Whether to return whole items, some attributes or only a count. With `None`, the projection of the request or of the index decides.
+    /// Whether to return whole items, some attributes or only a count. With `None`, the projection
+    /// of the request or of the index decides.
     pub select: Option<Select>,
     /// The maximum number of items to read, before the filter.
     pub limit: Option<u32>,
@@ -42,7 +43,8 @@ pub struct Query {
     pub exclusive_start_key: Option<Item>,
     /// Whether to read in ascending order of the sort key, as DynamoDB does by default.
     pub scan_index_forward: bool,
-    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which support only eventually consistent reads.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which
+    /// support only eventually consistent reads.
     pub consistent_read: Option<bool>,
 }
 
@@ -93,7 +95,8 @@ pub struct Scan {
     pub expression_attribute_names: Names,
     /// Maps the `:value` placeholders in the expressions to values.
     pub expression_attribute_values: Values,
-    /// Whether to return whole items, some attributes or only a count. With `None`, the projection of the request or of the index decides.
+    /// Whether to return whole items, some attributes or only a count. With `None`, the projection
+    /// of the request or of the index decides.
     pub select: Option<Select>,
     /// The maximum number of items to read, before the filter.
     pub limit: Option<u32>,
@@ -101,11 +104,13 @@ pub struct Scan {
     pub exclusive_start_key: Option<Item>,
     /// The segment of a parallel scan.
     pub segment: Option<Segment>,
-    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which support only eventually consistent reads.
+    /// Whether the read is strongly consistent. Defaults to true, except for global indexes, which
+    /// support only eventually consistent reads.
     pub consistent_read: Option<bool>,
 }
 
-/// A segment of a parallel scan. Both fields are optional, and the validation of [`Scan`] refuses one without the other.
+/// A segment of a parallel scan. Both fields are optional, and the validation of [`Scan`] refuses
+/// one without the other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Segment {
     /// The index of the segment, from 0.

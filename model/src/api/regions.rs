@@ -1,4 +1,5 @@
-//! Tables in several regions (DynamoDB's global tables), and the replication between their partitions.
+//! Tables in several regions (DynamoDB's global tables), and the replication between their
+//! partitions.
 
 use bytes::Bytes;
 
@@ -51,18 +52,22 @@ pub struct MergeItems {
 /// The state of the replication from one partition to another, as the receiver stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SourceState {
-    /// The number of the replication attempt. The sender increases it when it restarts replication from the beginning.
+    /// The number of the replication attempt. The sender increases it when it restarts replication
+    /// from the beginning.
     pub epoch: u64,
     /// How many batches of writes the receiver has got in this epoch.
     pub deliveries: u64,
-    /// The receiver has all of the sender's writes up to this timestamp, so any older write in a later batch is a duplicate.
-    /// 0 if nothing is guaranteed.
+    /// The receiver has all of the sender's writes up to this timestamp, so any older write in a
+    /// later batch is a duplicate. 0 if nothing is guaranteed.
     pub heard_until: u64,
-    /// The timestamp up to which the sender has received all writes from the remaining regions (neither sender nor receiver).
+    /// The timestamp up to which the sender has received all writes from the remaining regions
+    /// (neither sender nor receiver).
     pub knows_until: u64,
-    /// The timestamp up to which the sender has received all of the receiver's writes. 0 if unknown. The receiver does not store this field.
+    /// The timestamp up to which the sender has received all of the receiver's writes. 0 if
+    /// unknown. The receiver does not store this field.
     pub knows_yours_until: u64,
-    /// The highest timestamp that the sender has assigned or received. The receiver does not store this.
+    /// The highest timestamp that the sender has assigned or received. The receiver does not store
+    /// this.
     pub latest: u64,
     /// The lowest key hash that the sending partition owns.
     pub first_hash: u64,
@@ -70,7 +75,8 @@ pub struct SourceState {
     pub last_hash: u64,
     /// Whether the initial sync is complete.
     pub is_whole: bool,
-    /// The position from which the sender resumes replication. The receiver stores these bytes without interpreting them.
+    /// The position from which the sender resumes replication. The receiver stores these bytes
+    /// without interpreting them.
     pub place: Bytes,
 }
 
@@ -90,11 +96,14 @@ pub struct ItemVersion {
 /// The answer of MergeItems.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MergeItemsAnswer {
-    /// The stored state of the replication. `None` if the receiver does not accept versions from this sender, or not yet.
+    /// The stored state of the replication. `None` if the receiver does not accept versions from
+    /// this sender, or not yet.
     pub source: Option<SourceState>,
-    /// The number of item versions that the receiver processed. The sender must send the remaining ones again.
+    /// The number of item versions that the receiver processed. The sender must send the remaining
+    /// ones again.
     pub taken: u32,
-    /// The number of processed versions that conflicted with a concurrent version stored by the receiver.
+    /// The number of processed versions that conflicted with a concurrent version stored by the
+    /// receiver.
     pub conflicts: u32,
 }
 
@@ -111,7 +120,8 @@ impl MergeItems {
     /// Checks everything that does not depend on the table's key schema.
     ///
     /// # Errors
-    /// `ValidationException` for an invalid region name, too many items, an oversized position, or a timestamp far in the future.
+    /// `ValidationException` for an invalid region name, too many items, an oversized position, or
+    /// a timestamp far in the future.
     pub fn validate(&self) -> Result<()> {
         let invalid = |what: &str| {
             Err(Error::validation(format!(

@@ -1,12 +1,14 @@
 //! Streams: the changes of a table.
 //!
-//! A stream has a shard for each partition of its table. To read a stream, request the shards with [`DescribeStream`] and an iterator for
-//! each shard with [`GetShardIterator`]. Then call [`GetRecords`] repeatedly, each time with the iterator of the previous answer.
+//! A stream has a shard for each partition of its table. To read a stream, request the shards with
+//! [`DescribeStream`] and an iterator for each shard with [`GetShardIterator`]. Then call
+//! [`GetRecords`] repeatedly, each time with the iterator of the previous answer.
 
 use crate::codec::EncodedItem;
 use crate::schema::{KeySchema, StreamView};
 
-/// Lists the readable streams, ordered by table name. A disabled stream is still listed for one day.
+/// Lists the readable streams, ordered by table name. A disabled stream is still listed for one
+/// day.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListStreams {
     /// List only the streams of this table.
@@ -183,7 +185,8 @@ pub struct GetRecords {
     pub limit: Option<u32>,
 }
 
-/// The answer of GetRecords: up to 1,000 records of about 1 MB in total. It may be empty although later records follow.
+/// The answer of GetRecords: up to 1,000 records of about 1 MB in total. It may be empty although
+/// later records follow.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GetRecordsAnswer {
     /// The records, in order.
@@ -206,8 +209,9 @@ pub enum WatchFrom {
 
 /// Returns the next items and changes of a table, from all shards of its stream.
 ///
-/// Send it repeatedly, each time with the `place` token of the previous answer. If existing items are requested, they come first, followed
-/// by all changes since the start. So changes that were made while the items were read may already be in the items.
+/// Send it repeatedly, each time with the `place` token of the previous answer. If existing items
+/// are requested, they come first, followed by all changes since the start. So changes that were
+/// made while the items were read may already be in the items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watch {
     /// The name of the table to watch. The table must have a stream.
@@ -242,8 +246,8 @@ pub enum EventName {
     Modify,
     /// The item was deleted.
     Remove,
-    /// The item did not change: the version of another region lost a conflict. Only streams whose view includes conflicts have such
-    /// records.
+    /// The item did not change: the version of another region lost a conflict. Only streams whose
+    /// view includes conflicts have such records.
     Conflict,
 }
 
@@ -281,7 +285,7 @@ pub struct Record {
     pub size_bytes: u64,
     /// Whether the item was deleted because it expired.
     pub by_expiry: bool,
-    /// The region whose version lost, if two regions wrote the item concurrently. The old image is then the version that lost, and the new
-    /// image the one that stays.
+    /// The region whose version lost, if two regions wrote the item concurrently. The old image is
+    /// then the version that lost, and the new image the one that stays.
     pub lost_region: Option<String>,
 }

@@ -14,18 +14,21 @@ pub struct CreateTable {
     pub partitions: Option<u32>,
     /// Whether the table is protected against deletion.
     pub deletion_protection: bool,
-    /// Enables a stream whose records contain these item images. With `None`, the table has no stream.
+    /// Enables a stream whose records contain these item images. With `None`, the table has no
+    /// stream.
     pub stream: Option<StreamView>,
     /// The table's global secondary indexes.
     pub global_indexes: Vec<GlobalIndex>,
 }
 
-/// Creates a table with its own number of copies, instead of the cluster's. DynamoDB has no such request.
+/// Creates a table with its own number of copies, instead of the cluster's. DynamoDB has no such
+/// request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateTableWithCopies {
     /// The table.
     pub table: CreateTable,
-    /// The number of copies of each partition: 1, 3 or 5. A cluster with fewer nodes keeps one copy on each.
+    /// The number of copies of each partition: 1, 3 or 5. A cluster with fewer nodes keeps one copy
+    /// on each.
     pub copies: u32,
 }
 
@@ -86,7 +89,8 @@ pub struct UpdateTable {
 /// A change of a table's global indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GlobalIndexUpdate {
-    /// Rebuild the index with this name, which cannot be read meanwhile. DynamoDB has no such request.
+    /// Rebuild the index with this name, which cannot be read meanwhile. DynamoDB has no such
+    /// request.
     Rebuild(String),
     /// Create this index. It can be read once it contains all items.
     Create(GlobalIndex),

@@ -1,17 +1,20 @@
 //! Checks of requests that need no key schema.
 //!
-//! Like DynamoDB, this module checks a request in two rounds. The first round is [`shape::check`](crate::shape::check()): it compares every
-//! field with the limits that DynamoDB's service model declares, and reports up to ten violations together. The second round checks
-//! combinations of fields, such as values without an expression that could use them. It stops at the first error.
+//! Like DynamoDB, this module checks a request in two rounds. The first round is
+//! [`shape::check`](crate::shape::check()): it compares every field with the limits that DynamoDB's
+//! service model declares, and reports up to ten violations together. The second round checks
+//! combinations of fields, such as values without an expression that could use them. It stops at
+//! the first error.
 //!
-//! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan. `batches`:
-//!   BatchGetItem and BatchWriteItem. `streams`: operations on streams.
-//! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute values.
+//! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan.
+//!   `batches`: BatchGetItem and BatchWriteItem. `streams`: operations on streams.
+//! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute
+//!   values.
 //! - `first_error`: reports invalid expressions before errors about the table or the keys.
 //!
 //! # Caveats
-//! - The `prepare` methods check what needs the key schema, such as keys and duplicate items in a batch. They also
-//!   check the expressions.
+//! - The `prepare` methods check what needs the key schema, such as keys and duplicate items in a
+//!   batch. They also check the expressions.
 
 mod batches;
 mod expressions;

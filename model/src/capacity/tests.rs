@@ -11,7 +11,8 @@ fn attribute(name: &str, key_type: KeyType) -> KeyAttribute {
     KeyAttribute { name: name.to_owned(), key_type }
 }
 
-/// A table with the keys `p` and `s`, and a local index that is sorted by `l` and also projects `x`.
+/// A table with the keys `p` and `s`, and a local index that is sorted by `l` and also projects
+/// `x`.
 fn schema() -> KeySchema {
     let mut schema = KeySchema::new(attribute("p", KeyType::S), Some(attribute("s", KeyType::S)));
     schema.local_indexes = vec![LocalIndex {
@@ -144,7 +145,8 @@ fn pages_are_rounded_up_once() {
         (vec![], PageSource::Table, true, [1.0, 0.0, 0.0, 0.0]),
         (vec![part(3000, 0), part(1000, 0)], PageSource::Table, false, [0.5, 0.0, 0.0, 0.0]),
         (vec![part(3000, 0), part(3000, 0)], PageSource::Table, true, [2.0, 0.0, 0.0, 0.0]),
-        // Four index entries of 200 bytes each, plus one unit for fetching each item from the table.
+        // Four index entries of 200 bytes each, plus one unit for fetching each item from the
+        // table.
         (vec![part(800, 4)], PageSource::LocalIndex("local"), true, [4.0, 1.0, 0.0, 0.0]),
         (vec![part(800, 4)], PageSource::LocalIndex("local"), false, [2.0, 0.5, 0.0, 0.0]),
         // Eight entries of 2000 bytes.
@@ -169,7 +171,8 @@ fn answers_have_the_requested_detail() {
     assert_eq!(indexes.global_secondary_indexes, BTreeMap::new());
 }
 
-/// Computes the expected write units for an index on the attribute `key`. `has` lists its projected non-key attributes; `None` means all.
+/// Computes the expected write units for an index on the attribute `key`. `has` lists its projected
+/// non-key attributes; `None` means all.
 fn modelled(key: &str, has: Option<&[&str]>, old: Option<&Item>, new: Option<&Item>) -> u64 {
     let entry = |item: Option<&Item>| {
         let mut item = item.filter(|item| item.contains_key(key))?.clone();

@@ -11,8 +11,8 @@ use crate::limits::{ATTRIBUTE_NAME_BYTES_MAX, deeper};
 use crate::number::Number;
 use crate::value::{AttributeValue, Item};
 
-/// The maximum length of a set in an error text, in bytes. DynamoDB shows the whole set, but error texts are sent in
-/// response headers, whose size is limited.
+/// The maximum length of a set in an error text, in bytes. DynamoDB shows the whole set, but error
+/// texts are sent in response headers, whose size is limited.
 const SHOWN_BYTES_MAX: usize = 1024;
 
 /// Decodes a message. Decoded binaries are slices of it, not copies.
@@ -25,7 +25,8 @@ impl<'a> Decoder<'a> {
         Self { whole }
     }
 
-    /// Decodes the map entries in field 1 of an item or a map. `level` is the nesting level of the entries' values.
+    /// Decodes the map entries in field 1 of an item or a map. `level` is the nesting level of the
+    /// entries' values.
     pub(super) fn entries(&self, message: &'a [u8], level: usize) -> Result<Item> {
         let mut entries = BTreeMap::new();
         let mut reader = Reader::new(message);
@@ -207,8 +208,8 @@ pub(super) fn text(bytes: &[u8]) -> Result<&str> {
     std::str::from_utf8(bytes).map_err(|_| malformed("a string is not UTF-8"))
 }
 
-/// Formats a set with duplicates for an error message, such as `["a", "b", "a"]`. As in DynamoDB, the elements before the
-/// first duplicate are sorted, and the rest keep the order of the request.
+/// Formats a set with duplicates for an error message, such as `["a", "b", "a"]`. As in DynamoDB,
+/// the elements before the first duplicate are sorted, and the rest keep the order of the request.
 fn shown_collection(message: &[u8], separator: &str, show: impl Fn(&[u8]) -> String) -> String {
     let all: Vec<&[u8]> = members(message).flatten().collect();
     let mut seen = BTreeSet::new();

@@ -1,8 +1,8 @@
 //! Checks and measures canonical items in one pass, without allocating.
 //!
-//! The result is the item's size, or `None` if the bytes are not canonical for any reason. [`decode`](super::decode)
-//! then decides whether the item is valid. So the two can only disagree if this module accepts an invalid item, which
-//! the property tests check.
+//! The result is the item's size, or `None` if the bytes are not canonical for any reason.
+//! [`decode`](super::decode) then decides whether the item is valid. So the two can only disagree
+//! if this module accepts an invalid item, which the property tests check.
 
 use std::fmt::Write as _;
 
@@ -12,8 +12,8 @@ use crate::limits::{ATTRIBUTE_NAME_BYTES_MAX, deeper};
 use crate::number::Number;
 use crate::size::{CONTAINER_BYTES, ELEMENT_BYTES, SCALAR_BYTES};
 
-/// Returns the total size of the entries of an item or a map, including names, and the number of entries. `None` if
-/// they are not canonical.
+/// Returns the total size of the entries of an item or a map, including names, and the number of
+/// entries. `None` if they are not canonical.
 pub(super) fn entries(message: &[u8], level: usize) -> Option<(usize, usize)> {
     let mut reader = Reader::new(message);
     let (mut size, mut count) = (0, 0);
@@ -106,7 +106,8 @@ fn set<'a, T: Ord>(
 
 /// Parses a number. `None` if the text is not canonical.
 fn number(text: &[u8]) -> Option<Number> {
-    /// A writer that compares its output with the expected bytes instead of storing it. A write fails at the first mismatch.
+    /// A writer that compares its output with the expected bytes instead of storing it. A write
+    /// fails at the first mismatch.
     struct Expected<'a>(&'a [u8]);
     impl std::fmt::Write for Expected<'_> {
         fn write_str(&mut self, text: &str) -> std::fmt::Result {

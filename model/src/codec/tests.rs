@@ -1,4 +1,5 @@
-//! Round trips, the canonical form, agreement of scan and decode on any bytes, and exact error texts.
+//! Round trips, the canonical form, agreement of scan and decode on any bytes, and exact error
+//! texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -167,7 +168,8 @@ fn encoded(bytes: impl Into<Bytes>) -> EncodedItem {
     EncodedItem::from_bytes(bytes.into())
 }
 
-/// Asserts that `decode`, `scan`, `check` and `canonicalize` agree on these bytes, whether or not the bytes are valid.
+/// Asserts that `decode`, `scan`, `check` and `canonicalize` agree on these bytes, whether or not
+/// the bytes are valid.
 fn assert_consistent(bytes: &Bytes) {
     let item = encoded(bytes.clone());
     match item.decode() {
@@ -235,7 +237,8 @@ proptest! {
     #[test]
     fn scan_and_decode_agree_on_any_bytes(bytes in prop::collection::vec(0..0x60u8, 0..40)) {
         assert_consistent(&bytes.clone().into());
-        // Also wrap the random bytes in a valid map entry, so that they reach the decoder of attribute values.
+        // Also wrap the random bytes in a valid map entry, so that they reach the decoder of
+        // attribute values.
         let mut entry = Vec::new();
         put_nested(&mut entry, delimited_tag(field::ENTRIES), |out| {
             put_delimited(out, delimited_tag(field::KEY), b"a");

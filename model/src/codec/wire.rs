@@ -7,7 +7,8 @@ pub(super) const VARINT: u64 = 0;
 /// Wire type 2: a length, followed by this number of bytes.
 pub(super) const DELIMITED: u64 = 2;
 
-/// The tag of a length-delimited field. All field numbers in an item are below 16, so a tag is one byte.
+/// The tag of a length-delimited field. All field numbers in an item are below 16, so a tag is one
+/// byte.
 pub(super) const fn delimited_tag(field: u8) -> u8 {
     (field << 3) | DELIMITED as u8
 }
@@ -17,7 +18,8 @@ pub(super) const fn varint_tag(field: u8) -> u8 {
     (field << 3) | VARINT as u8
 }
 
-/// The error for bytes that are not an item. DynamoDB has no text for it, because it receives items as JSON.
+/// The error for bytes that are not an item. DynamoDB has no text for it, because it receives items
+/// as JSON.
 pub(super) fn malformed(what: &str) -> Error {
     Error::validation(format!("The item is not well-formed protobuf: {what}"))
 }
@@ -108,8 +110,8 @@ impl<'a> Reader<'a> {
         Some(byte)
     }
 
-    /// Reads a length-delimited field with this tag. `None` if it has another tag, or if its length is encoded in
-    /// more bytes than necessary.
+    /// Reads a length-delimited field with this tag. `None` if it has another tag, or if its length
+    /// is encoded in more bytes than necessary.
     pub(super) fn minimal_delimited(&mut self, tag: u8) -> Option<&'a [u8]> {
         self.expect_byte(tag)?;
         let before = self.rest.len();
@@ -143,8 +145,9 @@ pub(super) fn put_delimited(out: &mut Vec<u8>, tag: u8, field: &[u8]) {
 
 /// Appends a length-delimited field whose content `write` appends.
 ///
-/// The length is not known in advance, so one byte is reserved for it. This is enough for most fields. If the length
-/// needs more bytes, the content is moved. This is simpler and faster than measuring every nested message first.
+/// The length is not known in advance, so one byte is reserved for it. This is enough for most
+/// fields. If the length needs more bytes, the content is moved. This is simpler and faster than
+/// measuring every nested message first.
 pub(super) fn put_nested(out: &mut Vec<u8>, tag: u8, write: impl FnOnce(&mut Vec<u8>)) {
     out.push(tag);
     let length_at = out.len();

@@ -4,7 +4,8 @@ use std::fmt;
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])* $code:ident,)*) => {
-        /// The specific cause of an error. It distinguishes errors that have the same [`ErrorKind`](super::ErrorKind).
+        /// The specific cause of an error. It distinguishes errors that have the same
+        /// [`ErrorKind`](super::ErrorKind).
         ///
         /// ```
         /// use stator_model::error::{Error, ErrorCode};
@@ -80,7 +81,8 @@ codes! {
     KeyMismatch,
     /// An attribute that is a key of an index has the wrong type, or is empty.
     IndexKeyMismatch,
-    /// An expression uses a reserved word as the name of an attribute. The message ends with the word.
+    /// An expression uses a reserved word as the name of an attribute. The message ends with the
+    /// word.
     ReservedWord,
     /// An expression uses a `#name` that the request does not define. The message ends with it.
     NameNotDefined,
@@ -90,7 +92,8 @@ codes! {
     KeyConditionIncomplete,
     /// No node of the other region can be reached.
     RegionUnreachable,
-    /// Disks or logs of the partition's nodes are nearly full: writes are refused until space is free, reads continue.
+    /// Disks or logs of the partition's nodes are nearly full: writes are refused until space is
+    /// free, reads continue.
     StorageFull,
     /// A global index has to catch up before the table takes more writes: try again later.
     IndexBehind,

@@ -1,7 +1,8 @@
 //! Conditions and filters.
 //!
-//! A parsed [`Condition`] is a flat program whose steps have the order of the text. A test sets the result, `NOT`
-//! inverts it, and `AND` and `OR` skip their right operand if the left one decides the result:
+//! A parsed [`Condition`] is a flat program whose steps have the order of the text. A test sets the
+//! result, `NOT` inverts it, and `AND` and `OR` skip their right operand if the left one decides
+//! the result:
 //!
 //! ```text
 //! a = :x AND (b = :y OR NOT c = :z)
@@ -14,16 +15,18 @@
 //!   5  not
 //! ```
 //!
-//! So an evaluation needs no stack, however deeply the text is nested. It also caches results for large values, in
-//! case the text repeats a test.
+//! So an evaluation needs no stack, however deeply the text is nested. It also caches results for
+//! large values, in case the text repeats a test.
 //!
 //! # Comparisons
-//! - `=` and `<>` compare values of any types by value. The order of elements in sets does not matter. A missing
-//!   attribute is not equal to anything, not even to another missing attribute: `=` is false and `<>` is true.
-//! - `<`, `<=`, `>`, `>=` and `BETWEEN` compare two strings (by UTF-8 bytes), two numbers, or two binaries (by
-//!   unsigned bytes). With other types or a missing attribute they are false.
-//! - `size` returns the number of UTF-16 code units of a string, as in DynamoDB, the bytes of a binary, or the
-//!   elements of a set, list or map. For other types, the result counts as a missing attribute.
+//! - `=` and `<>` compare values of any types by value. The order of elements in sets does not
+//!   matter. A missing attribute is not equal to anything, not even to another missing attribute:
+//!   `=` is false and `<>` is true.
+//! - `<`, `<=`, `>`, `>=` and `BETWEEN` compare two strings (by UTF-8 bytes), two numbers, or two
+//!   binaries (by unsigned bytes). With other types or a missing attribute they are false.
+//! - `size` returns the number of UTF-16 code units of a string, as in DynamoDB, the bytes of a
+//!   binary, or the elements of a set, list or map. For other types, the result counts as a missing
+//!   attribute.
 
 mod check;
 mod eval;
@@ -117,8 +120,9 @@ impl Condition {
         check::condition(raw, Resolver::new(kind, substitutions))
     }
 
-    /// Whether the condition is true for an item. An absent item counts as one without attributes. Operands of the
-    /// wrong type make a test false, unless [`parse`](Self::parse) has refused them.
+    /// Whether the condition is true for an item. An absent item counts as one without attributes.
+    /// Operands of the wrong type make a test false, unless [`parse`](Self::parse) has refused
+    /// them.
     #[must_use]
     pub fn holds(&self, item: &Item) -> bool {
         eval::holds(&self.steps, item, &eval::ResultCache::default())
@@ -131,7 +135,8 @@ impl Condition {
         (eval::holds(&self.steps, item, &cache), cache.len())
     }
 
-    /// Whether the condition uses this top-level attribute or a part of it. Filters may not use key attributes.
+    /// Whether the condition uses this top-level attribute or a part of it. Filters may not use key
+    /// attributes.
     #[must_use]
     pub fn names_attribute(&self, name: &str) -> bool {
         self.paths().any(|path| **path.root() == *name)

@@ -1,9 +1,10 @@
 //! Key conditions, which select the keys that a Query reads.
 //!
-//! Like DynamoDB, this module parses a key condition as a normal condition first, so that syntax errors have the same
-//! texts. Then it checks that a Query can use it. The partition key must be equal to a value, and `AND` can add one
-//! condition on the sort key. If the partition key has several attributes, each must be equal to a value. If the sort
-//! key has several, each must be equal to a value, except for the last one in the condition.
+//! Like DynamoDB, this module parses a key condition as a normal condition first, so that syntax
+//! errors have the same texts. Then it checks that a Query can use it. The partition key must be
+//! equal to a value, and `AND` can add one condition on the sort key. If the partition key has
+//! several attributes, each must be equal to a value. If the sort key has several, each must be
+//! equal to a value, except for the last one in the condition.
 
 use super::condition::{Comparator, Operand, Predicate, Source, Step};
 use super::path::Path;
@@ -19,7 +20,8 @@ use crate::value::AttributeValue;
 pub struct KeyCondition {
     /// The values of the partition key's attributes, in order.
     pub partition: Vec<AttributeValue>,
-    /// For a sort key with several attributes, the exact values of the leading attributes. `sort` applies to the next attribute.
+    /// For a sort key with several attributes, the exact values of the leading attributes. `sort`
+    /// applies to the next attribute.
     pub equal: Vec<AttributeValue>,
     /// The condition on the sort key.
     pub sort: Option<SortCondition>,
@@ -38,8 +40,8 @@ pub enum SortCondition {
     Greater(AttributeValue),
     /// The sort key is greater than or equal to the value.
     GreaterOrEqual(AttributeValue),
-    /// The sort key is between the lower and the upper bound, inclusive. `KeyCondition::parse` refuses a lower bound
-    /// that exceeds the upper one.
+    /// The sort key is between the lower and the upper bound, inclusive. `KeyCondition::parse`
+    /// refuses a lower bound that exceeds the upper one.
     Between(AttributeValue, AttributeValue),
     /// The sort key is a string or binary that begins with the value.
     BeginsWith(AttributeValue),
@@ -49,7 +51,8 @@ impl KeyCondition {
     /// Parses a key condition, and checks it against the schema.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the condition is invalid or does not fit the key schema.
+    /// `ValidationException` with DynamoDB's text if the condition is invalid or does not fit the
+    /// key schema.
     pub fn parse(
         text: &str,
         substitutions: &mut Substitutions<'_>,
@@ -76,7 +79,8 @@ impl KeyCondition {
         Ok(Self { partition: vec![partition], equal: Vec::new(), sort })
     }
 
-    /// Checks what does not depend on the key schema: that a Query can use the condition's operators and operands.
+    /// Checks what does not depend on the key schema: that a Query can use the condition's
+    /// operators and operands.
     ///
     /// # Errors
     /// The errors of [`KeyCondition::parse`].
@@ -84,7 +88,8 @@ impl KeyCondition {
         clauses(condition).map(drop)
     }
 
-    /// Checks a condition on keys with several attributes, for which DynamoDB has other error texts.
+    /// Checks a condition on keys with several attributes, for which DynamoDB has other error
+    /// texts.
     fn check_composite_keys(clauses: &[Clause], schema: &KeySchema) -> Result<Self> {
         let names_without_equality = |attributes: &[&KeyAttribute]| {
             let is_equal = |it: &&&KeyAttribute| {

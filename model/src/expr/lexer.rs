@@ -4,7 +4,8 @@ use super::ExpressionKind;
 use crate::error::{Error, Result};
 use crate::limits::EXPRESSION_BYTES_MAX;
 
-/// The kind of a token. Keywords are [`Word`](Self::Word)s, because they depend on the kind of expression.
+/// The kind of a token. Keywords are [`Word`](Self::Word)s, because they depend on the kind of
+/// expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenKind {
     /// A letter, followed by letters, digits and underscores.
@@ -128,8 +129,8 @@ impl<'a> Cursor<'a> {
         if self.peek().kind == kind { Ok(self.next()) } else { Err(self.syntax_error()) }
     }
 
-    /// Creates the error for an unexpected next token. The message quotes the token and its neighbours. At the start or end
-    /// of the expression, the quote includes the whitespace there.
+    /// Creates the error for an unexpected next token. The message quotes the token and its
+    /// neighbours. At the start or end of the expression, the quote includes the whitespace there.
     pub(super) fn syntax_error(&self) -> Error {
         let token = self.peek();
         let start = self.at.checked_sub(1).map_or(0, |at| self.token(at).start);
@@ -164,7 +165,8 @@ fn tokens(text: &str) -> Vec<Token<'_>> {
     tokens
 }
 
-/// Returns the kind and the length in bytes of the first token. The text must not start with blanks.
+/// Returns the kind and the length in bytes of the first token. The text must not start with
+/// blanks.
 fn first_token(text: &str) -> (TokenKind, usize) {
     use TokenKind::*;
     let bytes = text.as_bytes();
@@ -196,7 +198,8 @@ fn first_token(text: &str) -> (TokenKind, usize) {
     }
 }
 
-/// Whether a byte is allowed in a name after its first letter, and in a placeholder after `#` or `:`.
+/// Whether a byte is allowed in a name after its first letter, and in a placeholder after `#` or
+/// `:`.
 pub(super) fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }

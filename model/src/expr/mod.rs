@@ -1,29 +1,32 @@
 //! The expression language: conditions and filters, updates, projections and key conditions.
 //!
-//! An expression is a text with placeholders ([`Substitutions`]). It is parsed once, on the caller's task, and can be
-//! evaluated repeatedly. A parsed expression owns its data. Names and values of placeholders are shared
-//! ([`Arc`](std::sync::Arc)), not copied, so a text of 4 KB that contains `:v` 500 times does not hold 500 values.
+//! An expression is a text with placeholders ([`Substitutions`]). It is parsed once, on the
+//! caller's task, and can be evaluated repeatedly. A parsed expression owns its data. Names and
+//! values of placeholders are shared ([`Arc`](std::sync::Arc)), not copied, so a text of 4 KB that
+//! contains `:v` 500 times does not hold 500 values.
 //!
 //! An expression is processed in four stages:
 //!
 //! - `lexer`: converts the text to tokens, and creates all syntax errors.
-//! - `syntax` and the `parse` module of each expression type: convert tokens to a *raw* form, which still contains
-//!   the placeholders.
-//! - `words` checks the parts of the raw form that need no placeholders: reserved words and list indexes. `resolve` replaces the placeholders,
-//!   and checks the operands and functions.
+//! - `syntax` and the `parse` module of each expression type: convert tokens to a *raw* form, which
+//!   still contains the placeholders.
+//! - `words` checks the parts of the raw form that need no placeholders: reserved words and list
+//!   indexes. `resolve` replaces the placeholders, and checks the operands and functions.
 //! - `eval`, `apply` and `project`: evaluate the expression for an item.
 //!
 //! # Order of errors
-//! If a text has several errors, DynamoDB always reports the same one. It checks in this order: too long, empty,
-//! syntax, redundant parentheses, then reserved words, then placeholders, operands and functions from left to right, where an operator or
-//! function comes after its operands. The number of operators comes last. The stages above have the same order.
+//! If a text has several errors, DynamoDB always reports the same one. It checks in this order: too
+//! long, empty, syntax, redundant parentheses, then reserved words, then placeholders, operands and
+//! functions from left to right, where an operator or function comes after its operands. The number
+//! of operators comes last. The stages above have the same order.
 //!
 //! # Invariants
-//! - No stage recurses over the text. Parentheses and nested calls are on explicit stacks, and a parsed condition is
-//!   a flat program with jumps ([`condition`]). So a text of 4,096 parentheses cannot overflow the call stack.
+//! - No stage recurses over the text. Parentheses and nested calls are on explicit stacks, and a
+//!   parsed condition is a flat program with jumps ([`condition`]). So a text of 4,096 parentheses
+//!   cannot overflow the call stack.
 //! - Recursion over paths and values is at most [`NESTING_LEVELS_MAX`] deep.
-//! - The time of every stage is linear in the length of the text. For paths there is an additional logarithmic
-//!   factor.
+//! - The time of every stage is linear in the length of the text. For paths there is an additional
+//!   logarithmic factor.
 //!
 //! [`NESTING_LEVELS_MAX`]: crate::limits::NESTING_LEVELS_MAX
 

@@ -14,7 +14,8 @@ pub enum Element {
     Index(u32),
 }
 
-/// A document path, such as `orders[2].lines`: an attribute name, followed by steps into maps and lists.
+/// A document path, such as `orders[2].lines`: an attribute name, followed by steps into maps and
+/// lists.
 ///
 /// `Display` formats it as in DynamoDB's errors: `[orders, [2], lines]`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,10 +1,12 @@
-//! Generates `#name` and `:value` placeholders for the expressions to which legacy parameters and PartiQL statements are converted.
+//! Generates `#name` and `:value` placeholders for the expressions to which legacy parameters and
+//! PartiQL statements are converted.
 
 use crate::api::{Names, Values};
 use crate::error::{Error, Result};
 use crate::value::AttributeValue;
 
-/// Adds placeholders to a request that may already have some, because `KeyConditions` can be combined with a `FilterExpression`.
+/// Adds placeholders to a request that may already have some, because `KeyConditions` can be
+/// combined with a `FilterExpression`.
 pub(crate) struct Placeholders<'a> {
     names: &'a mut Names,
     values: &'a mut Values,
@@ -46,7 +48,8 @@ fn unused(sigil: char, next: &mut usize, is_used: impl Fn(&str) -> bool) -> Stri
     }
 }
 
-/// Formats a number in base 62. Placeholders must be short, because an expression is limited to 4 KB.
+/// Formats a number in base 62. Placeholders must be short, because an expression is limited to 4
+/// KB.
 fn short(mut number: usize) -> String {
     const DIGITS: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
     let mut text = String::new();

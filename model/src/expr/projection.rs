@@ -57,8 +57,8 @@ impl Projection {
         Ok(Self { tree: PathTree::new(KIND, &paths)? })
     }
 
-    /// Returns the selected parts of an item. Maps and lists contain only the selected elements. List elements keep
-    /// their order, without gaps. Missing parts are omitted.
+    /// Returns the selected parts of an item. Maps and lists contain only the selected elements.
+    /// List elements keep their order, without gaps. Missing parts are omitted.
     #[must_use]
     pub fn project(&self, item: &Item) -> Item {
         self.tree.project(item)
@@ -75,7 +75,8 @@ impl Projection {
         self.tree.has_root(name)
     }
 
-    /// Whether the projection selects a value nested in this top-level attribute, as `a.b` does for `a`.
+    /// Whether the projection selects a value nested in this top-level attribute, as `a.b` does for
+    /// `a`.
     pub(super) fn names_part_of(&self, name: &str) -> bool {
         self.tree.enters_root(name)
     }

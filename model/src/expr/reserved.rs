@@ -1,4 +1,5 @@
-//! DynamoDB's 573 reserved words. An expression can use such a name only through a `#name` placeholder.
+//! DynamoDB's 573 reserved words. An expression can use such a name only through a `#name`
+//! placeholder.
 
 /// The length of the longest word in [`WORDS`], in bytes.
 const WORD_BYTES_MAX: usize = 14;

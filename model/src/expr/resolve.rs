@@ -1,5 +1,5 @@
-//! Replaces placeholders, and checks operands: their number, their types if these are known without the item, and
-//! that an operand is not compared with itself.
+//! Replaces placeholders, and checks operands: their number, their types if these are known without
+//! the item, and that an operand is not compared with itself.
 
 use std::sync::Arc;
 
@@ -46,7 +46,8 @@ impl<'s, 'a> Resolver<'s, 'a> {
         self.operators += 1;
     }
 
-    /// Refuses an expression with too many operators. Call this after resolving the last operand, because the error contains their number.
+    /// Refuses an expression with too many operators. Call this after resolving the last operand,
+    /// because the error contains their number.
     pub(super) fn check_operators(&self) -> Result<()> {
         if self.operators <= EXPRESSION_OPERATORS_MAX {
             return Ok(());
@@ -57,8 +58,9 @@ impl<'s, 'a> Resolver<'s, 'a> {
         )))
     }
 
-    /// Resolves the next operand in `terms`. For a function call, `finish` combines the function and its operands.
-    /// Incomplete calls are on a stack. As in DynamoDB, a function is checked after its operands.
+    /// Resolves the next operand in `terms`. For a function call, `finish` combines the function
+    /// and its operands. Incomplete calls are on a stack. As in DynamoDB, a function is checked
+    /// after its operands.
     pub(super) fn operand<'t, R: From<Source>>(
         &mut self,
         terms: &mut impl Iterator<Item = Term<'t>>,

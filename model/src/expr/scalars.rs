@@ -1,4 +1,5 @@
-//! Refuses paths such as `key.a` or `key[0]`: key attributes are scalars and contain no nested values.
+//! Refuses paths such as `key.a` or `key[0]`: key attributes are scalars and contain no nested
+//! values.
 
 use super::path::Path;
 use super::{Condition, Projection, Update};
@@ -7,7 +8,8 @@ use crate::schema::{GlobalIndex, KeyAttribute, KeySchema};
 
 /// An expression with document paths.
 pub(crate) trait Paths {
-    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for `a`.
+    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for
+    /// `a`.
     fn enter(&self, attribute: &str) -> bool;
 }
 
@@ -33,8 +35,8 @@ impl Paths for Update {
     }
 }
 
-/// Refuses an expression with a path into a key attribute, such as `key.a`. The table's keys are checked before index keys.
-/// For a read of a global index, pass the index's schema.
+/// Refuses an expression with a path into a key attribute, such as `key.a`. The table's keys are
+/// checked before index keys. For a read of a global index, pass the index's schema.
 ///
 /// # Errors
 /// `ValidationException` with DynamoDB's text.
@@ -61,8 +63,9 @@ fn part_of_key(kind: &str, key: &KeyAttribute) -> Error {
 }
 
 impl Update {
-    /// Returns an error if the update has a path into a key attribute of this global index, such as `key.a`.
-    /// [`UpdateItem::prepare`](crate::api::UpdateItem::prepare) checks the keys of the table and its local indexes.
+    /// Returns an error if the update has a path into a key attribute of this global index, such as
+    /// `key.a`. [`UpdateItem::prepare`](crate::api::UpdateItem::prepare) checks the keys of the
+    /// table and its local indexes.
     #[must_use]
     pub fn part_of_index_key(&self, index: &GlobalIndex) -> Option<Error> {
         index.keys().find(|key| self.enter(&key.name)).map(|key| part_of_key("IndexKey", key))

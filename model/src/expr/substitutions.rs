@@ -12,8 +12,9 @@ use crate::value::AttributeValue;
 
 /// The placeholders of a request, and which of them its expressions have used.
 ///
-/// All expressions of a request are parsed with the same `Substitutions`. Then [`finish`](Self::finish) refuses
-/// unused placeholders. A name or value is copied at its first use, and later uses share the copy.
+/// All expressions of a request are parsed with the same `Substitutions`. Then
+/// [`finish`](Self::finish) refuses unused placeholders. A name or value is copied at its first
+/// use, and later uses share the copy.
 ///
 /// ```
 /// use stator_model::api::{Names, Values};
@@ -43,8 +44,8 @@ impl<'a> Substitutions<'a> {
     /// Checks the syntax and the sizes of a request's placeholders.
     ///
     /// # Errors
-    /// `ValidationException` if a placeholder is malformed or too long, if a name is empty, or if names and values
-    /// exceed 2 MB in total.
+    /// `ValidationException` if a placeholder is malformed or too long, if a name is empty, or if
+    /// names and values exceed 2 MB in total.
     pub fn new(names: &'a Names, values: &'a Values) -> Result<Self> {
         let mut bytes_left = SUBSTITUTIONS_BYTES_MAX;
         for (key, name) in names {
@@ -99,7 +100,8 @@ impl<T, S> Slot<T, S> {
     }
 }
 
-/// Checks that a placeholder is not too long, and consists of `sigil` (`#` or `:`) followed by letters, digits and underscores.
+/// Checks that a placeholder is not too long, and consists of `sigil` (`#` or `:`) followed by
+/// letters, digits and underscores.
 fn check_key(parameter: &str, sigil: char, key: &str) -> Result<()> {
     if key.len() > PLACEHOLDER_BYTES_MAX {
         return Err(Error::parameter(format!(
@@ -128,7 +130,8 @@ fn refuse_unused<T, S>(parameter: &str, slots: &BTreeMap<&str, Slot<T, S>>) -> R
     )))
 }
 
-/// Subtracts the size of a value from `bytes_left`. It uses a loop instead of recursion, because the value could be nested to any depth.
+/// Subtracts the size of a value from `bytes_left`. It uses a loop instead of recursion, because
+/// the value could be nested to any depth.
 fn spend_value(bytes_left: &mut usize, value: &AttributeValue) -> Result<()> {
     let mut pending = vec![value];
     while let Some(value) = pending.pop() {

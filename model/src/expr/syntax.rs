@@ -1,7 +1,7 @@
 //! The syntax that all expressions share: document paths, placeholders and function calls.
 //!
-//! Operands are parsed into a list of [`Term`]s in the order of the text. A function call is followed by its
-//! arguments. So building, reading and dropping the list needs no recursion.
+//! Operands are parsed into a list of [`Term`]s in the order of the text. A function call is
+//! followed by its arguments. So building, reading and dropping the list needs no recursion.
 
 use super::lexer::{Cursor, Token, TokenKind};
 use crate::error::Result;
@@ -38,7 +38,8 @@ pub(super) enum CallContext {
     Argument,
 }
 
-/// A document path before its placeholders are resolved. The first element is a name or a `#name` placeholder.
+/// A document path before its placeholders are resolved. The first element is a name or a `#name`
+/// placeholder.
 #[derive(Debug)]
 pub(super) struct RawPath<'a> {
     pub(super) elements: Vec<RawElement<'a>>,
@@ -178,7 +179,8 @@ impl<'a> Syntax<'a> {
         Ok(RawPath { elements })
     }
 
-    /// Parses path elements that follow a closing parenthesis, such as `.c` in `(a.b).c`. Returns whether it found any.
+    /// Parses path elements that follow a closing parenthesis, such as `.c` in `(a.b).c`. Returns
+    /// whether it found any.
     pub(super) fn continue_path(&mut self) -> Result<bool> {
         let next = self.cursor.peek().kind;
         if !self.paths_in_parentheses || !matches!(next, TokenKind::Dot | TokenKind::OpenBracket) {

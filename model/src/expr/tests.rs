@@ -1,7 +1,7 @@
 //! Tests of the expression language as a whole.
 //!
-//! `golden` runs scripts of expressions and compares the results, `errors` contains the error texts, `limits` tests
-//! the limits, and `laws` tests properties of all expressions.
+//! `golden` runs scripts of expressions and compares the results, `errors` contains the error
+//! texts, `limits` tests the limits, and `laws` tests properties of all expressions.
 
 mod errors;
 mod golden;

@@ -15,8 +15,8 @@ pub(super) struct PathTree {
     roots: BTreeMap<Arc<str>, Node>,
 }
 
-/// The selected part of a value: all of it, or some elements of a map or list. Nodes are nested at most
-/// [`NESTING_LEVELS_MAX`] deep, which limits the recursion in this module.
+/// The selected part of a value: all of it, or some elements of a map or list. Nodes are nested at
+/// most [`NESTING_LEVELS_MAX`] deep, which limits the recursion in this module.
 #[derive(Clone, Debug, PartialEq)]
 enum Node {
     Whole,
@@ -28,8 +28,9 @@ impl PathTree {
     /// Creates a tree from these paths.
     ///
     /// # Errors
-    /// `ValidationException` if two paths overlap (one is equal to the other or is a prefix of it) or conflict (one
-    /// treats a value as a list, the other as a map). Overlaps are reported before conflicts.
+    /// `ValidationException` if two paths overlap (one is equal to the other or is a prefix of it)
+    /// or conflict (one treats a value as a list, the other as a map). Overlaps are reported before
+    /// conflicts.
     pub(super) fn new(kind: ExpressionKind, paths: &[Path]) -> Result<Self> {
         if let Some(error) = find_conflict(kind, paths) {
             return Err(error);
@@ -52,13 +53,14 @@ impl PathTree {
         self.roots.contains_key(name)
     }
 
-    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for `a`.
+    /// Whether any path refers to a value nested in this top-level attribute, as `a.b` does for
+    /// `a`.
     pub(super) fn enters_root(&self, name: &str) -> bool {
         self.roots.get(name).is_some_and(|node| *node != Node::Whole)
     }
 
-    /// Returns the selected parts of an item. List elements keep their order, without gaps. Maps and lists without a
-    /// selected element are omitted.
+    /// Returns the selected parts of an item. List elements keep their order, without gaps. Maps
+    /// and lists without a selected element are omitted.
     pub(super) fn project(&self, item: &Item) -> Item {
         let found = self.roots.iter().filter_map(|(name, node)| {
             let (name, value) = item.get_key_value(&**name)?;
@@ -92,7 +94,8 @@ impl Node {
     }
 }
 
-/// Adds the remaining elements of a path below `node`. Paths never overlap, so any [`Node::Whole`] on the way was just created and can be replaced.
+/// Adds the remaining elements of a path below `node`. Paths never overlap, so any [`Node::Whole`]
+/// on the way was just created and can be replaced.
 fn insert(mut node: &mut Node, rest: &[Element]) {
     for element in rest {
         if *node == Node::Whole {
@@ -108,21 +111,24 @@ fn insert(mut node: &mut Node, rest: &[Element]) {
             (Node::List(nodes), Element::Index(index)) => {
                 nodes.entry(*index).or_insert(Node::Whole)
             }
-            // Unreachable: `find_conflict` refuses paths that use the same value as both a map and a list.
+            // Unreachable: `find_conflict` refuses paths that use the same value as both a map and
+            // a list.
             _ => return,
         };
     }
 }
 
-/// Returns the error for two paths that overlap or conflict, if there are any. Of several overlaps, the first one in the text is reported.
+/// Returns the error for two paths that overlap or conflict, if there are any. Of several overlaps,
+/// the first one in the text is reported.
 ///
-/// Sorting puts each path after its prefixes, and makes conflicting paths such as `a.b` and `a[0]` adjacent. So it is enough
-/// to compare each path with the previous one and with its prefixes.
+/// Sorting puts each path after its prefixes, and makes conflicting paths such as `a.b` and `a[0]`
+/// adjacent. So it is enough to compare each path with the previous one and with its prefixes.
 fn find_conflict(kind: ExpressionKind, paths: &[Path]) -> Option<Error> {
     let mut sorted: Vec<usize> = (0..paths.len()).collect();
     sorted.sort_by(|a, b| paths[*a].cmp(&paths[*b]).then(a.cmp(b)));
     let (mut overlap, mut conflict): (Option<PathPair>, Option<PathPair>) = (None, None);
-    // The indexes of the paths that are prefixes of the current path. Duplicates are skipped, so there is at most one per nesting level.
+    // The indexes of the paths that are prefixes of the current path. Duplicates are skipped, so
+    // there is at most one per nesting level.
     let mut prefixes: Vec<usize> = Vec::new();
     let mut previous = None;
     for at in sorted {

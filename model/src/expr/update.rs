@@ -1,13 +1,13 @@
 //! Update expressions, which describe how UpdateItem changes an item.
 //!
-//! All actions of an update read the old item, so their order does not matter. Their paths may not overlap. All new
-//! values are computed before the first one is stored. List indexes refer to the old item, even if earlier elements
-//! are removed. An index after the end of a list appends.
+//! All actions of an update read the old item, so their order does not matter. Their paths may not
+//! overlap. All new values are computed before the first one is stored. List indexes refer to the
+//! old item, even if earlier elements are removed. An index after the end of a list appends.
 //!
 //! # Caveats
-//! DynamoDB ignores `REMOVE a.b` if the item does not exist, but returns an error if the item exists without `a`.
-//! [`Update::apply`] cannot distinguish the two cases. So if there is no item, callers first check
-//! [`Update::makes_item`]. If it is false, the update changes nothing.
+//! DynamoDB ignores `REMOVE a.b` if the item does not exist, but returns an error if the item
+//! exists without `a`. [`Update::apply`] cannot distinguish the two cases. So if there is no item,
+//! callers first check [`Update::makes_item`]. If it is false, the update changes nothing.
 
 mod apply;
 mod check;
@@ -56,8 +56,8 @@ enum SetValue {
     Difference(Operand, Operand),
 }
 
-/// The value at the first of these paths that exists, or else `last`. This represents nested calls such as
-/// `if_not_exists(a, if_not_exists(b, :v))` without nesting.
+/// The value at the first of these paths that exists, or else `last`. This represents nested calls
+/// such as `if_not_exists(a, if_not_exists(b, :v))` without nesting.
 #[derive(Clone, Debug, PartialEq)]
 struct Operand {
     paths: Vec<Path>,
@@ -79,13 +79,15 @@ impl Update {
         check::update(raw, Resolver::new(KIND, substitutions))
     }
 
-    /// Whether the update changes this top-level attribute or a value nested in it. Used to refuse changes of key attributes.
+    /// Whether the update changes this top-level attribute or a value nested in it. Used to refuse
+    /// changes of key attributes.
     #[must_use]
     pub fn names_attribute(&self, name: &str) -> bool {
         self.tree.has_root(name)
     }
 
-    /// Returns the document paths that the update changes, in the order in which they appear in the expression.
+    /// Returns the document paths that the update changes, in the order in which they appear in the
+    /// expression.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
         self.actions.iter().map(|action| &action.path)
     }
@@ -105,7 +107,8 @@ impl Update {
         })
     }
 
-    /// Whether the update has the action `SET name = :value` or `ADD name :value`, so that the attribute's new type is known without the item.
+    /// Whether the update has the action `SET name = :value` or `ADD name :value`, so that the
+    /// attribute's new type is known without the item.
     pub(crate) fn sets_to_value(&self, name: &str) -> bool {
         self.actions.iter().any(|Action { path, change }| {
             let is_value = match change {
@@ -125,21 +128,24 @@ impl Update {
         self.actions.iter().any(|action| matches!(action.change, Change::Set(_) | Change::Add(_)))
     }
 
-    /// Returns the item after the update. `old` is the existing item, or only the key attributes if no item exists.
+    /// Returns the item after the update. `old` is the existing item, or only the key attributes if
+    /// no item exists.
     ///
     /// # Errors
-    /// `ValidationException` if the update does not fit the item: the parent of a path does not exist, an operand is
-    /// missing or has the wrong type, a number is out of range, or the result is nested too deeply. It also fails if
-    /// the new values alone exceed the size limit of an item. The caller checks the size of the whole item.
+    /// `ValidationException` if the update does not fit the item: the parent of a path does not
+    /// exist, an operand is missing or has the wrong type, a number is out of range, or the result
+    /// is nested too deeply. It also fails if the new values alone exceed the size limit of an
+    /// item. The caller checks the size of the whole item.
     pub fn apply(&self, old: &Item) -> Result<Item> {
         apply::apply(&self.actions, old)
     }
 
-    /// Returns the parts of an item that the update's paths select: from the old item for `UPDATED_OLD`, and from the
-    /// new one for `UPDATED_NEW`.
+    /// Returns the parts of an item that the update's paths select: from the old item for
+    /// `UPDATED_OLD`, and from the new one for `UPDATED_NEW`.
     ///
-    /// As in DynamoDB, list indexes are not adjusted. In the new item, an element that was appended with an index
-    /// after the end is not found under that index, and the index of a removed element selects its successor.
+    /// As in DynamoDB, list indexes are not adjusted. In the new item, an element that was appended
+    /// with an index after the end is not found under that index, and the index of a removed
+    /// element selects its successor.
     #[must_use]
     pub fn touched(&self, image: &Item) -> Item {
         self.tree.project(image)

@@ -1,4 +1,5 @@
-//! Defines the functions of the expression language and where each is allowed. Also checks paths for reserved words and out-of-range list indexes.
+//! Defines the functions of the expression language and where each is allowed. Also checks paths
+//! for reserved words and out-of-range list indexes.
 
 use super::ExpressionKind;
 use super::reserved::is_reserved;
@@ -64,7 +65,8 @@ impl Function {
         match context {
             CallContext::Condition => self != Self::Size,
             CallContext::Value => true,
-            // Allow `list_append` as an operand of `+` and `-` here; the later type check refuses it.
+            // Allow `list_append` as an operand of `+` and `-` here; the later type check refuses
+            // it.
             CallContext::Operand => {
                 matches!(self, Self::Size | Self::IfNotExists | Self::ListAppend)
             }

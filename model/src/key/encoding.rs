@@ -8,9 +8,9 @@
 //! | others     | the same |
 //! | end marker | `00 01`  |
 //!
-//! The end marker is less than the encoding of every byte. So a string sorts before all longer strings with the same
-//! beginning, whatever follows it in the key. The encoding of a prefix, without the end marker, is a prefix of the
-//! encoding. `begins_with` uses this.
+//! The end marker is less than the encoding of every byte. So a string sorts before all longer
+//! strings with the same beginning, whatever follows it in the key. The encoding of a prefix,
+//! without the end marker, is a prefix of the encoding. `begins_with` uses this.
 
 use std::borrow::Cow;
 
@@ -49,8 +49,8 @@ pub(super) fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend([ESCAPE, END]);
 }
 
-/// Appends the encoding without the end marker. This is the common prefix of the encodings of all strings that start
-/// with these bytes.
+/// Appends the encoding without the end marker. This is the common prefix of the encodings of all
+/// strings that start with these bytes.
 pub(super) fn encode_prefix(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(bytes.len() + 2);
     for (index, run) in bytes.split(|byte| *byte == ESCAPE).enumerate() {
@@ -61,8 +61,8 @@ pub(super) fn encode_prefix(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Decodes a value at the start of `input` and advances `input`. `None` if the bytes are not a valid key value of
-/// this type.
+/// Decodes a value at the start of `input` and advances `input`. `None` if the bytes are not a
+/// valid key value of this type.
 pub(super) fn decode_value<'a>(
     key_type: KeyType,
     part: KeyPart,
@@ -99,7 +99,8 @@ fn decode_bytes<'a>(input: &mut &'a [u8], max: usize) -> Option<Cow<'a, [u8]>> {
         match after {
             [ESCAPE, END, after @ ..] => {
                 *input = after;
-                // An empty `unescaped` means that the value has no escapes, so it can be borrowed from the input.
+                // An empty `unescaped` means that the value has no escapes, so it can be borrowed
+                // from the input.
                 if unescaped.is_empty() {
                     return Some(Cow::Borrowed(run));
                 }

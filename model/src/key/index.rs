@@ -1,11 +1,12 @@
 //! The keys of secondary indexes.
 //!
-//! The entries of a global index are the items of an internal table with the key schema [`GlobalIndex::key_schema`].
-//! This module only computes their keys.
+//! The entries of a global index are the items of an internal table with the key schema
+//! [`GlobalIndex::key_schema`]. This module only computes their keys.
 //!
 //! # Local indexes
-//! The key of an entry consists of the partition key, the index's sort key, and the table's sort key. So the entries
-//! with the same partition key are adjacent, in the order of the index, and each one contains the key of its item.
+//! The key of an entry consists of the partition key, the index's sort key, and the table's sort
+//! key. So the entries with the same partition key are adjacent, in the order of the index, and
+//! each one contains the key of its item.
 
 use std::collections::BTreeSet;
 
@@ -52,8 +53,9 @@ fn append_index_value(
 }
 
 impl GlobalIndex {
-    /// Returns the key of an item's entry in this index, or `None` if the item lacks an index key attribute. The attributes
-    /// that are present are validated either way. `item` only needs to contain the index's key attributes.
+    /// Returns the key of an item's entry in this index, or `None` if the item lacks an index key
+    /// attribute. The attributes that are present are validated either way. `item` only needs to
+    /// contain the index's key attributes.
     ///
     /// # Errors
     /// `ValidationException` if a key attribute has the wrong type, is empty or is too long.
@@ -70,8 +72,8 @@ impl GlobalIndex {
         Ok(Some(Key::new(bytes.into(), partition_len)))
     }
 
-    /// Checks the index key attributes of an item that replaces `old`. An invalid value from before the index existed is
-    /// tolerated if the write neither adds nor changes an index key attribute.
+    /// Checks the index key attributes of an item that replaces `old`. An invalid value from before
+    /// the index existed is tolerated if the write neither adds nor changes an index key attribute.
     ///
     /// # Errors
     /// The errors of [`GlobalIndex::key_of`].
@@ -90,8 +92,8 @@ impl GlobalIndex {
         if is_as_before { Ok(()) } else { Err(error) }
     }
 
-    /// Validates the item's values of `attributes` and appends their encoding. Their combined size must be within the limit
-    /// of `part`. Returns whether the item has all of the attributes.
+    /// Validates the item's values of `attributes` and appends their encoding. Their combined size
+    /// must be within the limit of `part`. Returns whether the item has all of the attributes.
     fn append_part<'a>(
         &self,
         attributes: impl Iterator<Item = &'a KeyAttribute>,
@@ -180,8 +182,8 @@ impl LocalIndex {
 pub struct LocalIndexKey(Bytes);
 
 impl LocalIndexKey {
-    /// Returns the key of an item's entry. `None` if the item lacks the index's sort key, so that it is not in the
-    /// index.
+    /// Returns the key of an item's entry. `None` if the item lacks the index's sort key, so that
+    /// it is not in the index.
     ///
     /// # Errors
     /// `ValidationException` if the index's sort key has the wrong type, is empty or is too long.
@@ -190,7 +192,8 @@ impl LocalIndexKey {
         value.map(|value| Self::new(index, key, &value)).transpose()
     }
 
-    /// Returns the key of the entry for an item with this primary key and this value of the index's sort key.
+    /// Returns the key of the entry for an item with this primary key and this value of the index's
+    /// sort key.
     ///
     /// # Errors
     /// The errors of [`LocalIndexKey::of_item`].
@@ -201,8 +204,8 @@ impl LocalIndexKey {
         Ok(Self(out.into()))
     }
 
-    /// Splits the [`bytes`](LocalIndexKey::bytes) of a key into the item's primary key and the value of the index's
-    /// sort key. `None` if they do not fit the index.
+    /// Splits the [`bytes`](LocalIndexKey::bytes) of a key into the item's primary key and the
+    /// value of the index's sort key. `None` if they do not fit the index.
     #[must_use]
     pub fn split(
         schema: &KeySchema,
@@ -217,8 +220,8 @@ impl LocalIndexKey {
         Some((key, value.into_attribute_value()))
     }
 
-    /// Returns the attributes of the item's primary key and the index's sort key. Together they are the
-    /// `LastEvaluatedKey` of a page.
+    /// Returns the attributes of the item's primary key and the index's sort key. Together they are
+    /// the `LastEvaluatedKey` of a page.
     #[must_use]
     pub fn to_attributes(schema: &KeySchema, index: &LocalIndex, bytes: &Bytes) -> Option<Item> {
         let (key, value) = Self::split(schema, index, bytes)?;
@@ -230,7 +233,8 @@ impl LocalIndexKey {
     /// Returns the item's primary key and the entry's key for these attributes.
     ///
     /// # Errors
-    /// `ValidationException` unless `attributes` contains valid values for exactly the table's primary key and the index's sort key.
+    /// `ValidationException` unless `attributes` contains valid values for exactly the table's
+    /// primary key and the index's sort key.
     pub(crate) fn of_attributes(
         schema: &KeySchema,
         index: &LocalIndex,
@@ -247,7 +251,8 @@ impl LocalIndexKey {
         Ok((key, entry))
     }
 
-    /// Returns the encoded key. The bytes sort by partition key, then by the index's sort key, then by the table's sort key.
+    /// Returns the encoded key. The bytes sort by partition key, then by the index's sort key, then
+    /// by the table's sort key.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.0

@@ -1,11 +1,12 @@
 //! Computes the range of keys that a query reads.
 //!
-//! No encoded key is a prefix of another, and exactly the keys with the same partition key start with its encoding.
-//! So every condition on the sort key corresponds to one range of bytes. Each end of the range is an encoded value,
-//! or the first bytes after all keys with a common prefix.
+//! No encoded key is a prefix of another, and exactly the keys with the same partition key start
+//! with its encoding. So every condition on the sort key corresponds to one range of bytes. Each
+//! end of the range is an encoded value, or the first bytes after all keys with a common prefix.
 //!
-//! Parsing has already refused conditions that no key can meet, such as `begins_with` for numbers or bounds in the
-//! wrong order. This module only refuses values that the key attribute cannot have.
+//! Parsing has already refused conditions that no key can meet, such as `begins_with` for numbers
+//! or bounds in the wrong order. This module only refuses values that the key attribute cannot
+//! have.
 
 use std::borrow::Cow;
 
@@ -23,8 +24,8 @@ use crate::value::AttributeValue;
 pub struct KeyRange {
     /// The start of the range, inclusive.
     pub start: Bytes,
-    /// The end of the range, exclusive. `None` if the range has no end, which does not happen for ranges within a
-    /// partition key.
+    /// The end of the range, exclusive. `None` if the range has no end, which does not happen for
+    /// ranges within a partition key.
     pub end: Option<Bytes>,
 }
 
@@ -36,13 +37,15 @@ impl KeyRange {
     }
 }
 
-/// Returns the range of the keys with this encoded partition key (see [`partition_prefix`](super::partition_prefix))
-/// whose sort key meets the condition. Without a condition, this is the range of all keys with the partition key. If
-/// the sort key has several attributes, the first ones are equal to the values in `equal`, and the condition applies
-/// to the next one.
+/// Returns the range of the keys with this encoded partition key (see
+/// [`partition_prefix`](super::partition_prefix)) whose sort key meets the condition. Without a
+/// condition, this is the range of all keys with the partition key. If the sort key has several
+/// attributes, the first ones are equal to the values in `equal`, and the condition applies to the
+/// next one.
 ///
 /// # Errors
-/// `ValidationException` with DynamoDB's text if a value has the wrong type, is empty or is too long.
+/// `ValidationException` with DynamoDB's text if a value has the wrong type, is empty or is too
+/// long.
 pub(crate) fn sort_range(
     schema: &KeySchema,
     partition_bytes: &[u8],
@@ -84,8 +87,8 @@ fn encoded(attribute: &KeyAttribute, shared: &[u8], value: &AttributeValue) -> R
     Ok(out)
 }
 
-/// Returns the common prefix of all keys in which `shared` is followed by a string or binary that starts with
-/// `value`.
+/// Returns the common prefix of all keys in which `shared` is followed by a string or binary that
+/// starts with `value`.
 fn encoded_prefix(
     attribute: &KeyAttribute,
     shared: &[u8],
@@ -102,14 +105,15 @@ fn encoded_prefix(
     Ok(out)
 }
 
-/// Returns the exclusive upper bound of all keys that start with `key_bytes`. In an index there can be many, because each
-/// entry's key ends with the key of its item.
+/// Returns the exclusive upper bound of all keys that start with `key_bytes`. In an index there can
+/// be many, because each entry's key ends with the key of its item.
 fn end_after(key_bytes: Vec<u8>) -> Bytes {
     // The fallback is never used: an encoded partition key always contains a byte other than `FF`.
     end_of_prefix(&key_bytes).unwrap_or_else(|| key_bytes.into())
 }
 
-/// Returns the exclusive upper bound of all byte strings that start with `prefix`. `None` if every byte of the prefix is `FF`.
+/// Returns the exclusive upper bound of all byte strings that start with `prefix`. `None` if every
+/// byte of the prefix is `FF`.
 fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut after = prefix[..=last].to_vec();

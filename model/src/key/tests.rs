@@ -114,7 +114,8 @@ fn golden_bytes() {
     assert!(alone.sort_bytes().is_empty());
 }
 
-/// Stored data depends on these hashes, so they must not change. The first is xxh3's published test vector for empty input.
+/// Stored data depends on these hashes, so they must not change. The first is xxh3's published test
+/// vector for empty input.
 #[test]
 fn golden_hashes() {
     assert_eq!(HASH_NAME, "xxh3-64");
@@ -264,7 +265,8 @@ fn invalid_keys_are_refused() {
         b"a\x00\x01",
         b"a\x00\x01b",
         b"a\x00\x01b\x00",
-        // The next cases have trailing bytes, an invalid escape, an empty value, invalid UTF-8, or a value that is too long.
+        // The next cases have trailing bytes, an invalid escape, an empty value, invalid UTF-8, or
+        // a value that is too long.
         b"a\x00\x01b\x00\x01c",
         b"a\x00\x00b\x00\x01b\x00\x01",
         b"a\x00\x02b\x00\x01b\x00\x01",
@@ -347,12 +349,14 @@ fn ranges() {
         range(Some(SortCondition::BeginsWith(s("a\0")))),
         (b"p\x00\x01a\x00\xff".to_vec(), Some(b"p\x00\x01a\x01".to_vec()))
     );
-    // A prefix of only `FF` bytes cannot be incremented, so its range extends to the end of the partition key's items.
+    // A prefix of only `FF` bytes cannot be incremented, so its range extends to the end of the
+    // partition key's items.
     let binaries = self::schema(KeyType::B, Some(KeyType::B));
     let prefix = SortCondition::BeginsWith(b(&[0xff, 0xff]));
     let range = sort_range(&binaries, b"\xff\x00\x01", &[], Some(&prefix)).unwrap();
     assert_eq!(range.end.as_deref(), Some(&b"\xff\x00\x02"[..]));
-    // The range has no end if the partition bytes are all `FF`, which never happens for a valid key.
+    // The range has no end if the partition bytes are all `FF`, which never happens for a valid
+    // key.
     assert_eq!(sort_range(&binaries, b"\xff\xff", &[], None).unwrap().end, None);
 }
 
@@ -429,7 +433,8 @@ proptest! {
         prop_assert_eq!(written.to_attributes(&schema), item(&[("pk", partition), ("sk", sort)]));
     }
 
-    /// If damaged or random bytes decode to a key, encoding that key again must give the same bytes.
+    /// If damaged or random bytes decode to a key, encoding that key again must give the same
+    /// bytes.
     #[test]
     fn garbage_is_refused_or_canonical(
         (schema, [(partition, sort), _]) in two_keys(),
@@ -468,8 +473,8 @@ proptest! {
         let bound = if second.as_s().is_some_and(|text| text.len() % 2 == 0) { near } else { bound };
         let (low, high) = if order(&bound, &sort).is_le() { (&bound, &sort) } else { (&sort, &bound) };
         let condition = match which {
-            // Case 5 is BETWEEN. The first arm uses equal bounds, so the range usually excludes the sort key. The
-            // second arm uses the sort key as one of the bounds.
+            // Case 5 is BETWEEN. The first arm uses equal bounds, so the range usually excludes the
+            // sort key. The second arm uses the sort key as one of the bounds.
             5 if prefix_len == 1 => condition(5, &bound, &bound),
             5 => condition(5, low, high),
             6 if bound.as_n().is_some() => None,

@@ -1,4 +1,5 @@
-//! Converts the legacy conditions in `KeyConditions`, `QueryFilter`, `ScanFilter` and `Expected` to expressions.
+//! Converts the legacy conditions in `KeyConditions`, `QueryFilter`, `ScanFilter` and `Expected` to
+//! expressions.
 
 use std::cmp::Ordering;
 
@@ -19,10 +20,12 @@ pub struct Condition {
     pub values: Vec<AttributeValue>,
 }
 
-/// A condition of `Expected` on an attribute: an `operator` with its values, or a `value` that the attribute must have, or `exists: false`.
+/// A condition of `Expected` on an attribute: an `operator` with its values, or a `value` that the
+/// attribute must have, or `exists: false`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExpectedValue {
-    /// The value that the attribute must equal or, if `operator` is set, the single value to compare it with.
+    /// The value that the attribute must equal or, if `operator` is set, the single value to
+    /// compare it with.
     pub value: Option<AttributeValue>,
     /// Whether the attribute must exist. Defaults to true.
     pub exists: Option<bool>,
@@ -68,7 +71,8 @@ operators! {
     NotNull = "NOT_NULL",
     /// The attribute does not exist.
     Null = "NULL",
-    /// The attribute contains the value: as a substring of a string or binary, or as an element of a set or list.
+    /// The attribute contains the value: as a substring of a string or binary, or as an element of
+    /// a set or list.
     Contains = "CONTAINS",
     /// The attribute exists, and does not contain the value.
     NotContains = "NOT_CONTAINS",
@@ -150,7 +154,8 @@ impl ComparisonOperator {
         Ok(())
     }
 
-    /// Formats the comparison as expression text. The result can be joined with `AND` or `OR` without extra parentheses.
+    /// Formats the comparison as expression text. The result can be joined with `AND` or `OR`
+    /// without extra parentheses.
     fn expression(
         self,
         attribute: &str,

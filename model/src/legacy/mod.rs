@@ -1,9 +1,10 @@
-//! DynamoDB's legacy parameters, which expressions replaced: `AttributeUpdates`, `Expected`, `ConditionalOperator`, `KeyConditions`,
-//! `QueryFilter`, `ScanFilter` and `AttributesToGet`.
+//! DynamoDB's legacy parameters, which expressions replaced: `AttributeUpdates`, `Expected`,
+//! `ConditionalOperator`, `KeyConditions`, `QueryFilter`, `ScanFilter` and `AttributesToGet`.
 //!
-//! Old SDK code and object mappers still send them. `convert_legacy` of each request type checks them as DynamoDB does and adds the same
-//! meaning to the request as expressions with placeholders, so that only expressions are evaluated. The result is text, because requests
-//! are forwarded between nodes as text.
+//! Old SDK code and object mappers still send them. `convert_legacy` of each request type checks
+//! them as DynamoDB does and adds the same meaning to the request as expressions with placeholders,
+//! so that only expressions are evaluated. The result is text, because requests are forwarded
+//! between nodes as text.
 //!
 //! ```
 //! use stator_model::api::PutItem;
@@ -22,9 +23,10 @@
 //! ```
 //!
 //! # Caveats
-//! - The limits of expressions apply: one request can update about 500 attributes, or have about 150 conditions.
-//! - Some errors appear only when the converted request runs, and name expressions. [`LegacyParameters::reword`] gives them DynamoDB's words
-//!   for legacy parameters.
+//! - The limits of expressions apply: one request can update about 500 attributes, or have about
+//!   150 conditions.
+//! - Some errors appear only when the converted request runs, and name expressions.
+//!   [`LegacyParameters::reword`] gives them DynamoDB's words for legacy parameters.
 
 mod conditions;
 mod requests;
@@ -41,7 +43,8 @@ pub use updates::{AttributeUpdate, UpdateAction};
 
 /// The legacy parameters of a request. Each operation takes some of them and ignores the others.
 ///
-/// An empty map or list still counts as a parameter that was sent, so it cannot be combined with expressions.
+/// An empty map or list still counts as a parameter that was sent, so it cannot be combined with
+/// expressions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LegacyParameters {
     /// `AttributesToGet`: the top-level attributes to return.
@@ -54,7 +57,8 @@ pub struct LegacyParameters {
     pub filter: Option<BTreeMap<String, Condition>>,
     /// `KeyConditions`: which items a Query reads, by key attribute.
     pub key_conditions: Option<BTreeMap<String, Condition>>,
-    /// `ConditionalOperator`: how the conditions of `expected` or `filter` are combined. `None` is `And`.
+    /// `ConditionalOperator`: how the conditions of `expected` or `filter` are combined. `None` is
+    /// `And`.
     pub conditional_operator: Option<ConditionalOperator>,
 }
 
@@ -92,7 +96,8 @@ impl LegacyParameters {
         *self == Self::default()
     }
 
-    /// Rewrites an error of the converted request with DynamoDB's message for legacy parameters, if that differs.
+    /// Rewrites an error of the converted request with DynamoDB's message for legacy parameters, if
+    /// that differs.
     #[must_use]
     pub fn reword(&self, error: Error) -> Error {
         let message = match (error.code(), error.reason()) {
@@ -132,8 +137,8 @@ impl LegacyParameters {
 /// Pairs of a DynamoDB parameter name and whether the request contains that parameter.
 type Given<'a> = [(&'a str, bool)];
 
-/// Refuses a request that has both legacy parameters and expressions. `convert_legacy` includes this check; call it directly
-/// to report this error before errors about invalid values.
+/// Refuses a request that has both legacy parameters and expressions. `convert_legacy` includes
+/// this check; call it directly to report this error before errors about invalid values.
 ///
 /// ```
 /// use stator_model::legacy::refuse_mixing;

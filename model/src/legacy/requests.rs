@@ -16,7 +16,8 @@ use crate::expr::placeholders::Placeholders;
 macro_rules! conditional_writes {
     ($($write:ident)*) => {
         $(impl $write {
-            /// Converts the legacy parameters `Expected` and `ConditionalOperator` to this request's condition.
+            /// Converts the legacy parameters `Expected` and `ConditionalOperator` to this
+            /// request's condition.
             ///
             /// # Errors
             /// `ValidationException` with DynamoDB's text.
@@ -44,7 +45,8 @@ macro_rules! conditional_writes {
 conditional_writes! { PutItem DeleteItem }
 
 impl UpdateItem {
-    /// Converts the legacy parameters `AttributeUpdates`, `Expected` and `ConditionalOperator` to this request's expressions.
+    /// Converts the legacy parameters `AttributeUpdates`, `Expected` and `ConditionalOperator` to
+    /// this request's expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.
@@ -105,8 +107,9 @@ macro_rules! reads_by_key {
 reads_by_key! { GetItem KeysAndAttributes }
 
 impl Query {
-    /// Converts the legacy parameters `KeyConditions`, `QueryFilter`, `ConditionalOperator` and `AttributesToGet` to this request's
-    /// expressions. `KeyConditions` can be combined with a filter or projection expression.
+    /// Converts the legacy parameters `KeyConditions`, `QueryFilter`, `ConditionalOperator` and
+    /// `AttributesToGet` to this request's expressions. `KeyConditions` can be combined with a
+    /// filter or projection expression.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.
@@ -138,7 +141,8 @@ impl Query {
 }
 
 impl Scan {
-    /// Converts the legacy parameters `ScanFilter`, `ConditionalOperator` and `AttributesToGet` to this request's expressions.
+    /// Converts the legacy parameters `ScanFilter`, `ConditionalOperator` and `AttributesToGet` to
+    /// this request's expressions.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.
@@ -152,7 +156,8 @@ impl Scan {
         let names = &mut self.expression_attribute_names;
         let values = &mut self.expression_attribute_values;
         let mut placeholders = placeholders(filter.1, projection.1, names, values)?;
-        // Scan reports duplicates in `AttributesToGet` before errors in the filter. Query uses the opposite order.
+        // Scan reports duplicates in `AttributesToGet` before errors in the filter. Query uses the
+        // opposite order.
         legacy.attributes_to_get.as_deref().map_or(Ok(()), refuse_duplicates)?;
         let converted = legacy.filter_and_projection(&mut placeholders)?;
         converted.add_to(&mut self.filter_expression, &mut self.projection_expression);
@@ -160,8 +165,8 @@ impl Scan {
     }
 }
 
-/// Checks the request's placeholders, and returns a builder that adds more. `expression` is true if the request has an expression that can
-/// use values.
+/// Checks the request's placeholders, and returns a builder that adds more. `expression` is true if
+/// the request has an expression that can use values.
 fn placeholders<'a>(
     expression: bool,
     projection: bool,
@@ -190,7 +195,8 @@ impl ReadExpressions {
 }
 
 impl LegacyParameters {
-    /// Lists the legacy parameters of a conditional write, each with whether the request contains it.
+    /// Lists the legacy parameters of a conditional write, each with whether the request contains
+    /// it.
     const fn of_condition(&self) -> [(&'static str, bool); 2] {
         [
             ("Expected", self.expected.is_some()),
@@ -198,7 +204,8 @@ impl LegacyParameters {
         ]
     }
 
-    /// Lists the legacy parameters shared by Query and Scan, each with whether the request contains it. `filter` is `QueryFilter` or `ScanFilter`.
+    /// Lists the legacy parameters shared by Query and Scan, each with whether the request contains
+    /// it. `filter` is `QueryFilter` or `ScanFilter`.
     const fn of_read(&self, filter: &'static str) -> [(&'static str, bool); 3] {
         [
             ("AttributesToGet", self.attributes_to_get.is_some()),
@@ -217,7 +224,8 @@ impl LegacyParameters {
         conditions::expression(checked, operator, placeholders)
     }
 
-    /// Validates the legacy filter and `AttributesToGet`, and converts them to filter and projection expressions.
+    /// Validates the legacy filter and `AttributesToGet`, and converts them to filter and
+    /// projection expressions.
     fn filter_and_projection(
         &self,
         placeholders: &mut Placeholders<'_>,

@@ -67,7 +67,8 @@ fn holds(legacy: &LegacyParameters, item: &Item) -> bool {
         .holds(item)
 }
 
-/// Applies legacy `AttributeUpdates` to an item. Errors have DynamoDB's wording for legacy parameters.
+/// Applies legacy `AttributeUpdates` to an item. Errors have DynamoDB's wording for legacy
+/// parameters.
 fn updated(legacy: &LegacyParameters, item: &Item) -> Result<Item> {
     let mut request = UpdateItem::default();
     request.convert_legacy(legacy)?;

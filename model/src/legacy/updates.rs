@@ -25,7 +25,8 @@ pub enum UpdateAction {
     Put,
     /// Add to a number, set or list. A missing attribute is set to the given value.
     Add,
-    /// Delete the attribute. If a set is given as the value, remove only its elements from the attribute.
+    /// Delete the attribute. If a set is given as the value, remove only its elements from the
+    /// attribute.
     Delete,
 }
 

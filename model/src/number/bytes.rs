@@ -1,7 +1,7 @@
 //! The encoding of numbers in keys, which preserves order.
 //!
-//! A number is split into base-100 digits, aligned to the decimal point: `123.4` is `01 23 40`. The first byte
-//! contains the sign and `p`, the power of 100 of the first digit, from -65 to 62:
+//! A number is split into base-100 digits, aligned to the decimal point: `123.4` is `01 23 40`. The
+//! first byte contains the sign and `p`, the power of 100 of the first digit, from -65 to 62:
 //!
 //! | number   | first byte                         | each base-100 digit `d`         |
 //! |----------|------------------------------------|---------------------------------|
@@ -9,13 +9,13 @@
 //! | zero     | `0x80`                             | `0`                             |
 //! | negative | as for positive, all bits inverted | as for positive, all bits inverted |
 //!
-//! The lowest bit says whether another digit follows. So the end of a number is known, and a number sorts before
-//! longer ones with the same first digits. The encoding has at most 21 bytes: the first byte and up to 20 digits.
-//! Small integers need 2 bytes.
+//! The lowest bit says whether another digit follows. So the end of a number is known, and a number
+//! sorts before longer ones with the same first digits. The encoding has at most 21 bytes: the
+//! first byte and up to 20 digits. Small integers need 2 bytes.
 //!
-//! Each number has one encoding. Decoding refuses all other bytes: a first or last digit of 00 (except for zero), a
-//! digit above 99, and more than 38 decimal digits. All values of the first byte are in use, so this encoding cannot
-//! be extended. A new one would need a new key type.
+//! Each number has one encoding. Decoding refuses all other bytes: a first or last digit of 00
+//! (except for zero), a digit above 99, and more than 38 decimal digits. All values of the first
+//! byte are in use, so this encoding cannot be extended. A new one would need a new key type.
 
 use super::{DIGITS_MAX, Number, digits_of};
 
@@ -23,7 +23,8 @@ use super::{DIGITS_MAX, Number, digits_of};
 const ZERO_BYTE: u8 = 0x80;
 /// The lowest power of 100 of the first digit.
 const POWER_MIN: i32 = -65;
-/// The maximum number of base-100 digits. 38 decimal digits need 20 if they start in the middle of a pair, just as `1.2` needs two: `01 20`.
+/// The maximum number of base-100 digits. 38 decimal digits need 20 if they start in the middle of
+/// a pair, just as `1.2` needs two: `01 20`.
 const PAIRS_MAX: usize = 20;
 
 impl Number {
@@ -43,8 +44,8 @@ impl Number {
         }
     }
 
-    /// Decodes a number at the start of `input` and advances `input`. If the bytes are not the encoding of a number,
-    /// it returns `None` and leaves `input` unchanged.
+    /// Decodes a number at the start of `input` and advances `input`. If the bytes are not the
+    /// encoding of a number, it returns `None` and leaves `input` unchanged.
     #[must_use]
     pub fn decode_key(input: &mut &[u8]) -> Option<Self> {
         let (&first, mut rest) = input.split_first()?;
@@ -80,7 +81,8 @@ impl Number {
     fn base_100(&self) -> ([u8; PAIRS_MAX], usize) {
         let mut pairs = [0; PAIRS_MAX];
         let mut rest = self.coefficient;
-        // With an odd exponent, the last decimal digit is the tens digit of its pair, so multiply it by 10.
+        // With an odd exponent, the last decimal digit is the tens digit of its pair, so multiply
+        // it by 10.
         let (mut pair, mut divisor) = if self.exponent % 2 == 0 { (1, 100) } else { (10, 10) };
         let count = self.pairs();
         for slot in &mut pairs[..count] {
@@ -100,7 +102,8 @@ fn finish(negative: bool, coefficient: u128, pair: u8, power: i32) -> Option<Num
     } else {
         (append(coefficient, 100, pair)?, 2 * power)
     };
-    // Only the digit count needs a check: every encodable magnitude is in range, and the coefficient has no trailing zero.
+    // Only the digit count needs a check: every encodable magnitude is in range, and the
+    // coefficient has no trailing zero.
     let fits = digits_of(coefficient) <= DIGITS_MAX;
     fits.then_some(Number { negative, coefficient, exponent: i16::try_from(exponent).ok()? })
 }

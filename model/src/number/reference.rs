@@ -1,11 +1,13 @@
-//! A simple, slow implementation of decimal arithmetic, with which tests compare [`Number`](super::Number). Each
-//! number is an array of digits for the powers of ten from -170 to 127, and is added and subtracted as on paper.
+//! A simple, slow implementation of decimal arithmetic, with which tests compare
+//! [`Number`](super::Number). Each number is an array of digits for the powers of ten from -170 to
+//! 127, and is added and subtracted as on paper.
 
 use std::cmp::Ordering;
 
 /// The lowest power of ten in the digit array. The smallest digit of a valid number is at 10^-167.
 const LOWEST: i32 = -170;
-/// The length of the digit array, which covers 10^-170 to 10^127. The sum of two valid numbers always fits.
+/// The length of the digit array, which covers 10^-170 to 10^127. The sum of two valid numbers
+/// always fits.
 const DIGITS: usize = 298;
 
 /// A sign and digits, starting with the lowest power of ten.

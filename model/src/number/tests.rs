@@ -28,7 +28,8 @@ fn refused(text: &str) -> String {
     error.message().to_owned()
 }
 
-/// Generates the parts of a valid number: its sign, its digits, and the power of ten of its last digit.
+/// Generates the parts of a valid number: its sign, its digits, and the power of ten of its last
+/// digit.
 fn parts() -> impl Strategy<Value = (bool, String, i32)> {
     let digits = prop_oneof![
         3 => "[1-9][0-9]{0,37}",
@@ -48,7 +49,8 @@ fn parts() -> impl Strategy<Value = (bool, String, i32)> {
 fn any_number() -> impl Strategy<Value = (Number, Decimal)> {
     parts().prop_map(|(negative, digits, exponent)| {
         let sign = if negative { "-" } else { "" };
-        // Write zero with the exponent 0, because the parser refuses an out-of-range exponent even for zero.
+        // Write zero with the exponent 0, because the parser refuses an out-of-range exponent even
+        // for zero.
         let exponent = if digits == "0" { 0 } else { exponent };
         let text = format!("{sign}{digits}e{exponent}");
         (number(&text), Decimal::new(negative, &digits, exponent))
@@ -173,7 +175,8 @@ fn magnitude() {
         assert_eq!(refused(text), UNDERFLOW, "{text}");
         assert_eq!(refused(&format!("-{text}")), UNDERFLOW, "{text}");
     }
-    // Exponents at the limits of i64 must not wrap around when the parser adjusts them for the digits.
+    // Exponents at the limits of i64 must not wrap around when the parser adjusts them for the
+    // digits.
     assert_eq!(refused("10e9223372036854775807"), OVERFLOW);
     assert_eq!(refused("0.12e-9223372036854775808"), UNDERFLOW);
     for text in ["1e9223372036854775808", "1e-9223372036854775809", "0e18446744073709551616"] {

@@ -1,11 +1,11 @@
 //! Parses and formats numbers.
 //!
-//! The accepted syntax is `[+-] digits [. digits] [e|E [+-] digits]` in ASCII. The digits before or after the point
-//! can be missing, but not both. Leading and trailing zeros are not significant, so there can be any number of them.
-//! Parsing takes one pass and does not allocate.
+//! The accepted syntax is `[+-] digits [. digits] [e|E [+-] digits]` in ASCII. The digits before or
+//! after the point can be missing, but not both. Leading and trailing zeros are not significant, so
+//! there can be any number of them. Parsing takes one pass and does not allocate.
 //!
-//! The formatted text is a plain decimal without an exponent: `1E+2` becomes `100`, and `1e-3` becomes `0.001`. It
-//! has at most 170 bytes.
+//! The formatted text is a plain decimal without an exponent: `1E+2` becomes `100`, and `1e-3`
+//! becomes `0.001`. It has at most 170 bytes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,15 +13,16 @@ use std::str::FromStr;
 use super::{DIGITS_MAX, MAGNITUDE_MAX, MAGNITUDE_MIN, Number, OutOfRange};
 use crate::error::{Cause, Error, Result};
 
-/// The maximum bytes of invalid input to quote in an error message. Messages are sent in response headers, whose size is limited.
+/// The maximum bytes of invalid input to quote in an error message. Messages are sent in response
+/// headers, whose size is limited.
 const ECHO_BYTES_MAX: usize = 1024;
 
 impl FromStr for Number {
     type Err = Error;
 
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the text is not a number, is out of range, or has more than 38
-    /// significant digits.
+    /// `ValidationException` with DynamoDB's text if the text is not a number, is out of range, or
+    /// has more than 38 significant digits.
     fn from_str(text: &str) -> Result<Self> {
         let parsed = ParsedNumber::parse(text.as_bytes()).ok_or_else(|| not_numeric(text))?;
         parsed.number().map_err(OutOfRange::error)
@@ -92,7 +93,8 @@ impl ParsedNumber {
 
     fn digit(&mut self, digit: u8) {
         if digit == 0 {
-            // Ignore leading zeros. Count other zeros as trailing until a nonzero digit follows and makes them significant.
+            // Ignore leading zeros. Count other zeros as trailing until a nonzero digit follows and
+            // makes them significant.
             self.trailing_zeros += i64::from(self.significant > 0);
             return;
         }
@@ -108,7 +110,8 @@ impl ParsedNumber {
     fn number(&self) -> std::result::Result<Number, OutOfRange> {
         let exponent = self.exponent.saturating_sub(self.fraction);
         let exponent = exponent.saturating_add(self.trailing_zeros);
-        // Treat zero as having one digit, so that its written exponent is checked too: DynamoDB refuses `0e126`.
+        // Treat zero as having one digit, so that its written exponent is checked too: DynamoDB
+        // refuses `0e126`.
         let magnitude = exponent.saturating_add((self.significant - 1).max(0));
         if magnitude > i64::from(MAGNITUDE_MAX) {
             Err(OutOfRange::Overflow)

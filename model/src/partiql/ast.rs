@@ -1,4 +1,5 @@
-//! The syntax tree of a PartiQL statement. Each `?` is already replaced by the value of its parameter.
+//! The syntax tree of a PartiQL statement. Each `?` is already replaced by the value of its
+//! parameter.
 
 use crate::api::ReturnValues;
 use crate::expr::path::Path;
@@ -64,7 +65,8 @@ pub(super) enum Condition {
     /// Two or more conditions joined by `OR`. Nested `OR`s are flattened into one list.
     Any(Vec<Condition>),
     Not(Box<Condition>),
-    /// A comparison. The operator uses the syntax of DynamoDB expressions, so `!=` is stored as `<>`.
+    /// A comparison. The operator uses the syntax of DynamoDB expressions, so `!=` is stored as
+    /// `<>`.
     Compare(Operand, &'static str, Operand),
     Between(Operand, Operand, Operand),
     In(Operand, Vec<Operand>),
@@ -110,7 +112,8 @@ impl Condition {
         }
     }
 
-    /// Returns the operands of a top-level `AND`, or just the condition itself if it is not an `AND`.
+    /// Returns the operands of a top-level `AND`, or just the condition itself if it is not an
+    /// `AND`.
     pub(super) fn conjuncts(&self) -> &[Self] {
         match self {
             Self::All(parts) => parts,
@@ -140,7 +143,8 @@ impl Condition {
             .and_then(|(operator, value)| (operator == "=").then_some(value))
     }
 
-    /// If the condition compares `attribute` with a value, returns the operator and the value. `1 < a` is treated as `a > 1`.
+    /// If the condition compares `attribute` with a value, returns the operator and the value.
+    /// `1 < a` is treated as `a > 1`.
     pub(super) fn comparison_of(&self, attribute: &str) -> Option<(&'static str, &AttributeValue)> {
         match self {
             Self::Compare(a, operator, Operand::Value(value)) if a.is_attribute(attribute) => {
@@ -160,7 +164,8 @@ impl Condition {
         }
     }
 
-    /// Whether the condition selects one contiguous range of the attribute's values, so that a Query can use it as a sort key condition.
+    /// Whether the condition selects one contiguous range of the attribute's values, so that a
+    /// Query can use it as a sort key condition.
     pub(super) fn is_range_of(&self, attribute: &str) -> bool {
         let is_value = |operand: &Operand| matches!(operand, Operand::Value(_));
         match self {

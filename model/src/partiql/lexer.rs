@@ -35,7 +35,8 @@ impl Token<'_> {
         self.kind == TokenKind::Symbol && self.text == symbol
     }
 
-    /// Returns the token's text without the enclosing quotes. Each doubled quote inside becomes a single one.
+    /// Returns the token's text without the enclosing quotes. Each doubled quote inside becomes a
+    /// single one.
     pub(super) fn unquoted(&self) -> String {
         let quote = if self.kind == TokenKind::Name { "\"" } else { "'" };
         let inner = self.text.get(1..self.text.len().saturating_sub(1)).unwrap_or_default();
@@ -90,7 +91,8 @@ fn first_token(text: &str) -> (TokenKind, usize) {
     }
 }
 
-/// Returns the length of the quoted token at the start of `text`, including the quotes. `None` if the closing quote is missing.
+/// Returns the length of the quoted token at the start of `text`, including the quotes. `None` if
+/// the closing quote is missing.
 fn quoted(text: &str, quote: char) -> Option<usize> {
     let mut at = 1;
     loop {

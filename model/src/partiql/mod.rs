@@ -1,7 +1,8 @@
 //! PartiQL, DynamoDB's SQL: statements become requests of [`api`](crate::api).
 //!
-//! [`Statement::parse`] reads the text and replaces each `?` by its parameter. [`Statement::plan`] turns it into one request, given
-//! the table's keys and indexes. [`Plan::answer`] converts the request's answer to the statement's.
+//! [`Statement::parse`] reads the text and replaces each `?` by its parameter. [`Statement::plan`]
+//! turns it into one request, given the table's keys and indexes. [`Plan::answer`] converts the
+//! request's answer to the statement's.
 //!
 //! | statement | request |
 //! |---|---|
@@ -26,7 +27,8 @@
 //! ```
 //!
 //! - `lexer`: text to tokens. `parser`: tokens to the tree in `ast`.
-//! - `expressions`: conditions and changes to the texts that requests contain. `plan`: the tree to a request.
+//! - `expressions`: conditions and changes to the texts that requests contain. `plan`: the tree to
+//!   a request.
 //! - `selection`: what a `SELECT` returns of an item.
 //!
 //! # Invariants
@@ -60,7 +62,8 @@ impl Statement {
     /// Parses a statement. Each `?` stands for the next parameter.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the statement is invalid or too long, or if there are too few parameters.
+    /// `ValidationException` with DynamoDB's text if the statement is invalid or too long, or if
+    /// there are too few parameters.
     pub fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Self> {
         if text.chars().nth(STATEMENT_CHARS_MAX).is_some() {
             let shown: String = text.chars().take(STATEMENT_CHARS_MAX).collect();

@@ -294,7 +294,8 @@ fn deeper(level: usize) -> Result<usize> {
 }
 
 impl Parser<'_> {
-    /// Parses a path, a value or a function call. `level` is the current nesting depth, which limits recursion.
+    /// Parses a path, a value or a function call. `level` is the current nesting depth, which
+    /// limits recursion.
     fn operand(&mut self, level: usize) -> Result<Operand> {
         if self.peek().kind == TokenKind::Word && self.peek_second().is_symbol("(") {
             let token = self.peek();

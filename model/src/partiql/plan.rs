@@ -1,7 +1,7 @@
 //! Converts statements to requests.
 //!
-//! `reads` plans `SELECT`, and `writes` plans `INSERT`, `UPDATE` and `DELETE`. `keys` splits a `SELECT` into one request for
-//! each of the `branches` of its `WHERE` clause.
+//! `reads` plans `SELECT`, and `writes` plans `INSERT`, `UPDATE` and `DELETE`. `keys` splits a
+//! `SELECT` into one request for each of the `branches` of its `WHERE` clause.
 
 mod branches;
 mod keys;
@@ -27,19 +27,22 @@ pub struct ReadOptions {
     pub limit: Option<u32>,
     /// Where to continue: the last evaluated key of the previous page.
     pub exclusive_start_key: Option<Item>,
-    /// Which request to plan, counted from 0, if the `SELECT` needs several: see [parts](Plan::parts).
+    /// Which request to plan, counted from 0, if the `SELECT` needs several: see
+    /// [parts](Plan::parts).
     pub part: usize,
 }
 
-/// The request that executes a statement. [`answer`](Self::answer) converts its answer to the statement's result.
+/// The request that executes a statement. [`answer`](Self::answer) converts its answer to the
+/// statement's result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     /// The request: one of GetItem, Query, Scan, PutItem, UpdateItem and DeleteItem.
     pub request: Request,
-    /// Whether the statement selects a single item by its full primary key. BatchExecuteStatement accepts only such statements.
+    /// Whether the statement selects a single item by its full primary key. BatchExecuteStatement
+    /// accepts only such statements.
     pub is_single_item: bool,
-    /// The number of requests that the statement needs: a `SELECT` needs one for each key or range that it names. Plan each
-    /// request separately by setting [`ReadOptions::part`].
+    /// The number of requests that the statement needs: a `SELECT` needs one for each key or range
+    /// that it names. Plan each request separately by setting [`ReadOptions::part`].
     pub parts: usize,
     /// Whether several of the requests read the same partition key.
     pub splits_partition_key: bool,
@@ -50,8 +53,8 @@ impl Statement {
     /// Plans the statement for a table with this key schema and these global indexes.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text, for example for an unknown index, a write without the full key, or
-    /// `ORDER BY` on a non-key attribute.
+    /// `ValidationException` with DynamoDB's text, for example for an unknown index, a write
+    /// without the full key, or `ORDER BY` on a non-key attribute.
     pub fn plan(
         &self,
         schema: &KeySchema,
@@ -113,7 +116,8 @@ impl Plan {
     }
 }
 
-/// Removes prefixes such as `Invalid FilterExpression: ` from an error message, because the client sent PartiQL and not expressions.
+/// Removes prefixes such as `Invalid FilterExpression: ` from an error message, because the client
+/// sent PartiQL and not expressions.
 fn without_expression(error: Error) -> Error {
     let message = match error.reason() {
         Some(Cause::Expression { problem, .. }) => problem.clone(),

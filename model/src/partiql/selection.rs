@@ -1,7 +1,8 @@
 //! Selects the parts of an item that a `SELECT` returns.
 //!
-//! This module post-processes items where a request cannot express the statement. It flattens nested values (`SELECT a.b`
-//! returns an attribute `b`), and applies conditions on key attributes, which a Query's filter does not allow.
+//! This module post-processes items where a request cannot express the statement. It flattens
+//! nested values (`SELECT a.b` returns an attribute `b`), and applies conditions on key attributes,
+//! which a Query's filter does not allow.
 
 use crate::codec::EncodedItem;
 use crate::error::Result;
@@ -37,7 +38,8 @@ impl Selection {
     }
 }
 
-/// Returns the attribute name for a selected path in the result: `a.b` becomes `b`, and `a.l[2]` becomes `l[2]`.
+/// Returns the attribute name for a selected path in the result: `a.b` becomes `b`, and `a.l[2]`
+/// becomes `l[2]`.
 pub(super) fn column(path: &Path) -> String {
     let mut name = path.root().to_string();
     for element in path.rest() {

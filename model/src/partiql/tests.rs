@@ -1,4 +1,5 @@
-//! Tests how PartiQL statements are converted to requests, which items they return, and which statements are refused.
+//! Tests how PartiQL statements are converted to requests, which items they return, and which
+//! statements are refused.
 
 mod laws;
 mod ranges;
@@ -174,7 +175,8 @@ impl Table {
         })
     }
 
-    /// Returns the items, keyed by their encoded key in the given local index, or by their primary key if `index` is `None`.
+    /// Returns the items, keyed by their encoded key in the given local index, or by their primary
+    /// key if `index` is `None`.
     fn entries(&self, index: Option<u8>) -> Result<BTreeMap<Bytes, EncodedItem>> {
         let Some(number) = index else { return Ok(self.0.clone()) };
         let schema = schema();

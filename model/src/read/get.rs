@@ -69,7 +69,8 @@ impl KeysAndAttributes {
     /// Checks the keys against the table's key schema and parses the projection.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if a key or the projection is invalid, or if a key is duplicate.
+    /// `ValidationException` with DynamoDB's text if a key or the projection is invalid, or if a
+    /// key is duplicate.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedGets> {
         let projection = parse_projection(
             self.projection_expression.as_deref(),
@@ -88,7 +89,8 @@ impl KeysAndAttributes {
 }
 
 impl PreparedGets {
-    /// Applies the projection to a stored item. Returns `None` if the item has expired and must be hidden.
+    /// Applies the projection to a stored item. Returns `None` if the item has expired and must be
+    /// hidden.
     ///
     /// # Errors
     /// `InternalServerError` if the item is malformed.

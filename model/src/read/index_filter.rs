@@ -1,8 +1,8 @@
 //! Filters that name attributes which a secondary index lacks.
 //!
-//! Stator's own API reads these attributes from the table's items. DynamoDB refuses them in a Query of a global index, and
-//! treats them as missing in a Scan of a local index. Stator's DynamoDB-compatible HTTP API uses this module to behave the
-//! same way.
+//! Stator's own API reads these attributes from the table's items. DynamoDB refuses them in a Query
+//! of a global index, and treats them as missing in a Scan of a local index. Stator's
+//! DynamoDB-compatible HTTP API uses this module to behave the same way.
 
 use super::page::Selection;
 use super::project;
@@ -12,7 +12,8 @@ use crate::expr::{Condition, ExpressionKind, Substitutions};
 use crate::schema::{GlobalIndex, KeySchema};
 
 impl Query {
-    /// Checks that the queried global index contains all attributes in the filter. Call this only for a query that passes all other checks.
+    /// Checks that the queried global index contains all attributes in the filter. Call this only
+    /// for a query that passes all other checks.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text and the missing attributes.
@@ -32,7 +33,8 @@ impl Query {
     }
 }
 
-/// Returns an error if `index` is a global index that does not contain all of a filter's `attributes`.
+/// Returns an error if `index` is a global index that does not contain all of a filter's
+/// `attributes`.
 pub(crate) fn refuse_missing<'a>(
     index: &str,
     schema: &KeySchema,
@@ -57,7 +59,8 @@ pub(crate) fn refuse_missing<'a>(
     )))
 }
 
-/// A Scan of a local index whose filter applies to the entries of the index, not to the items of the table.
+/// A Scan of a local index whose filter applies to the entries of the index, not to the items of
+/// the table.
 #[derive(Clone, Debug)]
 pub struct IndexScan {
     /// The same scan without its filter and projection. Pass its answer to [`IndexScan::filter`].
@@ -66,8 +69,9 @@ pub struct IndexScan {
 }
 
 impl Scan {
-    /// Splits the scan into an unfiltered scan and a filter to apply afterwards, if the filter uses attributes that the
-    /// local index lacks. Returns `None` for any other scan, including an invalid one.
+    /// Splits the scan into an unfiltered scan and a filter to apply afterwards, if the filter uses
+    /// attributes that the local index lacks. Returns `None` for any other scan, including an
+    /// invalid one.
     #[must_use]
     pub fn with_index_filter(&self, schema: &KeySchema) -> Option<IndexScan> {
         if self.index_name.is_none() || self.filter_expression.is_none() {

@@ -35,7 +35,8 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Applies the index's projection to an item, if an index is read and whole items are not requested.
+    /// Applies the index's projection to an item, if an index is read and whole items are not
+    /// requested.
     fn apply_index_projection(&self, item: EncodedItem) -> Result<EncodedItem> {
         let Some(index) = self.index.as_ref().filter(|_| !self.whole_items) else {
             return Ok(item);
@@ -44,7 +45,8 @@ impl Selection {
         Ok(has.map_or(item, |attributes| EncodedItem::encode(&attributes)))
     }
 
-    /// Whether a read of a local index also reads the items, because it returns attributes that the index lacks.
+    /// Whether a read of a local index also reads the items, because it returns attributes that the
+    /// index lacks.
     pub(super) fn fetches_items(&self) -> bool {
         let index = self.index.as_ref().filter(|_| !self.count_only);
         let Some(has) = index.and_then(|index| index.projected(&self.schema)) else { return false };
@@ -74,7 +76,8 @@ pub struct PageBuilder<'a> {
     last_key: Option<Bytes>,
     full: bool,
     usage: Option<PageUsage>,
-    /// Whether to charge an extra table read for each entry of a local index, because the index lacks requested attributes.
+    /// Whether to charge an extra table read for each entry of a local index, because the index
+    /// lacks requested attributes.
     fetches_items: bool,
 }
 
@@ -115,18 +118,20 @@ impl<'a> PageBuilder<'a> {
         self
     }
 
-    /// Overrides the page's size limit. Use it when other partitions have already filled part of the page.
+    /// Overrides the page's size limit. Use it when other partitions have already filled part of
+    /// the page.
     #[must_use]
     pub const fn with_bytes_max(mut self, bytes_max: usize) -> Self {
         self.bytes_max = bytes_max;
         self
     }
 
-    /// Adds the next item and its encoded key. Returns whether to continue reading. A full page ignores further
-    /// items.
+    /// Adds the next item and its encoded key. Returns whether to continue reading. A full page
+    /// ignores further items.
     ///
     /// # Errors
-    /// `ValidationException` if the filter does not fit the item. `InternalServerError` if the item is malformed.
+    /// `ValidationException` if the filter does not fit the item. `InternalServerError` if the item
+    /// is malformed.
     pub fn push(&mut self, key: Bytes, item: EncodedItem) -> Result<ControlFlow<()>> {
         if self.full {
             return Ok(ControlFlow::Break(()));
@@ -212,8 +217,9 @@ impl<'a> PageBuilder<'a> {
         self.usage.unwrap_or_default()
     }
 
-    /// Returns the page. Pass `more = true` if reading stopped early, for example at a deadline, so that the page gets a
-    /// `LastEvaluatedKey`. If no item was read, there is no such key, and the caller must resume from its original position.
+    /// Returns the page. Pass `more = true` if reading stopped early, for example at a deadline, so
+    /// that the page gets a `LastEvaluatedKey`. If no item was read, there is no such key, and the
+    /// caller must resume from its original position.
     ///
     /// # Errors
     /// `InternalServerError` if the last key does not fit the key schema.

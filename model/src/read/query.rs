@@ -19,9 +19,11 @@ use crate::value::Item;
 pub struct PreparedQuery {
     /// The [`hash64`] of the partition key.
     pub hash: u64,
-    /// The range of keys to read, without the exclusive start key and the keys before it. It can be empty.
+    /// The range of keys to read, without the exclusive start key and the keys before it. It can be
+    /// empty.
     pub range: KeyRange,
-    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table itself.
+    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table
+    /// itself.
     pub index: Option<u8>,
     /// Whether to read in ascending order.
     pub forward: bool,
@@ -32,8 +34,9 @@ impl Query {
     /// Checks the read against the table's key schema and parses its expressions.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if an expression is invalid, the key condition does not fit the key
-    /// schema, the filter uses a key attribute, the start key is invalid or out of range, or a placeholder is unused.
+    /// `ValidationException` with DynamoDB's text if an expression is invalid, the key condition
+    /// does not fit the key schema, the filter uses a key attribute, the start key is invalid or
+    /// out of range, or a placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedQuery> {
         let mut substitutions = Substitutions::new(
             &self.expression_attribute_names,
@@ -120,7 +123,8 @@ impl PreparedQuery {
     }
 }
 
-/// Looks up a local index and its number by name. Returns `None` if no name is given, or if `schema` belongs to a global index.
+/// Looks up a local index and its number by name. Returns `None` if no name is given, or if
+/// `schema` belongs to a global index.
 pub(super) fn named_index<'a>(
     schema: &'a KeySchema,
     name: Option<&str>,
@@ -148,7 +152,8 @@ fn start_key(
         None => Key::of_key_attributes(schema, start)
             .map(|key| (key.partition_bytes().to_vec(), key.bytes().clone())),
     };
-    // For Query, DynamoDB's error does not say what is wrong with the start key, unless a value is empty.
+    // For Query, DynamoDB's error does not say what is wrong with the start key, unless a value is
+    // empty.
     let (partition, bytes) = read.map_err(|error| {
         if matches!(error.reason(), Some(Cause::EmptyKey { .. })) {
             return error;

@@ -1,7 +1,8 @@
 //! Scan: reads a whole table, or one segment of it, in the order of the hashes.
 //!
-//! The engine orders items by the hash of their partition key, and a partition is a range of hashes. So a scan reads
-//! one partition after the other, and each can be split into segments by hash.
+//! The engine orders items by the hash of their partition key, and a partition is a range of
+//! hashes. So a scan reads one partition after the other, and each can be split into segments by
+//! hash.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -35,15 +36,17 @@ pub struct PreparedScan {
     pub start: Position,
     /// The last hash to read.
     pub last_hash: u64,
-    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table itself.
+    /// The position in `KeySchema::local_indexes` of the index to read, or `None` to read the table
+    /// itself.
     pub index: Option<u8>,
     selection: Selection,
 }
 
-/// Returns the range of hashes of a segment of a parallel scan, which is numbered from 0. The segments cover each
-/// hash once, and their sizes differ by at most one.
+/// Returns the range of hashes of a segment of a parallel scan, which is numbered from 0. The
+/// segments cover each hash once, and their sizes differ by at most one.
 ///
-/// A `total_segments` of 0 is treated as 1, and a `segment` that is too high as the last segment. Request validation refuses both.
+/// A `total_segments` of 0 is treated as 1, and a `segment` that is too high as the last segment.
+/// Request validation refuses both.
 #[must_use]
 pub fn segment_range(segment: u32, total_segments: u32) -> RangeInclusive<u64> {
     let total = u128::from(total_segments.max(1));
@@ -58,8 +61,8 @@ impl Scan {
     /// Checks the read against the table's key schema and parses its expressions.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if an expression is invalid, the start key is invalid or not in the
-    /// segment, or a placeholder is unused.
+    /// `ValidationException` with DynamoDB's text if an expression is invalid, the start key is
+    /// invalid or not in the segment, or a placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedScan> {
         let mut substitutions = Substitutions::new(
             &self.expression_attribute_names,
@@ -163,7 +166,8 @@ fn invalid_start(error: &Error) -> Error {
     Error::validation(format!("The provided starting key is invalid: {}", error.message()))
 }
 
-/// Creates the error for an invalid start key of an index scan. DynamoDB checks the index key first, with a shorter message.
+/// Creates the error for an invalid start key of an index scan. DynamoDB checks the index key
+/// first, with a shorter message.
 fn invalid_index_start(schema: &KeySchema, order: &KeySchema, start: &Item, error: Error) -> Error {
     let keys = schema.own_keys().chain(&schema.behind).chain(order.own_keys());
     let names: BTreeSet<&String> = keys.map(|key| &key.name).collect();

@@ -41,7 +41,8 @@ fn refused<T: std::fmt::Debug>(result: Result<T>, text: &str) {
     assert_eq!((error.kind(), error.message()), (ErrorKind::Validation, text));
 }
 
-/// Builds a Query for the partition key `p`. `sort` is the sort key condition, and `bounds` are the values of its `:a` and `:b`.
+/// Builds a Query for the partition key `p`. `sort` is the sort key condition, and `bounds` are the
+/// values of its `:a` and `:b`.
 fn query(sort: &str, bounds: &[i64]) -> Query {
     let mut values = Values::from([(":p".to_owned(), "p".into())]);
     for (placeholder, bound) in [":a", ":b"].iter().zip(bounds) {
@@ -204,7 +205,8 @@ fn placeholders_have_to_be_used() {
     );
 }
 
-/// Returns the encoded key and item for (`p`, `sk`). The item has `x = sk % 2` and a padding attribute of `fill` bytes.
+/// Returns the encoded key and item for (`p`, `sk`). The item has `x = sk % 2` and a padding
+/// attribute of `fill` bytes.
 fn stored(sk: i64, fill: usize) -> (Bytes, EncodedItem) {
     let mut all = key("p", sk);
     all.insert("x".to_owned(), (sk % 2).into());

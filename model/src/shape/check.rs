@@ -1,4 +1,5 @@
-//! Checks a request against its shape: the required members and bounds that DynamoDB's service model declares.
+//! Checks a request against its shape: the required members and bounds that DynamoDB's service
+//! model declares.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,7 +11,8 @@ use crate::limits::{TABLE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MIN};
 
 /// The maximum number of violations that one error reports, as in DynamoDB.
 pub(super) const REPORTED_MAX: usize = 10;
-/// The maximum bytes of an invalid value to quote in an error message. A name that is slightly too long is still quoted in full.
+/// The maximum bytes of an invalid value to quote in an error message. A name that is slightly too
+/// long is still quoted in full.
 const SHOWN_BYTES_MAX: usize = 1024;
 const PATTERN: &str = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+";
 
@@ -159,12 +161,14 @@ impl Violations {
         }
     }
 
-    /// Records a violation of `constraint` at `path`. `value` must already be formatted for the message, including its quotes.
+    /// Records a violation of `constraint` at `path`. `value` must already be formatted for the
+    /// message, including its quotes.
     fn add(&mut self, path: &Path<'_>, value: &str, constraint: &str) {
         self.push(path, value, constraint, vec![newer_text(path, constraint)]);
     }
 
-    /// Records a violation, unless `REPORTED_MAX` are recorded already. `newer` contains its messages in DynamoDB's newer error format.
+    /// Records a violation, unless `REPORTED_MAX` are recorded already. `newer` contains its
+    /// messages in DynamoDB's newer error format.
     fn push(&mut self, path: &Path<'_>, value: &str, constraint: &str, newer: Vec<String>) {
         if self.found.len() < REPORTED_MAX {
             let member = if let Step::Member(name) = path.step { Some(name) } else { None };
@@ -180,7 +184,8 @@ impl Violations {
     }
 }
 
-/// Formats a violation in DynamoDB's newer error format, which omits the value and capitalizes member names as in requests.
+/// Formats a violation in DynamoDB's newer error format, which omits the value and capitalizes
+/// member names as in requests.
 fn newer_text(path: &Path<'_>, constraint: &str) -> String {
     format!("Value at '{}' failed to satisfy constraint: {constraint}", shortened(&path.as_sent()))
 }
@@ -193,7 +198,8 @@ fn shortened(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Formats a value for an error message, in quotes. The elements of lists and the values of maps are left out.
+/// Formats a value for an error message, in quotes. The elements of lists and the values of maps
+/// are left out.
 fn shown(value: &Document<'_>) -> String {
     match value {
         Document::Text(text) => format!("'{}'", shortened(text)),
@@ -219,12 +225,14 @@ fn at_most(what: &str, max: i64) -> String {
     format!("Member must have {what} less than or equal to {max}")
 }
 
-/// The constraints on a plain table name. DynamoDB's service model declares only looser ones, because it also allows ARNs.
+/// The constraints on a plain table name. DynamoDB's service model declares only looser ones,
+/// because it also allows ARNs.
 const TABLE_NAME: Shape =
     Shape { kind: Kind::Name, min: TABLE_NAME_BYTES_MIN as i64, max: TABLE_NAME_BYTES_MAX as i64 };
 
 impl Shape {
-    /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not checked.
+    /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not
+    /// checked.
     fn violated_by(&self, value: &Document<'_>) -> Vec<String> {
         let mut violated = Vec::new();
         let (what, size) = match (&self.kind, value) {
@@ -267,7 +275,8 @@ impl Shape {
         }
     }
 
-    /// Lists all constraints of this shape, for the error message about an invalid map key or map value.
+    /// Lists all constraints of this shape, for the error message about an invalid map key or map
+    /// value.
     fn constraints(&self) -> String {
         match &self.kind {
             Kind::TableName => TABLE_NAME.constraints(),

@@ -10,7 +10,8 @@ pub type Field<'a> = (Cow<'a, str>, Document<'a>);
 
 /// A request or a part of it, before it becomes a request of [`api`](crate::api).
 ///
-/// An invalid attribute value is stored as an `Err`, so that violations of the request's shape can be reported first.
+/// An invalid attribute value is stored as an `Err`, so that violations of the request's shape can
+/// be reported first.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Document<'a> {
     /// Null, which is the same as absent.
@@ -29,7 +30,8 @@ pub enum Document<'a> {
     List(Vec<Document<'a>>),
     /// A structure or a map, without duplicate names.
     Map(Vec<Field<'a>>),
-    /// Stands for a value that is present, but whose contents have no constraints or are checked elsewhere.
+    /// Stands for a value that is present, but whose contents have no constraints or are checked
+    /// elsewhere.
     Present,
 }
 

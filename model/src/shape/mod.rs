@@ -1,15 +1,20 @@
 //! The shapes of DynamoDB's requests, and the check that every request passes first.
 //!
-//! DynamoDB's service model declares which members a request has, which of them are required, and the bounds of each. `table` contains these
-//! declarations; `scripts/shapes.py` generates it. [`check`] compares a request with them and reports all violations in one error, in the
-//! service's words and order: `2 validation errors detected: Value 'a' at 'tableName' failed to satisfy constraint: …; …`.
+//! DynamoDB's service model declares which members a request has, which of them are required, and
+//! the bounds of each. `table` contains these declarations; `scripts/shapes.py` generates it.
+//! [`check`] compares a request with them and reports all violations in one error, in the service's
+//! words and order: `2 validation errors detected: Value 'a' at 'tableName' failed to satisfy
+//! constraint: …; …`.
 //!
-//! The check takes a request as a tree of [`Document`]s. The HTTP endpoint builds the tree from JSON, guided by the
-//! [`Shape`]. The typed requests of [`api`](crate::api) build it from their fields.
+//! The check takes a request as a tree of [`Document`]s. The HTTP endpoint builds the tree from
+//! JSON, guided by the [`Shape`]. The typed requests of [`api`](crate::api) build it from their
+//! fields.
 //!
 //! # Caveats
-//! - Where DynamoDB prints a whole list or map that violates a bound, the contents are left out here.
-//! - The service also accepts ARNs as table names. The HTTP endpoint replaces them before the check.
+//! - Where DynamoDB prints a whole list or map that violates a bound, the contents are left out
+//!   here.
+//! - The service also accepts ARNs as table names. The HTTP endpoint replaces them before the
+//!   check.
 
 mod check;
 mod document;
@@ -31,9 +36,11 @@ pub const STREAMS_OPERATIONS: [&str; 4] =
 pub struct Shape {
     /// The type that the value must have.
     pub kind: Kind,
-    /// The lower bound for a number's value, a string's length in characters, or the size of a list or map.
+    /// The lower bound for a number's value, a string's length in characters, or the size of a list
+    /// or map.
     min: i64,
-    /// The upper bound for a number's value, a string's length in characters, or the size of a list or map.
+    /// The upper bound for a number's value, a string's length in characters, or the size of a list
+    /// or map.
     max: i64,
 }
 

@@ -1,17 +1,20 @@
 //! Formats the error message for the violations of a request's shape.
 //!
-//! DynamoDB has two message formats. The older one quotes each invalid value. The newer one omits values, and capitalizes
-//! member names as in requests. Item operations, Query and Scan use the newer format if all violations are in certain
-//! members (see `newer_members`). They check `ConditionalOperator` and `Select` later, when the request is converted.
+//! DynamoDB has two message formats. The older one quotes each invalid value. The newer one omits
+//! values, and capitalizes member names as in requests. Item operations, Query and Scan use the
+//! newer format if all violations are in certain members (see `newer_members`). They check
+//! `ConditionalOperator` and `Select` later, when the request is converted.
 
 use super::check::REPORTED_MAX;
 use crate::error::{Error, Result};
 
 /// A violated constraint.
 pub(super) struct Violation {
-    /// The name of the request member that violates the constraint. `None` for an element of a list.
+    /// The name of the request member that violates the constraint. `None` for an element of a
+    /// list.
     pub(super) member: Option<&'static str>,
-    /// The start of the message, with the invalid value and its path, such as `Value 'a' at 'tableName'`.
+    /// The start of the message, with the invalid value and its path, such as
+    /// `Value 'a' at 'tableName'`.
     pub(super) what: String,
     pub(super) constraint: String,
     /// The messages in DynamoDB's newer error format. A map has one message for each invalid value.
@@ -27,7 +30,8 @@ impl Violation {
     fn is_newer(&self, operation: &str) -> bool {
         let Some(member) = self.member else { return false };
         let is_checked = match member {
-            // Only an empty table name is reported in the newer format. Other invalid names use the older format.
+            // Only an empty table name is reported in the newer format. Other invalid names use the
+            // older format.
             "TableName" => self.constraint.ends_with(" greater than or equal to 1"),
             _ => self.constraint != MISSING && !self.constraint.starts_with("Map keys "),
         };
@@ -55,10 +59,12 @@ const METRICS: &str = "ReturnItemCollectionMetrics";
 /// DynamoDB's message has the same typo, `UPDATE_NEW`.
 const RETURN_VALUES: &str = "Failed to satisfy constraint: Member must satisfy enum value set: \
                              [ALL_OLD, UPDATED_OLD, ALL_NEW, UPDATE_NEW, NONE]";
-/// Enum members that DynamoDB's newer error format does not report. They are checked later, when the request is converted.
+/// Enum members that DynamoDB's newer error format does not report. They are checked later, when
+/// the request is converted.
 const LATE: [&str; 2] = ["ConditionalOperator", "Select"];
 
-/// Returns the request members whose violations this operation reports in DynamoDB's newer error format.
+/// Returns the request members whose violations this operation reports in DynamoDB's newer error
+/// format.
 fn newer_members(operation: &str) -> &'static [&'static str] {
     match operation {
         "Query" => &["TableName", CAPACITY, "AttributesToGet", "Limit"],
@@ -83,8 +89,8 @@ pub(super) fn report(operation: &str, violations: Vec<Violation>) -> Result<()> 
     let mut violations = violations;
     violations.retain(|violation| !is_late(violation));
     if operation == "UpdateItem" {
-        // UpdateItem reports an invalid `ReturnValues` alone. Otherwise it reports an invalid `ReturnConsumedCapacity`
-        // alone, without the prefix "1 validation error detected".
+        // UpdateItem reports an invalid `ReturnValues` alone. Otherwise it reports an invalid
+        // `ReturnConsumedCapacity` alone, without the prefix "1 validation error detected".
         if let Some(at) = violations.iter().position(|violation| violation.is_of("ReturnValues")) {
             violations = vec![violations.swap_remove(at)];
         } else if let Some(violation) = violations.iter().find(|it| it.is_of(CAPACITY)) {

@@ -10,12 +10,14 @@ use crate::schema::KeySchema;
 use crate::value::Item;
 
 impl PreparedWrite {
-    /// Decides how the write changes its item. `old` is the existing item. If it is absent, conditions see an item
-    /// without attributes. `schema` is the key schema with which the write was prepared.
+    /// Decides how the write changes its item. `old` is the existing item. If it is absent,
+    /// conditions see an item without attributes. `schema` is the key schema with which the write
+    /// was prepared.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if an expression does not fit the item, or if the new item would be
-    /// too large or nested too deeply. Nothing changes then. `InternalServerError` if `old` is malformed.
+    /// `ValidationException` with DynamoDB's text if an expression does not fit the item, or if the
+    /// new item would be too large or nested too deeply. Nothing changes then.
+    /// `InternalServerError` if `old` is malformed.
     pub fn evaluate(&self, schema: &KeySchema, old: Option<&EncodedItem>) -> Result<Decision> {
         let tree = if self.needs_old_attributes() {
             old.map(EncodedItem::decode_stored).transpose()?.unwrap_or_default()
@@ -35,8 +37,9 @@ impl PreparedWrite {
         }
     }
 
-    /// The result of the write, if it does not depend on the old item: `Some(Some(item))` for a put, and `Some(None)`
-    /// for a delete. `None` if the write has a condition, returns attributes, or is an update.
+    /// The result of the write, if it does not depend on the old item: `Some(Some(item))` for a
+    /// put, and `Some(None)` for a delete. `None` if the write has a condition, returns attributes,
+    /// or is an update.
     #[must_use]
     pub fn leaves(&self) -> Option<Option<&EncodedItem>> {
         if self.condition.is_some() || self.return_values != ReturnValues::None {
@@ -77,7 +80,8 @@ impl PreparedWrite {
         }
     }
 
-    /// Evaluates an UpdateItem. A missing item is created, unless the expression has only `REMOVE` and `DELETE` actions.
+    /// Evaluates an UpdateItem. A missing item is created, unless the expression has only `REMOVE`
+    /// and `DELETE` actions.
     fn update(
         &self,
         schema: &KeySchema,
@@ -95,7 +99,8 @@ impl PreparedWrite {
                 let before = if old.is_some() { old_tree } else { self.key.to_attributes(schema) };
                 let after = update.apply(&before)?;
                 let touched = match self.return_values {
-                    // For a new item, `before` has only key attributes. An update cannot change them, so no attributes are returned.
+                    // For a new item, `before` has only key attributes. An update cannot change
+                    // them, so no attributes are returned.
                     ReturnValues::UpdatedOld => update.touched(&before),
                     ReturnValues::UpdatedNew => update.touched(&after),
                     _ => Item::new(),

@@ -8,8 +8,9 @@ use crate::key::{NOT_VALID, empty_value};
 const ATTEMPTED: &str = "The update expression attempted to update";
 
 impl PreparedWrite {
-    /// Rewrites an error about an invalid index key with DynamoDB's wording for update expressions. Errors of other writes
-    /// stay unchanged, and so does a type mismatch caused directly by a `:value`.
+    /// Rewrites an error about an invalid index key with DynamoDB's wording for update expressions.
+    /// Errors of other writes stay unchanged, and so does a type mismatch caused directly by a
+    /// `:value`.
     #[must_use]
     pub fn word_index_error(&self, error: Error) -> Error {
         let Action::Update(Some(update)) = &self.action else { return error };

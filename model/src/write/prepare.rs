@@ -16,8 +16,8 @@ impl PutItem {
     /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the item is invalid or too large, a key attribute is missing or
-    /// invalid, the condition is invalid, or a placeholder is unused.
+    /// `ValidationException` with DynamoDB's text if the item is invalid or too large, a key
+    /// attribute is missing or invalid, the condition is invalid, or a placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         let condition = parse_condition(
             self.condition_expression.as_deref(),
@@ -38,8 +38,8 @@ impl UpdateItem {
     /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the key is invalid, an expression is invalid or changes a key
-    /// attribute, or a placeholder is unused.
+    /// `ValidationException` with DynamoDB's text if the key is invalid, an expression is invalid
+    /// or changes a key attribute, or a placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         let mut substitutions = Substitutions::new(
             &self.expression_attribute_names,
@@ -76,7 +76,8 @@ impl DeleteItem {
     /// Checks the write against the table's key schema and parses its expressions.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the key or the condition is invalid, or a placeholder is unused.
+    /// `ValidationException` with DynamoDB's text if the key or the condition is invalid, or a
+    /// placeholder is unused.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         let condition = parse_condition(
             self.condition_expression.as_deref(),
@@ -100,10 +101,12 @@ impl WriteRequest {
     /// Prepares a write of a batch.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the item or the key is invalid, or the item is too large.
+    /// `ValidationException` with DynamoDB's text if the item or the key is invalid, or the item is
+    /// too large.
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         match self {
-            // Use `of_key_attributes` instead of `of_item`: in a batch, DynamoDB reports an invalid key with a different message than in PutItem.
+            // Use `of_key_attributes` instead of `of_item`: in a batch, DynamoDB reports an invalid
+            // key with a different message than in PutItem.
             Self::Put(item) => prepare_put(item, schema, |schema, item| {
                 Key::of_key_attributes(schema, &key_attributes_of_encoded(schema, item)?)
             }),

@@ -1,5 +1,6 @@
-//! Converts GetItem, Query and Scan. The messages have a field `eventually_consistent`, the opposite of the model's
-//! `consistent_read`, so that reads are strongly consistent if a client does not set it.
+//! Converts GetItem, Query and Scan. The messages have a field `eventually_consistent`, the
+//! opposite of the model's `consistent_read`, so that reads are strongly consistent if a client
+//! does not set it.
 
 use stator_model::EncodedItem;
 use stator_model::api::{self, Segment, Select};
@@ -88,7 +89,8 @@ impl From<api::Query> for v1::QueryRequest {
             expression_attribute_values: encoded(&request.expression_attribute_values),
             select: select_to_wire(request.select),
             limit: request.limit,
-            // An empty key is kept, because the server must refuse it and not start at the first item.
+            // An empty key is kept, because the server must refuse it and not start at the first
+            // item.
             exclusive_start_key: request
                 .exclusive_start_key
                 .map(|key| EncodedItem::encode(&key).into_bytes()),

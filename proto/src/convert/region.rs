@@ -1,4 +1,5 @@
-//! Converts operations on tables in several regions, and the replication requests between their partitions.
+//! Converts operations on tables in several regions, and the replication requests between their
+//! partitions.
 
 use stator_model::EncodedItem;
 use stator_model::api::{self, ItemVersion, ReplicaUpdate};

@@ -74,7 +74,8 @@ impl TryFrom<v1::KeySchema> for KeySchema {
     }
 }
 
-/// Converts the additional attributes of a global index whose partition key or sort key has several attributes.
+/// Converts the additional attributes of a global index whose partition key or sort key has several
+/// attributes.
 fn more_keys(partition: Vec<v1::KeyAttribute>, sort: Vec<v1::KeyAttribute>) -> Result<MoreKeys> {
     let keys = |attributes: Vec<v1::KeyAttribute>| {
         attributes.into_iter().map(TryInto::try_into).collect::<Result<_>>()

@@ -185,7 +185,8 @@ impl From<Record> for v1::Record {
     }
 }
 
-/// An invalid record causes an internal error, not a validation error, because only servers send records.
+/// An invalid record causes an internal error, not a validation error, because only servers send
+/// records.
 impl TryFrom<v1::Record> for Record {
     type Error = Error;
 

@@ -130,7 +130,8 @@ impl From<TableDescription> for v1::TableDescription {
     }
 }
 
-/// An invalid table description causes an internal error, not a validation error, because only servers send descriptions.
+/// An invalid table description causes an internal error, not a validation error, because only
+/// servers send descriptions.
 impl TryFrom<v1::TableDescription> for TableDescription {
     type Error = Error;
 

@@ -1,5 +1,5 @@
-//! Round trips of requests and answers, invalid messages, and a comparison of the item codec with the generated
-//! types.
+//! Round trips of requests and answers, invalid messages, and a comparison of the item codec with
+//! the generated types.
 
 use std::collections::BTreeMap;
 
@@ -105,7 +105,8 @@ proptest! {
         let _ = decode_answer(operation, bytes);
     }
 
-    /// Changes one byte of a valid request. Such input reaches deeper into the decoder than random bytes do.
+    /// Changes one byte of a valid request. Such input reaches deeper into the decoder than random
+    /// bytes do.
     #[test]
     fn damaged_messages_do_not_panic(which in 0..32usize, at in any::<prop::sample::Index>(), byte: u8) {
         let requests = requests();

@@ -21,7 +21,8 @@ impl<'de> Visitor<'de> for Unique {
         f.write_str("a value")
     }
 
-    /// Checks an object for duplicate keys. With `arbitrary_precision`, `serde_json` also passes numbers here, as maps with one entry.
+    /// Checks an object for duplicate keys. With `arbitrary_precision`, `serde_json` also passes
+    /// numbers here, as maps with one entry.
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
         let mut keys = BTreeSet::new();
         while let Some(key) = members.next_key::<String>()? {

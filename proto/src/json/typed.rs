@@ -34,7 +34,8 @@ impl Serialize for Typed<'_> {
             }
             AttributeValue::L(list) => object.serialize_value(&Each(|| list.iter().map(Typed))),
             AttributeValue::M(map) => object.serialize_value(&TypedItem(map)),
-            // Null is written as `{"NULL": true}`. This arm also covers any type that is not listed above.
+            // Null is written as `{"NULL": true}`. This arm also covers any type that is not listed
+            // above.
             _ => object.serialize_value(&true),
         }?;
         object.end()

@@ -1,11 +1,11 @@
 //! The calling side of a [lane](super), for clients and for nodes that forward requests.
 //!
-//! Callers append their calls to a shared buffer and wait. One task owns the connection: it writes the whole buffer
-//! at once, and distributes the answers. Before each write, it yields to callers that have just received an answer,
-//! so that their next calls are sent together.
+//! Callers append their calls to a shared buffer and wait. One task owns the connection: it writes
+//! the whole buffer at once, and distributes the answers. Before each write, it yields to callers
+//! that have just received an answer, so that their next calls are sent together.
 //!
-//! When the connection ends, some calls were certainly not processed: those that were never written, and those without an answer when the
-//! node closes the lane with a `Goodbye` frame.
+//! When the connection ends, some calls were certainly not processed: those that were never
+//! written, and those without an answer when the node closes the lane with a `Goodbye` frame.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,11 +27,13 @@ use crate::metadata::MESSAGE_BYTES_MAX;
 use crate::operation::Effect;
 use crate::peer::v1::ForwardRequest;
 
-/// If calls are pending and the node sends nothing for this long, the client pings it. After twice this time, reads and
-/// new calls go to other nodes until it answers. A slow handshake extends the time.
+/// If calls are pending and the node sends nothing for this long, the client pings it. After twice
+/// this time, reads and new calls go to other nodes until it answers. A slow handshake extends the
+/// time.
 const PING_AFTER: Duration = Duration::from_millis(100);
-/// How long the client waits for the answer to a ping before it closes the lane, which makes pending writes uncertain.
-/// It is several times as long as a leader election, so that a node that is only busy keeps its lanes.
+/// How long the client waits for the answer to a ping before it closes the lane, which makes
+/// pending writes uncertain. It is several times as long as a leader election, so that a node that
+/// is only busy keeps its lanes.
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of bytes in the write buffer. Further calls use gRPC.
 const UNSENT_MAX: usize = 1 << 20;
@@ -51,7 +53,8 @@ pub struct Lane {
 pub enum CallFailure {
     /// The node has certainly not processed the call.
     Unsent,
-    /// The node did not answer a ping in time. The call is safe to retry elsewhere, because it is a read or was never sent.
+    /// The node did not answer a ping in time. The call is safe to retry elsewhere, because it is a
+    /// read or was never sent.
     Silent,
     /// The connection broke. The node may have processed the call.
     Broken,
@@ -104,15 +107,16 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a call and returns its number. `put` encodes the call with that number, or returns false
-    /// if it is too large. `None` in that case, and if too many calls are pending.
+    /// Adds a call and returns its number. `put` encodes the call with that number, or returns
+    /// false if it is too large. `None` in that case, and if too many calls are pending.
     fn enqueue(
         &self,
         call: PendingCall,
         put: impl FnOnce(&mut BytesMut, u32) -> bool,
     ) -> Result<Option<u32>, CallFailure> {
         let mut state = self.lock();
-        // Close the lane before call numbers wrap around: `close` relies on their order to find the calls that were never sent.
+        // Close the lane before call numbers wrap around: `close` relies on their order to find the
+        // calls that were never sent.
         state.is_closed |= state.next == u32::MAX;
         if state.is_closed {
             return Err(CallFailure::Unsent);
@@ -120,7 +124,8 @@ impl Shared {
         if state.is_silent {
             return Err(CallFailure::Silent);
         }
-        // Limit the buffer size as well as the number of calls: a cancelled call leaves `pending`, but its bytes stay in `unsent`.
+        // Limit the buffer size as well as the number of calls: a cancelled call leaves `pending`,
+        // but its bytes stay in `unsent`.
         if state.pending.len() >= self.calls_max || state.unsent.len() > UNSENT_MAX {
             return Ok(None);
         }
@@ -136,7 +141,8 @@ impl Shared {
         Ok(Some(number))
     }
 
-    /// Swaps the calls to write with `calls`, which must be empty. Returns false if the lane was dropped.
+    /// Swaps the calls to write with `calls`, which must be empty. Returns false if the lane was
+    /// dropped.
     fn take_unsent(&self, calls: &mut BytesMut) -> bool {
         let mut state = self.lock();
         std::mem::swap(&mut state.unsent, calls);
@@ -144,7 +150,8 @@ impl Shared {
         !state.is_dropped
     }
 
-    /// Passes each complete answer in `input` to the caller that waits for it. Returns true if the node sent `Goodbye`.
+    /// Passes each complete answer in `input` to the caller that waits for it. Returns true if the
+    /// node sent `Goodbye`.
     fn distribute_answers(&self, input: &mut BytesMut) -> io::Result<bool> {
         let mut state = self.lock();
         state.is_silent = false;
@@ -253,7 +260,8 @@ impl Lane {
         stream.write_all(greeting).await?;
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
-        // Wait for at least three handshake round trips before pinging, so that a distant node does not count as unresponsive.
+        // Wait for at least three handshake round trips before pinging, so that a distant node does
+        // not count as unresponsive.
         let silence = PING_AFTER.max(started.elapsed() * 3);
         if !greeting.starts_with(&hello) {
             return Err(io::ErrorKind::InvalidData.into());
@@ -267,10 +275,11 @@ impl Lane {
             let shared = &close_on_drop.0;
             let received_goodbye = tokio::select! {
                 biased;
-                // Poll the reader first, so that a failed write does not hide answers or a `Goodbye` that have already arrived.
+                // Poll the reader first, so that a failed write does not hide answers or a
+                // `Goodbye` that have already arrived.
                 ended = receive(shared, read, silence) => ended.unwrap_or(false),
-                // Exempt the writer from tokio's cooperative budget, which a busy reader could use up. The writer still
-                // yields before each write.
+                // Exempt the writer from tokio's cooperative budget, which a busy reader could use
+                // up. The writer still yields before each write.
                 _ = tokio::task::unconstrained(send(shared, write)) => false,
             };
             shared.close(received_goodbye);
@@ -278,7 +287,8 @@ impl Lane {
         Ok(Self { shared })
     }
 
-    /// Whether the node has missed a ping and sent nothing since. A closed lane keeps the last value.
+    /// Whether the node has missed a ping and sent nothing since. A closed lane keeps the last
+    /// value.
     #[must_use]
     pub fn is_silent(&self) -> bool {
         self.shared.lock().is_silent
@@ -291,7 +301,8 @@ impl Lane {
         (!state.is_closed).then_some(state.pending.len())
     }
 
-    /// Sends a request and waits for the answer. `None` if the request is too large, or if too many are pending.
+    /// Sends a request and waits for the answer. `None` if the request is too large, or if too many
+    /// are pending.
     ///
     /// # Errors
     /// The call has no answer.
@@ -361,8 +372,8 @@ async fn send(shared: &Shared, mut stream: OwnedWriteHalf) -> io::Result<()> {
     }
 }
 
-/// Distributes answers until the connection ends. Returns true if the node sent `Goodbye`. Fails if the node is silent for too long after a
-/// ping.
+/// Distributes answers until the connection ends. Returns true if the node sent `Goodbye`. Fails if
+/// the node is silent for too long after a ping.
 async fn receive(
     shared: &Shared,
     mut stream: OwnedReadHalf,

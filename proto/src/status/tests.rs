@@ -21,7 +21,8 @@ fn route() -> RouteHint {
     }
 }
 
-/// Errors of different kinds, each with its expected gRPC code. Some also set an optional field, such as the retry advice.
+/// Errors of different kinds, each with its expected gRPC code. Some also set an optional field,
+/// such as the retry advice.
 fn errors() -> Vec<(Code, Error)> {
     let new = |kind| Error::new(kind, format!("the text of {kind:?}: ü"));
     vec![

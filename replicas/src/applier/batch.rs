@@ -1,9 +1,11 @@
-//! Applies entries of several groups in one engine batch. If many groups write a little, this saves many engine writes.
+//! Applies entries of several groups in one engine batch. If many groups write a little, this saves
+//! many engine writes.
 //!
-//! The engine stores either the whole batch or nothing, so every replica stays at a prefix of its entries. If a batch fails, the entries of each replica are applied
-//! again in their own batch.
+//! The engine stores either the whole batch or nothing, so every replica stays at a prefix of its
+//! entries. If a batch fails, the entries of each replica are applied again in their own batch.
 //!
-//! *Invariant:* while entries are staged, the applier does nothing else with the engine or with replicas.
+//! *Invariant:* while entries are staged, the applier does nothing else with the engine or with
+//! replicas.
 
 use stator_consensus::ApplyJob;
 use stator_storage::engine::Batch;
@@ -87,7 +89,8 @@ impl ApplyLoop {
 }
 
 impl Applying {
-    /// Whether a job can share a batch: its replica has no problems, its entries directly follow the applied ones, and none requests checksums.
+    /// Whether a job can share a batch: its replica has no problems, its entries directly follow
+    /// the applied ones, and none requests checksums.
     fn is_plain(&self, job: &ApplyJob) -> bool {
         matches!(self.phase, Phase::Serving)
             && self.failing.is_none()

@@ -11,7 +11,8 @@ use tokio::sync::oneshot;
 use super::installation::InstallationEnd;
 use crate::mailbox::Mailbox;
 
-/// Called when a replica is restored, with the position of its snapshot, or with `None` if the snapshot is lost.
+/// Called when a replica is restored, with the position of its snapshot, or with `None` if the
+/// snapshot is lost.
 pub type Restored = Box<dyn FnOnce(Option<AppliedMark>) + Send>;
 
 /// Called with a replica's applier, or with `None` if the replica is not on this node.
@@ -26,7 +27,8 @@ pub enum ApplyEvent {
     },
     Apply(ApplyJob),
     Install(InstallJob),
-    /// Installs the snapshot that a newly added replica's log starts from, because the engine does not contain it.
+    /// Installs the snapshot that a newly added replica's log starts from, because the engine does
+    /// not contain it.
     Restore {
         group: GroupId,
         mark: (u64, u64),
@@ -41,12 +43,13 @@ pub enum ApplyEvent {
         group: GroupId,
         done: Box<dyn FnOnce() + Send>,
     },
-    /// The engine failed outside the applier. `reopened` is the number of engine reopenings before the failure, if
-    /// known.
+    /// The engine failed outside the applier. `reopened` is the number of engine reopenings before
+    /// the failure, if known.
     EngineFailed {
         reopened: Option<u64>,
     },
-    /// Finishes a snapshot installation whose final log replay was interrupted by an engine failure.
+    /// Finishes a snapshot installation whose final log replay was interrupted by an engine
+    /// failure.
     InstallationEnded(Box<InstallationEnd>),
 }
 

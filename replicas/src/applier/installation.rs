@@ -13,13 +13,15 @@ use crate::snapshots::install::{InstallRun, Progress};
 /// A snapshot that is being installed, and the work that waits for it.
 pub(super) struct Installation {
     pub(super) run: InstallRun,
-    /// Called when the installation ends. Set if the replica waits for this snapshot in order to start.
+    /// Called when the installation ends. Set if the replica waits for this snapshot in order to
+    /// start.
     restored: Option<Restored>,
     /// Jobs that arrived during the installation. The host limits their bytes.
     pub(super) waiting: VecDeque<ApplyJob>,
 }
 
-/// The state needed to report a finished snapshot installation and to requeue the jobs that waited for it.
+/// The state needed to report a finished snapshot installation and to requeue the jobs that waited
+/// for it.
 pub struct InstallationEnd {
     group: GroupId,
     mark: AppliedMark,
@@ -30,7 +32,8 @@ pub struct InstallationEnd {
 }
 
 impl ApplyLinks {
-    /// Starts to replace a replica's data with a snapshot. Jobs that waited for an earlier snapshot are dropped, because this snapshot contains their entries.
+    /// Starts to replace a replica's data with a snapshot. Jobs that waited for an earlier snapshot
+    /// are dropped, because this snapshot contains their entries.
     pub(super) fn begin_installation(
         &self,
         group: GroupId,
@@ -48,7 +51,8 @@ impl ApplyLinks {
         replica.phase = Phase::Installing(Box::new(Installation { run, restored, waiting }));
     }
 
-    /// Handles a snapshot that cannot be installed: the replica has no data, and requests another snapshot.
+    /// Handles a snapshot that cannot be installed: the replica has no data, and requests another
+    /// snapshot.
     fn lose_snapshot(
         &self,
         group: GroupId,
@@ -87,8 +91,8 @@ impl ApplyLoop {
         self.links.begin_installation(group, replica, mark, header, restored);
     }
 
-    /// Does one step of the most advanced snapshot installation, or returns false if there is none. Installing one at a
-    /// time lets replicas finish sooner, so fewer entries pile up in the log.
+    /// Does one step of the most advanced snapshot installation, or returns false if there is none.
+    /// Installing one at a time lets replicas finish sooner, so fewer entries pile up in the log.
     pub(super) fn install_some(&mut self) -> bool {
         if !self.may_be_installing {
             return false;
@@ -123,7 +127,8 @@ impl ApplyLoop {
         }
     }
 
-    /// Finishes an installation. If the engine had lost a snapshot that was installed before, the entries applied since then are replayed from the log.
+    /// Finishes an installation. If the engine had lost a snapshot that was installed before, the
+    /// entries applied since then are replayed from the log.
     fn installed(&mut self, group: GroupId, mark: AppliedMark) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let Phase::Installing(installation) = std::mem::replace(&mut replica.phase, Phase::Serving)
@@ -140,7 +145,8 @@ impl ApplyLoop {
                 self.links.losses.recovered(group);
                 self.end_installation(end);
             }
-            // The log was reset to a newer snapshot. Let the replica start without data; it then requests a snapshot.
+            // The log was reset to a newer snapshot. Let the replica start without data; it then
+            // requests a snapshot.
             Ok(false) => end.restored.into_iter().for_each(|restored| restored(None)),
             Err(error) if is_engine_failure(&error) => {
                 self.queue.push_front(ApplyEvent::InstallationEnded(Box::new(end)));
@@ -153,8 +159,8 @@ impl ApplyLoop {
     pub(super) fn end_installation(&mut self, end: InstallationEnd) {
         let InstallationEnd { group, mark, applied, restored, waiting } = end;
         let Some(replica) = self.replicas.get_mut(&group) else { return };
-        // Keep `failing` set until the first waiting job is applied. That job may fail the engine every time, and
-        // reinstalling the snapshot must not reset the failure timer.
+        // Keep `failing` set until the first waiting job is applied. That job may fail the engine
+        // every time, and reinstalling the snapshot must not reset the failure timer.
         if waiting.is_empty() && matches!(replica.phase, Phase::Serving) {
             replica.failing = None;
         }

@@ -1,19 +1,23 @@
 //! Recovers a failed engine: reopens it in place and restores the data that it lost.
 //!
-//! All replicas share the engine, so each of them may have lost data. The log contains every entry that the engine has not flushed, and snapshot files are kept
-//! until the engine has flushed their data. A replica serves no reads until it has caught up.
+//! All replicas share the engine, so each of them may have lost data. The log contains every entry
+//! that the engine has not flushed, and snapshot files are kept until the engine has flushed their
+//! data. A replica serves no reads until it has caught up.
 //!
-//! If the disk is full, the engine stays open and readable until there is enough free space. Replicas can be added and
-//! removed meanwhile. A compaction may be the only way to free space, so the engine is also reopened periodically if
-//! the space allows it.
+//! If the disk is full, the engine stays open and readable until there is enough free space.
+//! Replicas can be added and removed meanwhile. A compaction may be the only way to free space, so
+//! the engine is also reopened periodically if the space allows it.
 //!
-//! If the engine fails again although there is free space, it may have a damaged file that every compaction reads. Reopening does not help then. If other nodes have
-//! the data, the node stops, and its next start copies the data from them. A node without peers refuses writes and continues with reads. Damage can also prevent the
-//! replay, for example with sled, which reads a page before it changes it. Then the node stops, too.
+//! If the engine fails again although there is free space, it may have a damaged file that every
+//! compaction reads. Reopening does not help then. If other nodes have the data, the node stops,
+//! and its next start copies the data from them. A node without peers refuses writes and continues
+//! with reads. Damage can also prevent the replay, for example with sled, which reads a page before
+//! it changes it. Then the node stops, too.
 //!
-//! The node also stops if the engine keeps failing for another reason, or if the log cannot be read. No data is lost:
-//! the log has everything, and other nodes lead meanwhile. Each replica has its own failure timer, which runs until the
-//! replica gets past the point of failure, because an engine may fail only at one chunk of a snapshot.
+//! The node also stops if the engine keeps failing for another reason, or if the log cannot be
+//! read. No data is lost: the log has everything, and other nodes lead meanwhile. Each replica has
+//! its own failure timer, which runs until the replica gets past the point of failure, because an
+//! engine may fail only at one chunk of a snapshot.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -28,11 +32,14 @@ use crate::snapshots::install::Reached;
 
 /// Pause between attempts to reopen a failed engine, in nanoseconds.
 const REOPEN_PAUSE_NS: u64 = 200_000_000;
-/// How long a failed engine waits on a full disk before it is reopened to merge files, in nanoseconds. Reopening interrupts reads, and the engine may fail again.
+/// How long a failed engine waits on a full disk before it is reopened to merge files, in
+/// nanoseconds. Reopening interrupts reads, and the engine may fail again.
 const MERGE_PAUSE_NS: u64 = if cfg!(test) { 500_000_000 } else { 5_000_000_000 };
-/// How long the engine may keep failing before the node stops, if the disk is not full. The node keeps its leaderships during this time.
+/// How long the engine may keep failing before the node stops, if the disk is not full. The node
+/// keeps its leaderships during this time.
 pub(super) const ENGINE_PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 10 });
-/// If the engine fails again within this time, one of its files may be damaged, so all of them are checked.
+/// If the engine fails again within this time, one of its files may be damaged, so all of them are
+/// checked.
 const DAMAGE_RETURNS: Duration = Duration::from_secs(600);
 /// How many bytes of entries are read from the log at once.
 const REPLAY_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
@@ -41,8 +48,8 @@ const REPLAY_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Failing {
     since_ns: u64,
-    /// The furthest point at which a snapshot installation failed. `Reached::ALL` if the failure was outside an
-    /// installation.
+    /// The furthest point at which a snapshot installation failed. `Reached::ALL` if the failure
+    /// was outside an installation.
     at: Reached,
 }
 
@@ -67,7 +74,8 @@ pub(super) struct Recovery {
 }
 
 enum Stage {
-    /// Waits until there is enough free disk space, or until it is time to reopen the engine to merge files.
+    /// Waits until there is enough free disk space, or until it is time to reopen the engine to
+    /// merge files.
     Space {
         merge_ns: Option<u64>,
     },
@@ -83,8 +91,8 @@ enum Stage {
 }
 
 impl ApplyLoop {
-    /// Starts to recover a failed engine. `group` is the replica that was being written, if any; the failed work stays
-    /// pending and is retried.
+    /// Starts to recover a failed engine. `group` is the replica that was being written, if any;
+    /// the failed work stays pending and is retried.
     pub(super) fn begin_recovery(&mut self, group: Option<GroupId>, failure: Error) {
         tracing::error!(error = %failure, "the engine failed: reopening it");
         self.links.recorder.engine_failed();
@@ -107,7 +115,8 @@ impl ApplyLoop {
         });
     }
 
-    /// Does the next step. Returns when to continue, or `None` if the engine has recovered or the node is stopping.
+    /// Does the next step. Returns when to continue, or `None` if the engine has recovered or the
+    /// node is stopping.
     pub(super) fn recover(&mut self) -> Option<u64> {
         let mut recovery = self.recovery.take()?;
         let due_ns = match recovery.stage {
@@ -134,16 +143,17 @@ impl ApplyLoop {
         if due_ns.is_some() {
             self.recovery = Some(recovery);
         } else {
-            // The node is stopping. Forget the replicas, so that their queued jobs are dropped; the entries are still
-            // in the log.
+            // The node is stopping. Forget the replicas, so that their queued jobs are dropped; the
+            // entries are still in the log.
             self.replicas.clear();
             self.alone = 0;
         }
         due_ns
     }
 
-    /// On a full disk, delays reopening the failed engine, which still serves reads, until `min-free` bytes are free or
-    /// a compaction is due. Returns the time of the next step, or `None` if the node is stopping.
+    /// On a full disk, delays reopening the failed engine, which still serves reads, until
+    /// `min-free` bytes are free or a compaction is due. Returns the time of the next step, or
+    /// `None` if the node is stopping.
     fn await_space(&mut self, recovery: &mut Recovery, merge_ns: Option<u64>) -> Option<u64> {
         let disk_space = &self.links.disk_space;
         let merges = merge_ns.is_some_and(|at| self.now_ns >= at) && disk_space.has_room_to_open();
@@ -173,8 +183,8 @@ impl ApplyLoop {
         Some(self.now_ns + pause_ns)
     }
 
-    /// Adds and removes replicas before all other queued events. This is safe, because no earlier event is for a replica that is added later, and events for a
-    /// removed replica are dropped.
+    /// Adds and removes replicas before all other queued events. This is safe, because no earlier
+    /// event is for a replica that is added later, and events for a removed replica are dropped.
     fn add_and_remove_replicas(&mut self) {
         let queue = std::mem::take(&mut self.queue);
         let (first, rest) = queue.into_iter().partition::<Vec<_>, _>(ApplyEvent::adds_or_removes);
@@ -234,12 +244,13 @@ impl ApplyLoop {
 }
 
 impl ApplyLinks {
-    /// Stops the node if the engine has kept failing for too long, and returns whether it did. Time on a full disk does not count.
+    /// Stops the node if the engine has kept failing for too long, and returns whether it did. Time
+    /// on a full disk does not count.
     fn has_failed_too_long(&self, recovery: &mut Recovery, now_ns: u64) -> bool {
         let is_full =
             matches!(recovery.failure, Error::Full(_)) || self.disk_space.was_short_lately();
-        // Restart the failure timer on a full disk or with known damage. A node without peers keeps running on its
-        // damaged engine, because no other node has the data.
+        // Restart the failure timer on a full disk or with known damage. A node without peers keeps
+        // running on its damaged engine, because no other node has the data.
         if is_full || self.disk_space.is_engine_damaged() {
             recovery.failing_since_ns = None;
         }
@@ -266,7 +277,8 @@ impl ApplyLinks {
                 let held = replica.applier.mark()?.index;
                 let mark = self.log.mark(group).map_or((0, 0), |mark| (mark.index, mark.term));
                 if held < mark.0 && mark.0 <= replica.applied {
-                    // The engine lost a snapshot that it had not flushed. The entries after the snapshot are in the log.
+                    // The engine lost a snapshot that it had not flushed. The entries after the
+                    // snapshot are in the log.
                     self.begin_installation(group, replica, mark, None, None);
                 } else if replica.replay(group, &self.log)? {
                     self.losses.recovered(group);
@@ -278,8 +290,8 @@ impl ApplyLinks {
 }
 
 impl Applying {
-    /// Reapplies from the log the entries that the engine lost, and then allows reads. Returns false if the log was
-    /// reset to a newer snapshot, which must be installed first.
+    /// Reapplies from the log the entries that the engine lost, and then allows reads. Returns
+    /// false if the log was reset to a newer snapshot, which must be installed first.
     pub(super) fn replay(&mut self, group: GroupId, log: &Log) -> Result<bool> {
         match self.catch_up(group, log) {
             Err(error) if is_engine_failure(&error) => return Err(error),

@@ -44,9 +44,9 @@ enum Fails {
 #[derive(Default)]
 struct Fickle {
     next: Mutex<Option<Fails>>,
-    /// Element `n` is the number of the write that fails after `n` reopenings (0 for none); the last element repeats.
-    /// Each failure loses all unflushed data. Failures from earlier elements than the last also block for
-    /// `ENGINE_PATIENCE`.
+    /// Element `n` is the number of the write that fails after `n` reopenings (0 for none); the
+    /// last element repeats. Each failure loses all unflushed data. Failures from earlier elements
+    /// than the last also block for `ENGINE_PATIENCE`.
     each: Mutex<Vec<usize>>,
     written: AtomicUsize,
     /// How many changes each write had.
@@ -343,8 +343,8 @@ fn jobs_share_a_batch_and_survive_its_failure() {
             assert_eq!(fixture.engine.script.written.load(Ordering::SeqCst), written + 1);
         }
     }
-    // An entry that requests checksums gets its own batch. So expect two writes: the first group's item and applied
-    // record, then the other group's applied record.
+    // An entry that requests checksums gets its own batch. So expect two writes: the first group's
+    // item and applied record, then the other group's applied record.
     let asks = EntryHeader { term: TERM, asks_for_sums: true, ..EntryHeader::default() };
     let asks = Committed { index: 14, term: TERM, data: seal(Vec::new(), &asks, 0) };
     fixture.mailbox.apply(
@@ -374,7 +374,8 @@ fn a_stopping_applier_does_not_wait_for_a_failed_engine() {
     assert_eq!(*fixture.ends.lock().expect("no panic"), [""; 0]);
 }
 
-/// A reported flush failure must reopen the engine even if no more entries arrive, as happens when the log is full.
+/// A reported flush failure must reopen the engine even if no more entries arrive, as happens when
+/// the log is full.
 #[test]
 fn an_engine_is_reopened_without_data_loss_after_a_failed_flush() {
     let mut fixture = Fixture::start(true);
@@ -389,8 +390,8 @@ fn an_engine_is_reopened_without_data_loss_after_a_failed_flush() {
         |reopened| fixture.mailbox.0.push(ApplyEvent::EngineFailed { reopened: Some(reopened) });
     report(0);
     eventually("it is reopened", || fixture.reopened() == 1);
-    // Neither report may reopen the engine again: the first predates the reopening, and the second finds a working
-    // engine.
+    // Neither report may reopen the engine again: the first predates the reopening, and the second
+    // finds a working engine.
     report(0);
     report(1);
     let (sender, reported) = std::sync::mpsc::channel();

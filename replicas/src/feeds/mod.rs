@@ -1,10 +1,13 @@
-//! Fills global indexes and replicates to other regions. Both receive a partition's writes from its leader in the same way, a little later than the write.
+//! Fills global indexes and replicates to other regions. Both receive a partition's writes from its
+//! leader in the same way, a little later than the write.
 //!
 //! - `sending`: sends the existing items, and then each change.
 //! - `tombstones`: tracks the initial sync of regions, and removes tombstones that no region needs.
-//! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and lets readers wait for them.
+//! - [`FeedProgress`]: the replication progress of each receiver. [`FeedSignals`]: wakes feeds, and
+//!   lets readers wait for them.
 //!
-//! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it is merged ([`Merge`]).
+//! `storage::partition` decides what is sent ([`feed`](stator_storage::partition::feed)) and how it
+//! is merged ([`Merge`]).
 
 mod progress;
 pub(crate) mod sending;
@@ -36,7 +39,8 @@ pub type ReadDelivery = Arc<dyn Fn() -> stator_storage::Result<Option<Delivery>>
 
 /// Connects a feed to its own partition and to the receiving ones. Each call has a timeout.
 pub trait FeedTransport: Send + Sync + 'static {
-    /// Finds all partitions of an index, or the partitions of a region that share hashes with `from`.
+    /// Finds all partitions of an index, or the partitions of a region that share hashes with
+    /// `from`.
     fn targets<'a>(
         &'a self,
         from: &'a PartitionSpec,

@@ -1,4 +1,5 @@
-//! Tracks the replication progress from the partitions that this node leads to global indexes and other regions.
+//! Tracks the replication progress from the partitions that this node leads to global indexes and
+//! other regions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -17,7 +18,8 @@ use crate::Replicas;
 pub struct FeedProgress {
     /// The progress of the feeds from partitions that this node leads.
     pub(super) progress: Mutex<FeedStatuses>,
-    /// Held during an index backfill step. Only one feed backfills at a time, to limit the impact on clients.
+    /// Held during an index backfill step. Only one feed backfills at a time, to limit the impact
+    /// on clients.
     pub(super) copying: tokio::sync::Mutex<()>,
     /// The replication states of the partitions that this node leads.
     pub(super) states: Mutex<BTreeMap<GroupId, ReplicationState>>,
@@ -57,8 +59,8 @@ pub(crate) struct FeedStatus {
     pub(crate) epoch: u64,
     /// The receiver has all changes from log entries before this index.
     pub(crate) next_entry: u64,
-    /// The feed has sent all writes up to this index. It can be ahead of `next_entry`, because entries
-    /// without writes for the receiver are not sent.
+    /// The feed has sent all writes up to this index. It can be ahead of `next_entry`, because
+    /// entries without writes for the receiver are not sent.
     pub(crate) delivered: u64,
     /// A time watermark: all writes that the feed has yet to send are newer. 0 if unknown.
     pub(crate) heard_until: u64,
@@ -79,8 +81,8 @@ impl FeedProgress {
         self.has_reconfigured.notify_one();
     }
 
-    /// Returns the progress of replicating `group` to another region: the minimum over the receiving partitions.
-    /// Returns the default until all of them have answered.
+    /// Returns the progress of replicating `group` to another region: the minimum over the
+    /// receiving partitions. Returns the default until all of them have answered.
     pub(crate) fn region_progress(&self, group: GroupId, other: &OtherRegion) -> FeedStatus {
         self.progress_of(group, Receiver::Region(other.name), other.epoch)
     }
@@ -108,7 +110,8 @@ impl FeedProgress {
         }
     }
 
-    /// Returns the age of the oldest change that each receiver of a partition lacks, in milliseconds.
+    /// Returns the age of the oldest change that each receiver of a partition lacks, in
+    /// milliseconds.
     pub fn lags_of(&self, group: GroupId, now_ms: u64) -> Vec<(Receiver, u64)> {
         let feeds = lock(&self.progress);
         let of_group = feeds.range((group, Receiver::Region(Region::default()))..);
@@ -121,8 +124,8 @@ impl FeedProgress {
         of_group.map(lag).collect()
     }
 
-    /// Returns the replication lag in milliseconds for each table and receiver: the maximum over the table's
-    /// partitions.
+    /// Returns the replication lag in milliseconds for each table and receiver: the maximum over
+    /// the table's partitions.
     pub fn lags(&self, replicas: &Replicas, now_ms: u64) -> BTreeMap<(String, Receiver), u64> {
         let mut lags = BTreeMap::new();
         for replica in replicas.all() {

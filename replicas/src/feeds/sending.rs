@@ -1,10 +1,11 @@
-//! Replicates writes. Each partition that is led on this node has a feed to each partition of another region that shares hashes with it,
-//! and to each partition of its table's global indexes.
+//! Replicates writes. Each partition that is led on this node has a feed to each partition of
+//! another region that shares hashes with it, and to each partition of its table's global indexes.
 //!
-//! A feed asks the receiver for its position and continues from there, so it can end at any point, such as a change of leaders or a crash.
-//! An idle feed sleeps until its replica applies an entry. One delivery is in flight at a time, and later writes gather for the next one,
-//! unless a reader of the index waits for them. After a failure, the feed waits and then asks for the
-//! position again.
+//! A feed asks the receiver for its position and continues from there, so it can end at any point,
+//! such as a change of leaders or a crash. An idle feed sleeps until its replica applies an entry.
+//! One delivery is in flight at a time, and later writes gather for the next one, unless a reader
+//! of the index waits for them. After a failure, the feed waits and then asks for the position
+//! again.
 
 mod shared;
 mod status;
@@ -36,28 +37,29 @@ use super::{FeedProgress, FeedTransport, Target};
 use crate::runtime::{Instant, Runtime, until};
 use crate::{Replica, Resources};
 
-/// After an index backfill step, all backfills on the node pause for this multiple of the step's duration, to leave
-/// capacity for clients.
+/// After an index backfill step, all backfills on the node pause for this multiple of the step's
+/// duration, to leave capacity for clients.
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(1);
 /// How long a feed holds the backfill permit while it waits for a delivery to finish.
 const COPY_TIME_MAX: Duration = Duration::from_secs(1);
 /// How long an idle feed keeps the changes that it has read for the other feeds of its index.
 const SHARED_FOR: Duration = Duration::from_millis(100);
-/// How long to batch changes for another region under continuous writes, because each delivery costs the receiver a log
-/// entry.
+/// How long to batch changes for another region under continuous writes, because each delivery
+/// costs the receiver a log entry.
 const GATHER_REGION: Duration = Duration::from_millis(20);
-/// How long to batch changes for a global index. This is longer than for a region, because an index has many feeds.
+/// How long to batch changes for a global index. This is longer than for a region, because an index
+/// has many feeds.
 const GATHER_INDEX: Duration = Duration::from_millis(50);
 /// The minimum backoff after a feed fails.
 const FAILED_MIN: Duration = Duration::from_millis(100);
 /// The maximum backoff after a feed fails.
 const FAILED_MAX: Duration = Duration::from_secs(5);
-/// How long a feed to a region delays a delivery without items. Such a delivery only reports progress, which allows
-/// tombstones to be removed.
+/// How long a feed to a region delays a delivery without items. Such a delivery only reports
+/// progress, which allows tombstones to be removed.
 const CLEANUP_DELAY_REGION: Duration = Duration::from_secs(3);
-/// How long to delay a delivery to an index that has no items and only reports progress, which allows the change log to
-/// be trimmed.
+/// How long to delay a delivery to an index that has no items and only reports progress, which
+/// allows the change log to be trimmed.
 const CLEANUP_DELAY_INDEX: Duration = Duration::from_secs(30);
 
 /// Sends a partition's writes to one region or index.
@@ -67,7 +69,8 @@ struct Feeder {
     transport: Arc<dyn FeedTransport>,
     replica: Arc<Replica>,
     to: FeedSpec,
-    /// The changes last read for an index, cached so that the feeds to all partitions of the index share one read.
+    /// The changes last read for an index, cached so that the feeds to all partitions of the index
+    /// share one read.
     shared: tokio::sync::Mutex<Option<Shared>>,
 }
 
@@ -78,8 +81,8 @@ struct CopyPermit<'a> {
 }
 
 impl<'a> CopyPermit<'a> {
-    /// Waits for the backfill permit. Returns `None` for a feed to a region, which needs no permit because it mostly
-    /// waits for the network.
+    /// Waits for the backfill permit. Returns `None` for a feed to a region, which needs no permit
+    /// because it mostly waits for the network.
     async fn take(feeder: &'a Feeder) -> Option<Self> {
         if !feeder.is_index() {
             return None;
@@ -88,8 +91,8 @@ impl<'a> CopyPermit<'a> {
         Some(Self { begun: feeder.node.runtime.now(), held })
     }
 
-    /// Pauses in proportion to how long the permit was held, and then releases it. Skips the pause if the feed `lags`
-    /// behind current writes.
+    /// Pauses in proportion to how long the permit was held, and then releases it. Skips the pause
+    /// if the feed `lags` behind current writes.
     async fn end(self, runtime: &Runtime, lags: bool) {
         if !lags {
             runtime.sleep((REST_FACTOR * runtime.since(self.begun)).min(REST_MAX)).await;
@@ -114,15 +117,16 @@ impl Feeder {
         }
     }
 
-    /// Sends this partition's writes to all target partitions concurrently, until one fails. Returns `Ok` if the region
-    /// or index was removed from the table.
+    /// Sends this partition's writes to all target partitions concurrently, until one fails.
+    /// Returns `Ok` if the region or index was removed from the table.
     async fn feed(&self) -> Result<()> {
         let targets = self.transport.targets(&self.replica.spec, &self.to.follower).await?;
         let name = (self.replica.spec.group, self.to.name.clone());
         {
             let mut feeds = lock(&self.feeds.progress);
             let feed = feeds.entry(name).or_default();
-            // Reset each target's status, but keep reporting the previous lag until the target answers.
+            // Reset each target's status, but keep reporting the previous lag until the target
+            // answers.
             let oldest_ms = feed.values().filter_map(|status| status.oldest_ms).min();
             let unknown = targets.iter().map(|to| (to.group, self.status(None, oldest_ms)));
             *feed = unknown.collect();
@@ -135,12 +139,13 @@ impl Feeder {
     /// Asks the target partition for its feed position, and then keeps sending it all later writes.
     async fn feed_partition(&self, mut target: Target) -> Result<()> {
         let (runtime, signals) = (&self.node.runtime, &self.replica.feeds);
-        // Query the receiver's position by sending an empty delivery with an impossible sequence number.
+        // Query the receiver's position by sending an empty delivery with an impossible sequence
+        // number.
         let question = Source { epoch: self.to.epoch, deliveries: u64::MAX, ..Source::default() };
         let mut known = self.deliver(&mut target, question, Vec::new()).await?.0;
         let mut place = position_of(&known);
-        // `progress` is a deferred position update without items. `seen` is the applied index at which the feed last
-        // caught up, or 0 while it is behind.
+        // `progress` is a deferred position update without items. `seen` is the applied index at
+        // which the feed last caught up, or 0 while it is behind.
         let (mut progress, mut seen): (Option<Source>, _) = (None, 0);
         let mut delivered_at = runtime.now();
         let (patience, gathered) = match &self.to.follower {
@@ -165,7 +170,8 @@ impl Feeder {
                     self.idle(has_applied, due.map(|waited| patience.saturating_sub(waited))).await;
                     continue;
                 }
-                // New writes arrived right after the feed caught up. Wait a moment to batch more of them.
+                // New writes arrived right after the feed caught up. Wait a moment to batch more of
+                // them.
                 None if seen != 0 && !is_awaited && runtime.since(read_at) < gathered => {
                     runtime.timeout(gathered.saturating_sub(runtime.since(read_at)), hurry).await;
                     continue;
@@ -184,8 +190,8 @@ impl Feeder {
                     seen = if is_all { applied } else { 0 };
                     let is_begun = known.deliveries > 0;
                     if is_begun && versions.is_empty() && source.is_whole == known.is_whole {
-                        // There is nothing to send. Advance the read position locally, and report it to the receiver
-                        // later.
+                        // There is nothing to send. Advance the read position locally, and report
+                        // it to the receiver later.
                         place = FeedPlace::decode(source.place.clone());
                         self.record_delivered(&target, place.as_ref());
                         let is_progress = has_passed
@@ -205,8 +211,8 @@ impl Feeder {
                 let mut delivered = pin!(self.deliver_all(&mut target, &known, source, versions));
                 match runtime.timeout(COPY_TIME_MAX, &mut delivered).await {
                     Some(known) => known?,
-                    // The receiver is slow. Release the backfill permit before waiting further, so that other feeds can
-                    // continue.
+                    // The receiver is slow. Release the backfill permit before waiting further, so
+                    // that other feeds can continue.
                     None => {
                         turn = None;
                         delivered.await?
@@ -214,8 +220,8 @@ impl Feeder {
                 }
             };
             place = position_of(&known);
-            // The feed has caught up only if the receiver is at the position just sent; another leader may have moved
-            // it meanwhile.
+            // The feed has caught up only if the receiver is at the position just sent; another
+            // leader may have moved it meanwhile.
             let is_all = is_all && known.place == next;
             self.update_status(&target, &known, None, is_all);
             self.record_delivered(&target, place.as_ref());
@@ -242,8 +248,8 @@ impl Feeder {
         until(rest, has_applied).await;
     }
 
-    /// Sends item versions until the receiver has accepted all of them or accepts no more. Returns the receiver's feed
-    /// position, which another leader may have changed meanwhile.
+    /// Sends item versions until the receiver has accepted all of them or accepts no more. Returns
+    /// the receiver's feed position, which another leader may have changed meanwhile.
     async fn deliver_all(
         &self,
         target: &mut Target,
@@ -257,7 +263,8 @@ impl Feeder {
         }
         loop {
             let (now, taken) = self.deliver(target, source.clone(), versions.clone()).await?;
-            // Take the next sequence number from the receiver: an index also counts a partly accepted delivery.
+            // Take the next sequence number from the receiver: an index also counts a partly
+            // accepted delivery.
             source.deliveries = now.deliveries.saturating_add(1);
             versions.drain(..taken.min(versions.len()));
             if versions.is_empty() || taken == 0 {
@@ -266,7 +273,8 @@ impl Feeder {
         }
     }
 
-    /// Returns the next batch of writes for `target`, or `None` if the region or index was removed from the table.
+    /// Returns the next batch of writes for `target`, or `None` if the region or index was removed
+    /// from the table.
     async fn next(&self, target: &Target, place: Option<FeedPlace>) -> Result<Option<Delivery>> {
         let goes_on = place.clone().filter(|_| self.is_index());
         let Some(place) = goes_on else { return self.read(target.hashes.clone(), place).await };
@@ -278,7 +286,8 @@ impl Feeder {
         let (first, copied) = (place.next, place.copying.clone());
         let Some(delivery) = self.read(0..=u64::MAX, Some(place)).await? else { return Ok(None) };
         let next = FeedPlace::decode(delivery.source.place.clone());
-        // Do not share a read that restarts the backfill: the feed to each index partition must restart on its own.
+        // Do not share a read that restarts the backfill: the feed to each index partition must
+        // restart on its own.
         let begins = |next: &FeedPlace| next.copying.as_ref().is_some_and(Bytes::is_empty);
         let next = next.filter(|next| !begins(next)).map(|next| next.next);
         let copied = copied.filter(|_| next.is_some());
@@ -304,8 +313,8 @@ impl Feeder {
         self.transport.read(&self.replica, Arc::new(read)).await
     }
 
-    /// Sends item versions to `target`. Returns the receiver's new feed position, and the number of versions that it
-    /// accepted.
+    /// Sends item versions to `target`. Returns the receiver's new feed position, and the number of
+    /// versions that it accepted.
     async fn deliver(
         &self,
         target: &mut Target,
@@ -314,7 +323,8 @@ impl Feeder {
     ) -> Result<(Source, usize)> {
         let (spec, to) = (&self.replica.spec, &self.to.follower);
         if self.is_index() {
-            // Stamp all index entries with the fixed region name `ENTRIES`, whichever region wrote the item.
+            // Stamp all index entries with the fixed region name `ENTRIES`, whichever region wrote
+            // the item.
             let region = Region::new(ENTRIES).unwrap_or_default();
             versions.iter_mut().for_each(|version| version.stamp.region = region);
         }

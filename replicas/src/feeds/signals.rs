@@ -16,7 +16,8 @@ const BACKLOG_MS: u64 = 1000;
 pub struct FeedSignals {
     /// Notified when the replica has applied entries.
     pub(crate) applied: Notify,
-    /// The highest index that a reader has waited for. Feeds send entries up to it without batching.
+    /// The highest index that a reader has waited for. Feeds send entries up to it without
+    /// batching.
     pub(super) awaited: AtomicU64,
     /// Notified when a reader starts to wait.
     pub(super) hurry: Notify,

@@ -1,8 +1,9 @@
-//! Maintains partitions whose table is in several regions. The leader checks whether the initial sync is complete, and removes tombstones
-//! that no region needs.
+//! Maintains partitions whose table is in several regions. The leader checks whether the initial
+//! sync is complete, and removes tombstones that no region needs.
 //!
-//! The tombstone of an item is needed while another region could send an older version of the item. It is not needed once the other region
-//! has sent everything that it had written until the deletion, and has received the deletion.
+//! The tombstone of an item is needed while another region could send an older version of the item.
+//! It is not needed once the other region has sent everything that it had written until the
+//! deletion, and has received the deletion.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,8 +90,8 @@ async fn maintain_partition(upkeep: &Upkeep, replica: &Arc<Replica>, seen: &mut 
     }
 }
 
-/// Removes one batch of tombstones up to time `until`, or continues an unfinished scan. Returns whether there may be
-/// more.
+/// Removes one batch of tombstones up to time `until`, or continues an unfinished scan. Returns
+/// whether there may be more.
 async fn remove_tombstones(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,
@@ -135,7 +136,8 @@ pub fn is_seeded(engine: &dyn Engine, spec: &PartitionSpec) -> bool {
     regions.zip(sources).is_some_and(|(regions, sources)| is_whole(&sources, &regions.others, spec))
 }
 
-/// Whether the initial sync is complete. New regions do not count: they have nothing that the others lack.
+/// Whether the initial sync is complete. New regions do not count: they have nothing that the
+/// others lack.
 fn is_whole(sources: &Sources, others: &[OtherRegion], spec: &PartitionSpec) -> bool {
     let mut old = others.iter().filter(|other| !other.is_new);
     old.all(|other| source::heard(sources, other, spec).is_whole)

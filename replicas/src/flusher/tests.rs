@@ -1,4 +1,5 @@
-//! The hosts learn that something is durable only if it was applied before a flush that succeeded (R16).
+//! The hosts learn that something is durable only if it was applied before a flush that succeeded
+//! (R16).
 
 use std::sync::Arc;
 

@@ -44,7 +44,8 @@ fn a_large_turn_is_split_into_batches_without_losing_records() {
 
 const GROUPS: [GroupId; 2] = [GroupId(7), GroupId(8)];
 
-/// Builds the log records of one turn: for each group, four rounds of three entries and a hard state that commits them.
+/// Builds the log records of one turn: for each group, four rounds of three entries and a hard
+/// state that commits them.
 fn turn() -> Vec<Record> {
     let ready = |group: GroupId, number: u64| {
         let first = 11 + 3 * number;
@@ -58,7 +59,8 @@ fn turn() -> Vec<Record> {
     GROUPS.into_iter().flat_map(|group| (0..4).flat_map(move |n| ready(group, n))).collect()
 }
 
-/// Checks what a crash has left of the turn: a prefix of each group's entries, and no commit index ahead of them. Returns whether the turn is complete.
+/// Checks what a crash has left of the turn: a prefix of each group's entries, and no commit index
+/// ahead of them. Returns whether the turn is complete.
 fn check(image: CrashDisk, options: &LogOptions) -> bool {
     let (_, _, found) = recover(Arc::new(image), options).expect("the log should open");
     let mut whole = true;
@@ -174,7 +176,8 @@ fn smallest() -> LogOptions {
     }
 }
 
-/// Calls `write_log` until the log has accepted all queued turns or is full. Returns whether it is full.
+/// Calls `write_log` until the log has accepted all queued turns or is full. Returns whether it is
+/// full.
 fn write(host: &mut HostLoop) -> bool {
     let deadline = Instant::now() + Duration::from_secs(30);
     loop {
@@ -216,7 +219,8 @@ fn a_full_log_is_reported_until_it_is_truncated() {
     assert_eq!(host.accepted(), AcceptedEntries::All);
 }
 
-/// With no queued writes and no events, the host must poll the log to notice that the disk has space again.
+/// With no queued writes and no events, the host must poll the log to notice that the disk has
+/// space again.
 #[test]
 fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
     let disk = CrashDisk::new();
@@ -240,7 +244,8 @@ fn a_host_that_starts_on_a_full_disk_resumes_when_the_disk_has_space() {
     assert_eq!(host.accepted(), AcceptedEntries::All);
 }
 
-/// Only a reset to a snapshot can free this full log, so the reset must overtake another group's queued records.
+/// Only a reset to a snapshot can free this full log, so the reset must overtake another group's
+/// queued records.
 #[test]
 fn a_full_log_accepts_a_snapshot_and_turns_are_reported_in_order() {
     let (mut host, mut inbox) = host(&smallest());

@@ -53,7 +53,8 @@ fn a_damaged_record_stops_its_replica_and_no_other() {
     assert!(found.delete.is_empty());
 }
 
-/// A replica without data joins an existing group. If it crashes before its first log record, it must not start as a founding replica, whose vote counts.
+/// A replica without data joins an existing group. If it crashes before its first log record, it
+/// must not start as a founding replica, whose vote counts.
 #[test]
 fn a_replica_without_data_does_not_start_as_a_founder() {
     let engine = MemoryEngine::new();

@@ -14,14 +14,16 @@ use stator_storage::partition::{AppliedRecord, Deletion, PartitionSpec, initiali
 
 use super::{Lifecycle, report_engine_failure};
 
-/// The size of a batch that deletes a replica which never started. Such a replica normally has only its two records.
+/// The size of a batch that deletes a replica which never started. Such a replica normally has only
+/// its two records.
 const DELETED_KEYS_MAX: usize = 1000;
 
 /// A replica to create.
 #[derive(Clone, Debug)]
 pub struct NewReplica {
     pub spec: PartitionSpec,
-    /// Whether the members in `spec` are the founding ones. Otherwise the replica starts without a log, and waits for a snapshot (R24).
+    /// Whether the members in `spec` are the founding ones. Otherwise the replica starts without a
+    /// log, and waits for a snapshot (R24).
     pub has_founders: bool,
 }
 
@@ -54,8 +56,8 @@ impl Lifecycle {
     /// Creates and starts the replicas that do not exist, with one flush for all of them.
     ///
     /// # Errors
-    /// At least one replica cannot be created or started. A refused replica does not prevent the creation of the
-    /// others.
+    /// At least one replica cannot be created or started. A refused replica does not prevent the
+    /// creation of the others.
     pub async fn create_replicas(
         &self,
         wanted: Vec<NewReplica>,
@@ -69,8 +71,8 @@ impl Lifecycle {
             match self.is_missing(&spec, known.is_some()) {
                 Ok(true) => {
                     self.node.replicas.note_added(spec.group, spec.added_at());
-                    // A replica that is already in the log keeps its vote and entries (R8), so it must not start as
-                    // part of a new group.
+                    // A replica that is already in the log keeps its vote and entries (R8), so it
+                    // must not start as part of a new group.
                     let is_new_group = is_new_group && has_founders && known.is_none();
                     let recovered =
                         known.or_else(|| has_founders.then(Recovered::fresh)).unwrap_or_default();
@@ -118,8 +120,8 @@ impl Lifecycle {
                     continue;
                 }
                 let Ok(replica) = self.new_replica(table, partition) else { continue };
-                // Only the groups of a `CREATING` table count as new, which lets their first-ranked replica campaign at
-                // once.
+                // Only the groups of a `CREATING` table count as new, which lets their first-ranked
+                // replica campaign at once.
                 let is_new_group = table.status == TableStatus::Creating;
                 if let Err(why) = self.create_replicas(vec![replica], is_new_group).await {
                     let group = group.0;
@@ -133,11 +135,12 @@ impl Lifecycle {
         }
     }
 
-    /// Whether the replica must be created; false if it is already running. With `is_rebuilt`, an existing log is
-    /// allowed, because the engine is being rebuilt.
+    /// Whether the replica must be created; false if it is already running. With `is_rebuilt`, an
+    /// existing log is allowed, because the engine is being rebuilt.
     ///
     /// # Errors
-    /// The replica was removed from this node, it existed here and its data is damaged or lost, or the group's previous replica is still here.
+    /// The replica was removed from this node, it existed here and its data is damaged or lost, or
+    /// the group's previous replica is still here.
     pub(super) fn is_missing(
         &self,
         spec: &PartitionSpec,
@@ -180,7 +183,8 @@ impl Lifecycle {
     }
 }
 
-/// Deletes what an interrupted creation has left of these groups. The members in the catalog may have changed since, or the replica itself.
+/// Deletes what an interrupted creation has left of these groups. The members in the catalog may
+/// have changed since, or the replica itself.
 fn delete_unstarted(
     engine: &dyn Engine,
     new: &[(PartitionSpec, Option<AppliedMark>)],
@@ -196,7 +200,8 @@ fn delete_unstarted(
     Ok(())
 }
 
-/// Creates replicas in the engine, with one flush for all. Start them only after that: a replica that is in the log but not in the engine looks like lost data.
+/// Creates replicas in the engine, with one flush for all. Start them only after that: a replica
+/// that is in the log but not in the engine looks like lost data.
 ///
 /// # Errors
 /// The engine failed.
@@ -208,7 +213,8 @@ pub fn create(
     engine.flush()
 }
 
-/// Returns the initial applied position of a new replica: the artificial snapshot that every log starts from (R14).
+/// Returns the initial applied position of a new replica: the artificial snapshot that every log
+/// starts from (R14).
 #[must_use]
 pub fn first_mark(spec: &PartitionSpec) -> AppliedMark {
     let (index, term) = FIRST_MARK;

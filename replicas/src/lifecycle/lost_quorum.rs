@@ -1,9 +1,12 @@
 //! Restores a group whose quorum is lost for good, by the operator's command (R33).
 //!
-//! The surviving replica applies its whole log, because it may have the only copy of an acknowledged write. Then it becomes the only member, and
-//! skips billions of indexes and many terms. So the position of a stream consumer or a feed that has seen a lost write never points to another write.
+//! The surviving replica applies its whole log, because it may have the only copy of an
+//! acknowledged write. Then it becomes the only member, and skips billions of indexes and many
+//! terms. So the position of a stream consumer or a feed that has seen a lost write never points to
+//! another write.
 //!
-//! The engine stores the new position before the log. If the node crashes in between, its next start resets the log (`restored_start`).
+//! The engine stores the new position before the log. If the node crashes in between, its next
+//! start resets the log (`restored_start`).
 
 use std::sync::Arc;
 
@@ -25,13 +28,15 @@ pub const INDEX_STEP: u64 = 1 << 32;
 /// How many bytes of entries are read from the log at once.
 const READ_BYTES: u64 = 8 << 20;
 
-/// The index at which a group continues after its quorum is restored. `last` is the last index that is known of it.
+/// The index at which a group continues after its quorum is restored. `last` is the last index that
+/// is known of it.
 #[must_use]
 pub const fn index_after_loss(last: u64) -> u64 {
     (last / INDEX_STEP + 2).saturating_mul(INDEX_STEP)
 }
 
-/// The start state of a replica whose engine has the position of a restored group, and whose log ends at `last_logged`. `None` for all others.
+/// The start state of a replica whose engine has the position of a restored group, and whose log
+/// ends at `last_logged`. `None` for all others.
 pub(crate) fn restored_start(mark: &AppliedMark, last_logged: u64) -> Option<Recovered> {
     let configuration = mark.configuration.clone().filter(|it| it.index == mark.index)?;
     let position = (mark.index, mark.term);
@@ -46,8 +51,10 @@ pub(crate) fn restored_start(mark: &AppliedMark, last_logged: u64) -> Option<Rec
 }
 
 impl Lifecycle {
-    /// Makes each replica the only member of its group, and returns the new configurations. A replica that was added at an
-    /// [`index_after_loss`] and does not exist yet starts without items, and with the table's `settings`. The other voters must have been removed from the cluster.
+    /// Makes each replica the only member of its group, and returns the new configurations. A
+    /// replica that was added at an [`index_after_loss`] and does not exist yet starts without
+    /// items, and with the table's `settings`. The other voters must have been removed from the
+    /// cluster.
     ///
     /// # Errors
     /// A replica has no complete data, or the engine or the log failed. The call can be repeated.
@@ -126,10 +133,12 @@ impl Lifecycle {
 
     /// Stops a replica, and waits until the applier has released it.
     pub(super) async fn pause_replica(&self, group: GroupId) -> Result<(), String> {
-        // Report the replica as stopped meanwhile. Otherwise a repeated command would take it for lost.
+        // Report the replica as stopped meanwhile. Otherwise a repeated command would take it for
+        // lost.
         self.node.replicas.failed(group, "its quorum is being restored".to_owned());
         self.host.push(Event::Stop { group, reason: "its quorum is being restored".to_owned() });
-        // The answer to this read shows that the host has stopped the replica, and sends no more entries to the applier.
+        // The answer to this read shows that the host has stopped the replica, and sends no more
+        // entries to the applier.
         let (answer, refused) = oneshot::channel();
         let token = crate::Token { answer, claim: crate::Claim::default() };
         self.host.push(Event::Read { group, deadline_ns: 0, token });
@@ -146,7 +155,8 @@ impl Lifecycle {
 /// The position of a group whose only member is `own`, from `index` on.
 fn restored_mark(own: Member, index: u64) -> AppliedMark {
     let configuration = Configuration { index, members: vec![(own, Role::Voter)] };
-    // A term has at least one entry, or ends with a failed election. So no replica has reached this term.
+    // A term has at least one entry, or ends with a failed election. So no replica has reached this
+    // term.
     AppliedMark {
         index,
         term: index,
@@ -155,7 +165,8 @@ fn restored_mark(own: Member, index: u64) -> AppliedMark {
     }
 }
 
-/// Creates a replica without items. It gets the settings before it serves, because they decide whether streams and feeds see its writes.
+/// Creates a replica without items. It gets the settings before it serves, because they decide
+/// whether streams and feeds see its writes.
 fn create_empty(
     engine: &Arc<dyn Engine>,
     spec: Arc<PartitionSpec>,
@@ -174,7 +185,8 @@ fn create_empty(
     engine.flush().map(|()| mark)
 }
 
-/// Applies the rest of a replica's log, and moves it past all entries that it may lack. The replica must not run.
+/// Applies the rest of a replica's log, and moves it past all entries that it may lack. The replica
+/// must not run.
 fn skip_lost_entries(
     engine: &Arc<dyn Engine>,
     log: &Log,

@@ -1,7 +1,8 @@
 //! Moves a group past the entries that were lost when its nodes were restored from backups (R35).
 //!
-//! The newest replica skips indexes as after a [lost quorum](super::lost_quorum), but the group keeps its members. They receive snapshots.
-//! The caller must make sure that the replica has data, and that the other replicas cannot commit anything until they know the new position.
+//! The newest replica skips indexes as after a [lost quorum](super::lost_quorum), but the group
+//! keeps its members. They receive snapshots. The caller must make sure that the replica has data,
+//! and that the other replicas cannot commit anything until they know the new position.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ impl Lifecycle {
     /// Makes a running replica continue at `index`, unless it has reached that index.
     ///
     /// # Errors
-    /// The replica does not run, `index` is not the [`index_after_loss`] of its log, or the engine or the log failed. The call can be repeated.
+    /// The replica does not run, `index` is not the [`index_after_loss`] of its log, or the engine
+    /// or the log failed. The call can be repeated.
     pub async fn skip_lost_writes(
         self: &Arc<Self>,
         group: GroupId,

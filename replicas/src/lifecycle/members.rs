@@ -21,8 +21,8 @@ pub struct MemberChange {
 }
 
 impl Lifecycle {
-    /// Requests changes, and waits a moment for them. Returns the configurations of the groups that have a replica here. A change may also take
-    /// effect later, or never.
+    /// Requests changes, and waits a moment for them. Returns the configurations of the groups that
+    /// have a replica here. A change may also take effect later, or never.
     pub async fn change_members(
         &self,
         changes: Vec<MemberChange>,

@@ -1,16 +1,21 @@
 //! Creates, starts, stops and removes the replicas on this node.
 //!
-//! The node that leads the catalog orders replicas to be created and removed. A node that was down creates the replicas that it has missed by itself.
+//! The node that leads the catalog orders replicas to be created and removed. A node that was down
+//! creates the replicas that it has missed by itself.
 //!
 //! - `create`: new replicas. `start`: starts them, and the stored ones when the node starts.
-//! - `removal`: removes replicas, and deletes their data. `outdated`: finds those whose removal this node has missed.
-//! - `members`: changes the members of the groups that this node leads. [`lost_quorum`]: restores a group that cannot change any more.
+//! - `removal`: removes replicas, and deletes their data. `outdated`: finds those whose removal
+//!   this node has missed.
+//! - `members`: changes the members of the groups that this node leads. [`lost_quorum`]: restores a
+//!   group that cannot change any more.
 //! - [`rebuild`]: restores all replicas from other nodes after the engine was damaged.
 //!
 //! # Invariants
-//! - A removed replica is never created again, not even by an order that arrives late. Its group can return with a later replica, once the old data is deleted (R30).
+//! - A removed replica is never created again, not even by an order that arrives late. Its group
+//!   can return with a later replica, once the old data is deleted (R30).
 //! - Only founding replicas start with a log (R24).
-//! - A replica that has voted or acknowledged an entry never starts without its log, because it could break its promises (R8).
+//! - A replica that has voted or acknowledged an entry never starts without its log, because it
+//!   could break its promises (R8).
 
 mod create;
 pub mod lost_quorum;
@@ -78,7 +83,8 @@ impl Lifecycle {
         }
     }
 
-    /// Sets the limit of [`PartitionEvaluator::with_image_bytes_max`](stator_storage::partition::PartitionEvaluator::with_image_bytes_max)
+    /// Sets the limit of
+    /// [`PartitionEvaluator::with_image_bytes_max`](stator_storage::partition::PartitionEvaluator::with_image_bytes_max)
     /// for all replicas. The simulator needs it for its small log.
     #[must_use]
     pub fn with_image_bytes_max(self, image_bytes_max: usize) -> Self {
@@ -93,8 +99,8 @@ impl Lifecycle {
     }
 }
 
-/// Asks the applier to reopen the engine if `error` is an engine failure. An idle applier would not notice the failure
-/// by itself.
+/// Asks the applier to reopen the engine if `error` is an engine failure. An idle applier would not
+/// notice the failure by itself.
 fn report_engine_failure(applier: &ApplyMailbox, error: &stator_storage::Error) {
     if is_engine_failure(error) {
         applier.0.push(ApplyEvent::EngineFailed { reopened: None });

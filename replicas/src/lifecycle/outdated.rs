@@ -1,4 +1,5 @@
-//! Removes the replicas that have left their groups, or whose tables were deleted, while this node could not be reached.
+//! Removes the replicas that have left their groups, or whose tables were deleted, while this node
+//! could not be reached.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,8 @@ impl Lifecycle {
 
     /// Returns those of `stored` that the catalog does not assign to this node any more.
     ///
-    /// `partitions` are all partitions of the cluster, and `last_table_id` is the last assigned table id. Read both after `stored`: otherwise a new table looks deleted.
+    /// `partitions` are all partitions of the cluster, and `last_table_id` is the last assigned
+    /// table id. Read both after `stored`: otherwise a new table looks deleted.
     pub fn outdated_replicas<'a>(
         &self,
         mut stored: Vec<ReplicaName>,
@@ -64,7 +66,8 @@ impl Lifecycle {
         let partitions: BTreeMap<GroupId, _> = partitions.map(|it| (it.group, it)).collect();
         stored.retain(|name| match partitions.get(&name.group) {
             Some(partition) => partition.has_removed(self.node.own, name.added_at),
-            // A catalog that has lost writes must not cause the deletion of a table that it never knew.
+            // A catalog that has lost writes must not cause the deletion of a table that it never
+            // knew.
             None => (1..=last_table_id).contains(&(name.group.0 >> 32)),
         });
         stored

@@ -1,7 +1,8 @@
 //! Restores the replicas of a node that has an empty engine and its old log (R16).
 //!
-//! The log keeps its votes and entries, so the node breaks no promise. `node.toml` names the replica of the catalog, and the catalog names the others. Each
-//! replica starts in one of two ways:
+//! The log keeps its votes and entries, so the node breaks no promise. `node.toml` names the
+//! replica of the catalog, and the catalog names the others. Each replica starts in one of two
+//! ways:
 //!
 //! ```text
 //!   its log is complete, behind the first index (R14) ──▶ an empty range, and the log is applied again
@@ -9,15 +10,15 @@
 //! ```
 //!
 //! # Invariants
-//! - A replica serves no reads until it has applied all entries that its log knew as committed. Otherwise a client could read older data than
-//!   before.
-//! - The marker in the data directory is deleted once all replicas have their data and the engine has flushed it. Until then, each start
-//!   continues the rebuild.
+//! - A replica serves no reads until it has applied all entries that its log knew as committed.
+//!   Otherwise a client could read older data than before.
+//! - The marker in the data directory is deleted once all replicas have their data and the engine
+//!   has flushed it. Until then, each start continues the rebuild.
 //!
 //! # Caveats
-//! If this node helped to commit entries that its log has since truncated, a majority of the other replicas must still
-//! have their data. In a group of two, that is the other replica. A replica without data still refuses to vote for one
-//! with a shorter log.
+//! If this node helped to commit entries that its log has since truncated, a majority of the other
+//! replicas must still have their data. In a group of two, that is the other replica. A replica
+//! without data still refuses to vote for one with a shorter log.
 
 #[doc(hidden)]
 pub mod sources;
@@ -58,7 +59,8 @@ impl Rebuild {
         self.lost().get(&group).map(|known| recovered_without_data(known, knows_founders))
     }
 
-    /// Records that a lost replica was removed, or recreated in the engine. It may still be waiting for its data.
+    /// Records that a lost replica was removed, or recreated in the engine. It may still be waiting
+    /// for its data.
     pub(super) fn remove_lost(&self, group: GroupId) {
         self.lost().remove(&group);
     }
@@ -90,7 +92,8 @@ impl Lifecycle {
         Some(lost.count() + closed + replicas.failures().len())
     }
 
-    /// Waits until every replica has its data, and then ends the rebuild. Returns false if the engine is not being rebuilt.
+    /// Waits until every replica has its data, and then ends the rebuild. Returns false if the
+    /// engine is not being rebuilt.
     pub async fn finish_rebuild<E: Display>(
         &self,
         delete_marker: impl Fn() -> Result<(), E>,

@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 use super::{Lifecycle, report_engine_failure};
 use crate::{ApplyEvent, FatalOnPanic};
 
-/// How long a removal waits for the applier to release the replica. After a timeout, the catalog's controller retries.
+/// How long a removal waits for the applier to release the replica. After a timeout, the catalog's
+/// controller retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a removal waits for the log to sync the replica's tombstone.
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,14 +35,16 @@ pub struct ReplicaName {
 struct Removal {
     /// Resolves when the applier has stopped working on the replica.
     stopped: oneshot::Receiver<()>,
-    /// Resolves when the log has synced the replica's tombstone. Do not delete the data before that: a replica that is in the log but not in the engine looks like
-    /// lost data, and the log would keep its entries forever.
+    /// Resolves when the log has synced the replica's tombstone. Do not delete the data before
+    /// that: a replica that is in the log but not in the engine looks like lost data, and the log
+    /// would keep its entries forever.
     logged: oneshot::Receiver<()>,
 }
 
 impl Lifecycle {
-    /// Permanently removes replicas, whether they run, have failed or never existed. This includes earlier replicas of their groups, but not later
-    /// ones. On success, the removal survives a crash. After an error, call this again to continue.
+    /// Permanently removes replicas, whether they run, have failed or never existed. This includes
+    /// earlier replicas of their groups, but not later ones. On success, the removal survives a
+    /// crash. After an error, call this again to continue.
     pub async fn remove_replicas(&self, mut names: Vec<ReplicaName>) -> Result<(), String> {
         let lock = self.change_lock.clone().lock_owned().await;
         let replicas = &self.node.replicas;
@@ -68,7 +71,8 @@ impl Lifecycle {
         if let Some(snapshots) = &self.node.snapshots {
             groups.iter().for_each(|group| snapshots.forget(*group));
         }
-        // A second deletion of an earlier replica could outlast the first one, and delete the data of the next replica.
+        // A second deletion of an earlier replica could outlast the first one, and delete the data
+        // of the next replica.
         let removed: Vec<_> = groups.iter().copied().filter(|it| !self.is_deleting(*it)).collect();
         let engine = self.node.engine.clone();
         let keys = self.node.batches.deleted_keys;
@@ -114,8 +118,8 @@ impl Lifecycle {
         Removal { stopped, logged }
     }
 
-    /// Deletes the data of a removed replica in small steps. One replica at a time, because deletions and the applied entries of all
-    /// replicas use the same lock of the engine.
+    /// Deletes the data of a removed replica in small steps. One replica at a time, because
+    /// deletions and the applied entries of all replicas use the same lock of the engine.
     pub(super) fn delete_in_background(&self, deletion: Deletion) {
         let (group, mut left) = (deletion.group(), vec![deletion]);
         let (node, applier) = (self.node.clone(), self.applier.clone());
@@ -152,14 +156,16 @@ impl Lifecycle {
     }
 }
 
-/// Deletes whole files of the removed replicas where possible. If that fails, all keys are deleted one by one.
+/// Deletes whole files of the removed replicas where possible. If that fails, all keys are deleted
+/// one by one.
 pub(super) fn free_at_once(engine: &dyn Engine, deletions: &mut [Deletion]) {
     if let Err(error) = discard(engine, deletions) {
         tracing::warn!(%error, "cannot delete the files of removed replicas at once: deleting their keys one by one");
     }
 }
 
-/// Marks replicas as being deleted, and starts to delete them. Returns the unfinished deletions. The marks are flushed, so that a restart continues the deletions.
+/// Marks replicas as being deleted, and starts to delete them. Returns the unfinished deletions.
+/// The marks are flushed, so that a restart continues the deletions.
 ///
 /// # Errors
 /// The engine failed.
@@ -179,8 +185,9 @@ fn begin_deletions(
     Ok(left)
 }
 
-/// Runs one step of each deletion, and drops the finished ones from the list. A deletion is finished only after a
-/// flush, because an engine that is reopened after a failure loses its unflushed writes.
+/// Runs one step of each deletion, and drops the finished ones from the list. A deletion is
+/// finished only after a flush, because an engine that is reopened after a failure loses its
+/// unflushed writes.
 ///
 /// # Errors
 /// The engine failed. The call can be repeated.

@@ -26,8 +26,8 @@ impl Lifecycle {
         for group in inventory.removed {
             self.node.replicas.note_gone(group);
         }
-        // Resume interrupted deletions. This is safe, because the log has already recorded the removal of these
-        // replicas.
+        // Resume interrupted deletions. This is safe, because the log has already recorded the
+        // removal of these replicas.
         let mut deletions = inventory.delete;
         free_at_once(self.node.engine.as_ref(), &mut deletions);
         for deletion in deletions {
@@ -55,11 +55,12 @@ impl Lifecycle {
         }
     }
 
-    /// Starts a replica that is in the engine. While the engine is being rebuilt, the replica serves no reads until it has applied all
-    /// entries that its log knows to be committed.
+    /// Starts a replica that is in the engine. While the engine is being rebuilt, the replica
+    /// serves no reads until it has applied all entries that its log knows to be committed.
     ///
     /// # Errors
-    /// The engine fails, the replica is being deleted, or its stored record is missing, damaged or of another generation.
+    /// The engine fails, the replica is being deleted, or its stored record is missing, damaged or
+    /// of another generation.
     pub fn start_replica(
         &self,
         spec: PartitionSpec,
@@ -98,8 +99,9 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Starts a replica's group. If its log starts after a snapshot that the engine does not contain, the snapshot is installed first (R18). If the snapshot is
-    /// lost, the replica starts without data and requests another one, or fails if no other node has the partition.
+    /// Starts a replica's group. If its log starts after a snapshot that the engine does not
+    /// contain, the snapshot is installed first (R18). If the snapshot is lost, the replica starts
+    /// without data and requests another one, or fails if no other node has the partition.
     fn start_group(&self, mut start: StartGroup<PartitionEvaluator>) {
         let (host, group, mark) = (self.host.clone(), start.spec.group, start.recovered.mark);
         if planted(Mutation::InstallNotRedone) {

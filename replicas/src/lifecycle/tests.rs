@@ -359,7 +359,8 @@ async fn a_replica_whose_data_is_older_than_its_log_is_not_a_complete_copy() {
     settled(&lifecycle).await;
     let running = lifecycle.node.replicas.get(GROUP).expect("it runs");
     assert!(lifecycle.node.is_complete(&running));
-    // The same readable data, with an applied index before the start of the log, as after a lost snapshot.
+    // The same readable data, with an applied index before the start of the log, as after a lost
+    // snapshot.
     let behind = crate::Replica {
         spec: running.spec.clone(),
         view: Arc::default(),

@@ -1,17 +1,19 @@
 //! Lets a producer do the work of a consumer that sleeps, instead of waking it.
 //!
-//! Only the first producer that finds the consumer asleep has to wake it. A [`Hold`] postpones that duty until it is dropped.
+//! Only the first producer that finds the consumer asleep has to wake it. A [`Hold`] postpones that
+//! duty until it is dropped.
 //!
 //! # Invariants
-//! - While a sleeping consumer has events, it is being woken, or a hold exists. The exceptions are events that [`Mailbox::leave`] and
-//!   [`Mailbox::try_leave`] have added.
+//! - While a sleeping consumer has events, it is being woken, or a hold exists. The exceptions are
+//!   events that [`Mailbox::leave`] and [`Mailbox::try_leave`] have added.
 //! - A hold does not stop the consumer's timer. Once the consumer has run, producers wake it again.
 
 use std::sync::Weak;
 
 use super::{Inbox, Mailbox, ROOM_KEPT};
 
-/// How many steps [`Mailbox::run`] runs at most, before it leaves the rest to the consumer's thread.
+/// How many steps [`Mailbox::run`] runs at most, before it leaves the rest to the consumer's
+/// thread.
 const STEPS_MAX: usize = 2;
 
 /// Runs a step of the consumer on the calling thread.
@@ -50,13 +52,15 @@ impl<T> Hold<T> {
         runner.is_some_and(|runner| runner.step(self))
     }
 
-    /// Whether producers wake the consumer again, because its timer has woken it since the hold began.
+    /// Whether producers wake the consumer again, because its timer has woken it since the hold
+    /// began.
     #[must_use]
     pub fn is_broken(&self) -> bool {
         self.0.shared.lock().asleep
     }
 
-    /// Replaces the content of `events` with the waiting events, if there are any and `is_wanted` accepts them. Otherwise, wakes the consumer for them.
+    /// Replaces the content of `events` with the waiting events, if there are any and `is_wanted`
+    /// accepts them. Otherwise, wakes the consumer for them.
     pub(crate) fn take(&self, events: &mut Vec<T>, is_wanted: impl FnOnce(&[T]) -> bool) -> bool {
         events.clear();
         events.shrink_to(ROOM_KEPT);

@@ -141,7 +141,8 @@ fn until_asleep<T>(mailbox: &Mailbox<T>) {
     }
 }
 
-/// Measures the cost of a push. Run with `cargo test -p stator-replicas --release -- --ignored --nocapture push_costs`.
+/// Measures the cost of a push. Run with
+/// `cargo test -p stator-replicas --release -- --ignored --nocapture push_costs`.
 #[test]
 #[ignore = "a measurement"]
 #[expect(clippy::print_stdout, reason = "the benchmark prints its result")]

@@ -4,9 +4,9 @@
 //! record   length 4 · crc32 of (the crc before, the length, the frame) 4 · frame
 //! ```
 //!
-//! Each checksum includes the previous one, so a record is valid only after the records before it. If a
-//! crash cuts a file and new records overwrite the rest, old records may remain after the new ones.
-//! Their checksums do not match, so they are ignored.
+//! Each checksum includes the previous one, so a record is valid only after the records before it.
+//! If a crash cuts a file and new records overwrite the rest, old records may remain after the new
+//! ones. Their checksums do not match, so they are ignored.
 
 use std::io;
 

@@ -1,12 +1,14 @@
-//! Stores the snapshots that a node has received or is receiving, as one file each in a folder of the data directory.
+//! Stores the snapshots that a node has received or is receiving, as one file each in a folder of
+//! the data directory.
 //!
 //! ```text
 //! GROUP-ID.part    incomplete: the frames received so far
 //! GROUP-ID.whole   complete: header, chunks, footer
 //! ```
 //!
-//! A file is renamed when it is complete and synced. It is deleted when the engine has flushed its data, or when the replica is removed. Some time later, a file is
-//! also deleted if it is still incomplete, or if the host has not accepted the snapshot.
+//! A file is renamed when it is complete and synced. It is deleted when the engine has flushed its
+//! data, or when the replica is removed. Some time later, a file is also deleted if it is still
+//! incomplete, or if the host has not accepted the snapshot.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -56,7 +58,8 @@ pub struct Announced {
     pub name: Name,
     /// The local replica that receives the snapshot.
     pub spec: Arc<PartitionSpec>,
-    /// The index and term of the last entry that the sender had applied when it started the snapshot.
+    /// The index and term of the last entry that the sender had applied when it started the
+    /// snapshot.
     pub mark: (u64, u64),
 }
 
@@ -129,8 +132,9 @@ impl SnapshotFiles {
 
     /// Deletes snapshot files that are no longer needed, after a flush of the engine.
     ///
-    /// A file goes if its group's index in `applied` has reached it. An idle file also goes if it is incomplete, or if the host never
-    /// accepted it. `accepted` returns the index after which a group's log starts.
+    /// A file goes if its group's index in `applied` has reached it. An idle file also goes if it
+    /// is incomplete, or if the host never accepted it. `accepted` returns the index after which a
+    /// group's log starts.
     pub fn flushed(&self, applied: &[(GroupId, u64)], accepted: impl Fn(GroupId) -> Option<u64>) {
         let applied: BTreeMap<GroupId, u64> = applied.iter().copied().collect();
         let now_ns = self.clock.monotonic_ns();
@@ -178,11 +182,12 @@ impl SnapshotFiles {
         self.held().len()
     }
 
-    /// Starts or resumes receiving a snapshot, and invalidates earlier streams for the same snapshot. Blocks on disk
-    /// IO.
+    /// Starts or resumes receiving a snapshot, and invalidates earlier streams for the same
+    /// snapshot. Blocks on disk IO.
     ///
     /// # Errors
-    /// There is not enough space, the disk fails, or the existing frames belong to another snapshot.
+    /// There is not enough space, the disk fails, or the existing frames belong to another
+    /// snapshot.
     pub fn begin(self: &Arc<Self>, announced: Announced) -> Result<Begun, Rejected> {
         let name = announced.name;
         let part = {
@@ -219,7 +224,8 @@ impl SnapshotFiles {
         Ok(Begun::Part(Incoming { files: self.clone(), announced, part, stream }))
     }
 
-    /// Adds an incomplete snapshot. It replaces older incomplete ones of the group, because a leader sends only one at a time.
+    /// Adds an incomplete snapshot. It replaces older incomplete ones of the group, because a
+    /// leader sends only one at a time.
     fn make_part(
         &self,
         held: &mut BTreeMap<Name, Held>,
@@ -246,7 +252,8 @@ impl SnapshotFiles {
         why
     }
 
-    /// Returns whether `part` is still the current file of this snapshot, and records that frames still arrive.
+    /// Returns whether `part` is still the current file of this snapshot, and records that frames
+    /// still arrive.
     pub(super) fn touch(&self, name: Name, part: &Arc<Mutex<Part>>) -> bool {
         match self.held().get_mut(&name) {
             Some(Held::Part { part: current, touched_ns }) if Arc::ptr_eq(current, part) => {
@@ -268,7 +275,8 @@ impl SnapshotFiles {
         held.iter().any(|(name, file)| name.group == group && matches!(file, Held::Whole { .. }))
     }
 
-    /// Finds a complete snapshot of a group that ends at this entry (its index and term). If an id is given, it must match, too.
+    /// Finds a complete snapshot of a group that ends at this entry (its index and term). If an id
+    /// is given, it must match, too.
     pub fn find(&self, group: GroupId, mark: (u64, u64), id: Option<u64>) -> Option<WholeFile> {
         let held = self.held();
         let (name, _) = held.iter().find(|(name, held)| {
@@ -289,7 +297,8 @@ impl SnapshotFiles {
     }
 }
 
-/// Identifies a file found at startup as a partial or complete snapshot. Returns `None` if it is neither.
+/// Identifies a file found at startup as a partial or complete snapshot. Returns `None` if it is
+/// neither.
 fn found(disk: &dyn Disk, file_name: &str, now_ns: u64) -> io::Result<Option<(Name, Held)>> {
     if let Some(name) = file_name.strip_suffix(PART).and_then(Name::parse) {
         let held = Held::Part { part: Arc::default(), touched_ns: now_ns };

@@ -12,7 +12,8 @@ use super::Name;
 use super::chain::Chain;
 use super::files::{Announced, PART, Rejected, SnapshotFiles, WHOLE};
 
-/// The file is synced in pieces of this size, because the log's syncs would wait for one large sync.
+/// The file is synced in pieces of this size, because the log's syncs would wait for one large
+/// sync.
 const SYNC_BYTES: u64 = 1 << 20;
 
 /// A snapshot that is not complete yet.
@@ -38,8 +39,8 @@ pub struct Incoming {
 }
 
 impl Part {
-    /// Opens or creates the `.part` file, and finds where to resume: before the first frame that is damaged or out of
-    /// order.
+    /// Opens or creates the `.part` file, and finds where to resume: before the first frame that is
+    /// damaged or out of order.
     pub(super) fn open(&mut self, disk: &dyn Disk, name: Name) -> io::Result<()> {
         if self.file.is_some() {
             return Ok(());
@@ -93,10 +94,12 @@ impl Incoming {
         Ok(part)
     }
 
-    /// Adds the next frame. If the frame is damaged or cannot be written, the whole file is deleted. Blocks on the disk.
+    /// Adds the next frame. If the frame is damaged or cannot be written, the whole file is
+    /// deleted. Blocks on the disk.
     ///
     /// # Errors
-    /// The frame is not the next one of the announced snapshot, the disk is nearly full or fails, or another stream has taken over.
+    /// The frame is not the next one of the announced snapshot, the disk is nearly full or fails,
+    /// or another stream has taken over.
     pub fn put(&self, number: u64, frame: &Bytes) -> Result<(), Rejected> {
         let mut part = self.locked()?;
         if !(self.files.has_room)() {
@@ -132,8 +135,8 @@ impl Incoming {
         Ok(part.frames)
     }
 
-    /// Completes and syncs the snapshot, which must have this number of frames. `end_index` is the last entry that the sender had applied
-    /// after the last frame. Blocks on the disk.
+    /// Completes and syncs the snapshot, which must have this number of frames. `end_index` is the
+    /// last entry that the sender had applied after the last frame. Blocks on the disk.
     ///
     /// # Errors
     /// Frames are missing, the disk fails, or another stream has taken over.
@@ -161,8 +164,8 @@ impl Incoming {
         });
         let name = self.announced.name;
         whole.map_err(|why| self.files.give_up(name, why))?;
-        // Mark the snapshot complete before releasing the lock. Otherwise another stream would see it as a partial
-        // snapshot without frames.
+        // Mark the snapshot complete before releasing the lock. Otherwise another stream would see
+        // it as a partial snapshot without frames.
         self.files.is_whole(name, self.announced.mark);
         drop(part);
         Ok(())

@@ -1,7 +1,9 @@
-//! Installs a complete snapshot in the engine, one step at a time, so that the apply thread can work for other groups in between (R18).
+//! Installs a complete snapshot in the engine, one step at a time, so that the apply thread can
+//! work for other groups in between (R18).
 //!
-//! After an engine failure, the installation starts again from the file, until the applier stops the node. If the file is damaged, it is deleted, and the replica
-//! requests another snapshot from its leader.
+//! After an engine failure, the installation starts again from the file, until the applier stops
+//! the node. If the file is damaged, it is deleted, and the replica requests another snapshot from
+//! its leader.
 
 use std::sync::Arc;
 
@@ -18,7 +20,8 @@ use crate::bulk;
 
 /// How many keys of the old data are deleted in one step.
 const CLEAR_STEP: usize = 2000;
-/// Maximum attempts to install a snapshot before its file is deleted. An engine failure never deletes the file.
+/// Maximum attempts to install a snapshot before its file is deleted. An engine failure never
+/// deletes the file.
 const ATTEMPTS_MAX: u32 = 3;
 /// Maximum length of a footer. A longer frame is a chunk.
 const FOOTER_BYTES_MAX: usize = 64;
@@ -43,8 +46,8 @@ enum Stage {
     Load,
 }
 
-/// The progress of an installation: its stage, and the steps done in that stage. Compared by stage first, because a
-/// retry may need more steps to clear old data without getting any further.
+/// The progress of an installation: its stage, and the steps done in that stage. Compared by stage
+/// first, because a retry may need more steps to clear old data without getting any further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reached(Stage, u64);
 
@@ -65,8 +68,8 @@ pub enum Progress {
 }
 
 impl InstallRun {
-    /// Prepares to install the group's complete snapshot that ends at `mark` (index, term) and has the id in `header`,
-    /// if given. Returns `None` if there is no such file.
+    /// Prepares to install the group's complete snapshot that ends at `mark` (index, term) and has
+    /// the id in `header`, if given. Returns `None` if there is no such file.
     pub fn new(
         files: &Arc<SnapshotFiles>,
         group: GroupId,
@@ -107,7 +110,8 @@ impl InstallRun {
         self.enter(Stage::Begin);
     }
 
-    /// Does one step. It has a low priority unless `is_urgent`, which means that requests may be waiting for the calling thread.
+    /// Does one step. It has a low priority unless `is_urgent`, which means that requests may be
+    /// waiting for the calling thread.
     ///
     /// # Errors
     /// The engine failed. Reopen it, and then call [`InstallRun::restart`].
@@ -136,8 +140,8 @@ impl InstallRun {
                 Ok(progress)
             }
             Err(error) if crate::applier::is_engine_failure(&error) => Err(error),
-            // Give up only after several attempts: the error may come from writes that the engine lost when it was
-            // reopened for another replica.
+            // Give up only after several attempts: the error may come from writes that the engine
+            // lost when it was reopened for another replica.
             Err(error) if self.attempts >= ATTEMPTS_MAX => Ok(self.lose(error.to_string())),
             Err(error) => {
                 tracing::warn!(name = %self.file.name, %error, "restarting the installation of a snapshot");
@@ -175,8 +179,8 @@ impl InstallRun {
             return Ok(Progress::More);
         };
         let mark = applier.finish_install(&frame)?;
-        // The sender kept applying entries while it read the chunks, so block reads until `footer.end_index` is applied
-        // (R18).
+        // The sender kept applying entries while it read the chunks, so block reads until
+        // `footer.end_index` is applied (R18).
         view.replace_data(footer.end_index);
         view.data_restored();
         Ok(Progress::Installed(mark))

@@ -1,7 +1,7 @@
 //! Runs one task for each snapshot that the host wants to send.
 //!
-//! A transfer begins when a follower needs a snapshot. It ends with a report to the host (R9), or when the host cancels it. A [`SnapshotTransport`] moves the
-//! frames.
+//! A transfer begins when a follower needs a snapshot. It ends with a report to the host (R9), or
+//! when the host cancels it. A [`SnapshotTransport`] moves the frames.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::source::Source;
 use crate::runtime::OwnedTask;
 use crate::{ApplyMailbox, Resources, SnapshotStep};
 
-/// How long a transfer waits for the Raft message that announces its prepared snapshot. Raft normally produces it with
-/// the next heartbeat.
+/// How long a transfer waits for the Raft message that announces its prepared snapshot. Raft
+/// normally produces it with the next heartbeat.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of frames sent between two progress reports to the host.
 pub const FRAMES_PER_REPORT: u64 = 8;
 
-/// A command from a host to the task that sends snapshots. Few can queue up, because each group sends at most one
-/// snapshot at a time.
+/// A command from a host to the task that sends snapshots. Few can queue up, because each group
+/// sends at most one snapshot at a time.
 pub enum Order {
     /// A follower needs a snapshot.
     Wanted { group: GroupId, to: ReplicaId },
@@ -38,15 +38,16 @@ pub type Orders = mpsc::UnboundedSender<Order>;
 
 /// Moves snapshots to other nodes.
 pub trait SnapshotTransport: Send + Sync + 'static {
-    /// Calls [`Transfer::prepare`], and sends the frames. Succeeds when the receiver has synced all of them.
+    /// Calls [`Transfer::prepare`], and sends the frames. Succeeds when the receiver has synced all
+    /// of them.
     fn send<'a>(&'a self, transfer: &'a mut Transfer) -> BoxFuture<'a, Result<(), String>>;
 }
 
 /// The receiving node, and the Raft message that announces the snapshot.
 type Announcement = (NodeId, PeerMessage);
 
-/// The handle of a running transfer. Dropping it cancels the transfer without notifying the host, which would mistake
-/// the report for the next transfer's result.
+/// The handle of a running transfer. Dropping it cancels the transfer without notifying the host,
+/// which would mistake the report for the next transfer's result.
 struct TransferHandle {
     to: ReplicaId,
     announce: Option<oneshot::Sender<Announcement>>,
@@ -84,8 +85,8 @@ pub async fn run(
                 let (group, to) = (message.group, message.to);
                 let waiting = transfers.get_mut(&group).filter(|transfer| transfer.to == to);
                 let announce = waiting.and_then(|transfer| transfer.announce.take());
-                // If the transfer has already ended, report a failure, so that Raft does not keep waiting for this
-                // snapshot.
+                // If the transfer has already ended, report a failure, so that Raft does not keep
+                // waiting for this snapshot.
                 if announce.is_none_or(|announce| announce.send((to_node, message)).is_err()) {
                     node.replicas
                         .send_to_host(group, Event::SnapshotSent { group, to, arrived: false });
@@ -140,7 +141,8 @@ impl Transfer {
         }
     }
 
-    /// Begins the snapshot with a random `id`, and waits until the host announces it. Call this once.
+    /// Begins the snapshot with a random `id`, and waits until the host announces it. Call this
+    /// once.
     ///
     /// # Errors
     /// The replica cannot be read, or the snapshot is not needed any more.
@@ -162,8 +164,8 @@ impl Transfer {
         Ok((source, to_node, message))
     }
 
-    /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the transfer's timeout. Resent
-    /// frames do not extend it.
+    /// Call this after sending each frame. Every `FRAMES_PER_REPORT` frames, it extends the
+    /// transfer's timeout. Resent frames do not extend it.
     pub fn frame_sent(&self, number: u64) {
         let is_due = number.is_multiple_of(FRAMES_PER_REPORT);
         if is_due && self.reported.fetch_max(number, Relaxed) < number {

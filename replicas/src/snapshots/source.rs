@@ -1,6 +1,7 @@
 //! Reads the frames of a snapshot from the engine.
 //!
-//! A snapshot begins, resumes and ends on the apply thread, where no batch is being written. Its chunks are read on other threads.
+//! A snapshot begins, resumes and ends on the apply thread, where no batch is being written. Its
+//! chunks are read on other threads.
 
 use std::time::Duration;
 
@@ -14,17 +15,20 @@ use stator_storage::partition::{
 use crate::runtime::{Instant, Runtime};
 use crate::{ApplyMailbox, Resources, bulk};
 
-/// Maximum age of the engine view that chunks are read from. An open view keeps the engine from freeing old data.
+/// Maximum age of the engine view that chunks are read from. An open view keeps the engine from
+/// freeing old data.
 const VIEW_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// Reads the frames of an outgoing snapshot by frame number, so that a transfer can resume at an earlier frame.
+/// Reads the frames of an outgoing snapshot by frame number, so that a transfer can resume at an
+/// earlier frame.
 pub struct Source {
     runtime: Runtime,
     chunk_bytes: usize,
     applier: ApplyMailbox,
     group: GroupId,
     pub header: SnapshotHeader,
-    /// The writer that produces the next chunk, and when its engine view was opened. `None` if it must be reopened.
+    /// The writer that produces the next chunk, and when its engine view was opened. `None` if it
+    /// must be reopened.
     writer: Option<(SnapshotWriter, Instant)>,
     /// Where each chunk begins.
     positions: Vec<SnapshotPosition>,
@@ -57,7 +61,8 @@ impl Source {
         Ok(Self { runtime, chunk_bytes, applier, group, header, writer, positions })
     }
 
-    /// Reads the frame with this number. The header is number 0. Frames are read in order, but an earlier one can be read again.
+    /// Reads the frame with this number. The header is number 0. Frames are read in order, but an
+    /// earlier one can be read again.
     pub async fn frame(&mut self, number: u64) -> Read<Next> {
         let Some(chunk) = number.checked_sub(1) else {
             return Ok(Next::Frame(self.header.encode()));
@@ -102,7 +107,8 @@ impl Source {
         footer.map(|footer| Next::End(footer.end_index)).map_err(|error| error.to_string())
     }
 
-    /// Releases the engine view while the transfer is paused. The next read of a chunk opens a new one.
+    /// Releases the engine view while the transfer is paused. The next read of a chunk opens a new
+    /// one.
     pub fn close_view(&mut self) {
         self.writer = None;
     }

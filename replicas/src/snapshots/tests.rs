@@ -204,7 +204,8 @@ fn a_record_is_valid_only_after_its_original_predecessor() {
     let too_long = vec![0; super::FRAME_BYTES_MAX + 1];
     assert!(chain.append(file.as_ref(), &too_long).is_err());
 
-    // Overwrite the second frame with one of the same length, so that the old third record stays intact after it.
+    // Overwrite the second frame with one of the same length, so that the old third record stays
+    // intact after it.
     behind_first.append(file.as_ref(), b"SECOND").expect("written");
     let mut read = Chain::default();
     assert_eq!(read.next(file.as_ref()).expect("reads").as_deref(), Some(&b"first"[..]));

@@ -1,4 +1,5 @@
-//! Deletes the changes that no stream, region or index needs any more, in the partitions that this node leads.
+//! Deletes the changes that no stream, region or index needs any more, in the partitions that this
+//! node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,13 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const CHECKS_PER_RETENTION: u32 = 10;
 /// The longest pause while writes are refused because an index lags.
 const PAUSED_INTERVAL: Duration = Duration::from_millis(200);
-/// When disk space is short, each shrinking pass removes `1 / SHRINK_DIVISOR` of a large change log.
+/// When disk space is short, each shrinking pass removes `1 / SHRINK_DIVISOR` of a large change
+/// log.
 const SHRINK_DIVISOR: u64 = 16;
 /// A shortage of disk space shrinks the change logs only while their total size exceeds this.
 const BYTES_MIN: u64 = 64 << 20;
-/// A partition refuses writes while an index lags and the change log exceeds this multiple of `budget_bytes`.
+/// A partition refuses writes while an index lags and the change log exceeds this multiple of
+/// `budget_bytes`.
 const PAUSE_AT_BUDGETS: u64 = 2;
 
 /// The limits of a partition's change log.
@@ -32,14 +35,16 @@ pub struct ChangeRetention {
     pub budget_bytes: u64,
 }
 
-/// Periodically trims the change logs of the partitions that this node leads, until the task is cancelled.
+/// Periodically trims the change logs of the partitions that this node leads, until the task is
+/// cancelled.
 pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     let node = &upkeep.node;
     let often = upkeep.retention.age / CHECKS_PER_RETENTION;
     let pause = INTERVAL.min(often).max(Duration::from_millis(50));
     let mut shrunk = node.runtime.now();
     loop {
-        // Poll faster while writes are paused, so that they resume soon after the lagging index catches up.
+        // Poll faster while writes are paused, so that they resume soon after the lagging index
+        // catches up.
         let paused = if upkeep.feeds.has_paused_writes() { PAUSED_INTERVAL } else { pause };
         node.runtime.sleep(pause.min(paused)).await;
         upkeep.feeds.retain_paused_writes(|group| {
@@ -64,8 +69,9 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
         }
         node.recorder.change_logs(kept);
         let budget = upkeep.retention.budget_bytes;
-        // Shrink the larger change logs if all of them together exceed the free space above the disk's reserve. Shrink
-        // at most once per `INTERVAL`, because the engine frees the space with a delay.
+        // Shrink the larger change logs if all of them together exceed the free space above the
+        // disk's reserve. Shrink at most once per `INTERVAL`, because the engine frees the space
+        // with a delay.
         let is_crowded =
             node.disk_space.beside_reserve().is_some_and(|free| kept > free.max(BYTES_MIN));
         let shrinks = is_crowded && node.runtime.since(shrunk) >= INTERVAL;
@@ -84,7 +90,8 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     }
 }
 
-/// Deletes the oldest changes of a partition if they are too old, or while the log is larger than `most` bytes. Returns whether there may be many more.
+/// Deletes the oldest changes of a partition if they are too old, or while the log is larger than
+/// `most` bytes. Returns whether there may be many more.
 async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> bool {
     let node = &upkeep.node;
     let (engine, group, through) =
@@ -99,8 +106,8 @@ async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> boo
             return Ok(Trim::default());
         }
         let settings = Settings::read(engine.as_ref(), group)?;
-        // Keep changes for the retention period if the table has a stream, and until all other regions have received
-        // them.
+        // Keep changes for the retention period if the table has a stream, and until all other
+        // regions have received them.
         let is_small = log.size_bytes <= most;
         let oldest_ms = if settings.streams.is_empty() && is_small { u64::MAX } else { oldest_ms };
         let others = settings.regions.iter().flat_map(|regions| &regions.others);
@@ -108,11 +115,11 @@ async fn trim_changes(upkeep: &Upkeep, replica: &Arc<Replica>, most: u64) -> boo
             .map(|other| feeds.region_progress(group, other).next_entry.saturating_sub(1))
             .min();
         let received = received.unwrap_or(u64::MAX).min(through);
-        // If the change log is too large, also delete changes that a region has not received. That region then needs a
-        // new initial sync.
+        // If the change log is too large, also delete changes that a region has not received. That
+        // region then needs a new initial sync.
         let through = if is_small { received } else { through };
-        // Never delete changes that an index has not received, because only the change log has the old keys of items.
-        // If an index lags too far, pause writes instead.
+        // Never delete changes that an index has not received, because only the change log has the
+        // old keys of items. If an index lags too far, pause writes instead.
         let received = settings.indexes.iter().map(|index| feeds.index_progress(group, index));
         let received: Vec<_> = received.collect();
         let known = received.iter().map(|received| received.next_entry.saturating_sub(1)).min();

@@ -1,10 +1,12 @@
 //! Deletes expired items of the partitions that this node leads.
 //!
-//! Each partition has a queue of its items by the time at which they expire, see [`expiry`]. The leader regularly deletes items
-//! whose time has passed. If expiry is enabled for a partition that already has items, the leader reads all of them once and adds them to the queue.
+//! Each partition has a queue of its items by the time at which they expire, see [`expiry`]. The
+//! leader regularly deletes items whose time has passed. If expiry is enabled for a partition that
+//! already has items, the leader reads all of them once and adds them to the queue.
 //!
-//! The node does a limited number of steps for one partition, and then moves on to the next. After each step it pauses
-//! for as long as the step took, so that clients keep at least half of the partition's capacity.
+//! The node does a limited number of steps for one partition, and then moves on to the next. After
+//! each step it pauses for as long as the step took, so that clients keep at least half of the
+//! partition's capacity.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -22,12 +24,14 @@ use crate::upkeep::Upkeep;
 
 /// The pause before the next check once all expired items are deleted.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of batches written for one partition before the task moves on to the next partition.
+/// Maximum number of batches written for one partition before the task moves on to the next
+/// partition.
 const STEPS_PER_TURN: u32 = 16;
-/// Each scan of the expiry queue starts this many seconds before the end of the last scan, to find items that were
-/// queued late.
+/// Each scan of the expiry queue starts this many seconds before the end of the last scan, to find
+/// items that were queued late.
 const OVERLAP: u64 = 60;
-/// Seconds between scans of the whole expiry queue, which find items that were queued more than `OVERLAP` seconds late.
+/// Seconds between scans of the whole expiry queue, which find items that were queued more than
+/// `OVERLAP` seconds late.
 const FULL_CHECK_EVERY: u64 = 600;
 
 /// The progress of item expiry in one partition.
@@ -37,7 +41,8 @@ struct Progress {
     checked: u64,
     /// When the whole expiry queue was last scanned, in seconds.
     fully_checked: u64,
-    /// While existing items are added to the expiry queue: the settings version, and the key of the last item added.
+    /// While existing items are added to the expiry queue: the settings version, and the key of the
+    /// last item added.
     queueing: Option<(u64, Bytes)>,
     /// The applied index at which expiry was disabled and the queue was empty.
     idle_at: Option<u64>,
@@ -47,13 +52,15 @@ struct Progress {
 pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     let node = &upkeep.node;
     let mut partitions: BTreeMap<GroupId, Progress> = BTreeMap::new();
-    // Wait before the first pass, so that the node has time to compare its clock with the other nodes' clocks.
+    // Wait before the first pass, so that the node has time to compare its clock with the other
+    // nodes' clocks.
     node.runtime.sleep(INTERVAL).await;
     loop {
         let mut is_done = true;
         let mut led = BTreeMap::new();
         for replica in node.leaders() {
-            // A partition that this node has just begun to lead has no saved progress, so its whole queue is scanned.
+            // A partition that this node has just begun to lead has no saved progress, so its whole
+            // queue is scanned.
             let mut progress = partitions.remove(&replica.spec.group).unwrap_or_default();
             is_done &= expire_partition(&upkeep, &replica, &mut progress).await;
             led.insert(replica.spec.group, progress);
@@ -65,8 +72,8 @@ pub(crate) async fn run(upkeep: Arc<Upkeep>) {
     }
 }
 
-/// Queues and deletes a limited number of a partition's expiring items. Returns true if there is nothing more to do for
-/// now.
+/// Queues and deletes a limited number of a partition's expiring items. Returns true if there is
+/// nothing more to do for now.
 async fn expire_partition(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,
@@ -92,7 +99,8 @@ async fn expire_partition(
         Some(Expiry { is_queued: false, .. }) => {
             queue_items(upkeep, replica, settings.version, progress).await
         }
-        // No items need queueing. Continue even if expiry is disabled, because old queue entries must still be removed.
+        // No items need queueing. Continue even if expiry is disabled, because old queue entries
+        // must still be removed.
         _ => true,
     };
     all_queued & delete_expired(upkeep, replica, progress).await
@@ -107,7 +115,8 @@ async fn is_queue_empty(upkeep: &Upkeep, replica: &Replica) -> bool {
 /// Deletes some expired items. Returns whether none are left, or none can be deleted now.
 async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut Progress) -> bool {
     let node = &upkeep.node;
-    // Delete items only while the nodes agree on the time: a single wrong clock must not expire items early.
+    // Delete items only while the nodes agree on the time: a single wrong clock must not expire
+    // items early.
     let Some(now) = upkeep.service.agreed_ms().map(|now_ms| now_ms / 1000) else { return true };
     let is_whole = now.abs_diff(progress.fully_checked) >= FULL_CHECK_EVERY;
     let mut from = if is_whole { 0 } else { progress.checked.saturating_sub(OVERLAP) };
@@ -130,7 +139,8 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
             progress.fully_checked = if is_whole { now } else { progress.fully_checked };
             return true;
         };
-        // Move the scan's start forward, so that the next step skips the queue entries that are already deleted.
+        // Move the scan's start forward, so that the next step skips the queue entries that are
+        // already deleted.
         from = from.max(first.at.saturating_sub(OVERLAP));
         progress.checked = first.at;
         progress.fully_checked = if is_whole { now } else { progress.fully_checked };
@@ -143,8 +153,8 @@ async fn delete_expired(upkeep: &Upkeep, replica: &Arc<Replica>, progress: &mut 
     false
 }
 
-/// Adds up to `STEPS_PER_TURN` batches of existing items to the expiry queue. Returns true if all are queued, or if
-/// they cannot be read now.
+/// Adds up to `STEPS_PER_TURN` batches of existing items to the expiry queue. Returns true if all
+/// are queued, or if they cannot be read now.
 async fn queue_items(
     upkeep: &Upkeep,
     replica: &Arc<Replica>,

@@ -1,5 +1,6 @@
-//! The background work of a partition's leader: [`expiry`] deletes expired items, and [`changes`] deletes old changes of streams. [`Upkeep::tasks`] also
-//! contains the tasks of [`feeds`](crate::feeds).
+//! The background work of a partition's leader: [`expiry`] deletes expired items, and [`changes`]
+//! deletes old changes of streams. [`Upkeep::tasks`] also contains the tasks of
+//! [`feeds`](crate::feeds).
 
 pub mod changes;
 pub mod expiry;
@@ -17,13 +18,13 @@ use crate::{Replica, Resources};
 
 /// The services of a node that background work needs.
 pub trait UpkeepService: Send + Sync + 'static {
-    /// Submits a request to a replica on this node, and waits a few seconds. Returns true if the request is known to be
-    /// applied.
+    /// Submits a request to a replica on this node, and waits a few seconds. Returns true if the
+    /// request is known to be applied.
     fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool>;
     /// The wall time that the nodes agree on, in milliseconds. `None` while their clocks differ.
     fn agreed_ms(&self) -> Option<u64>;
-    /// Returns a wall time that is at least `age` ago, even if the clocks have jumped. `None` while the nodes' clocks
-    /// disagree.
+    /// Returns a wall time that is at least `age` ago, even if the clocks have jumped. `None` while
+    /// the nodes' clocks disagree.
     fn older_than(&self, age: Duration) -> Option<u64>;
 }
 

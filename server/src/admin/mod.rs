@@ -6,11 +6,13 @@
 //! GET /metrics  all metrics, as OpenMetrics text
 //! ```
 //!
-//! It is a separate port, so that it responds when the client port is saturated, and can be exposed to a different network.
+//! It is a separate port, so that it responds when the client port is saturated, and can be exposed
+//! to a different network.
 //!
 //! # Bounds
-//! A connection serves one request and is closed after at most ten seconds. At most 32 are open at once; further ones wait.
-//! Request bodies are not read. Only one request gathers metrics at a time.
+//! A connection serves one request and is closed after at most ten seconds. At most 32 are open at
+//! once; further ones wait. Request bodies are not read. Only one request gathers metrics at a
+//! time.
 
 use std::future::Future;
 use std::io;

@@ -1,4 +1,5 @@
-//! Limits the requests in flight and their memory. Requests over the limit are refused at once, so that no queue grows.
+//! Limits the requests in flight and their memory. Requests over the limit are refused at once, so
+//! that no queue grows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,8 +8,9 @@ use stator_model::api::Memory;
 
 /// The estimated memory overhead of each request, in addition to its items.
 const BASE_BYTES: usize = 2 << 10;
-/// The memory that is reserved for a request whose answer can contain many items. It is small, so that hundreds of clients can read small
-/// pages from a small node. `serve::pages` limits what a page holds beyond that.
+/// The memory that is reserved for a request whose answer can contain many items. It is small, so
+/// that hundreds of clients can read small pages from a small node. `serve::pages` limits what a
+/// page holds beyond that.
 const PAGE_BYTES: usize = 128 << 10;
 /// Memory is counted in units of this size.
 const UNIT_BYTES: usize = 1 << 10;
@@ -28,8 +30,8 @@ struct Free {
 }
 
 impl Free {
-    /// Reserves `requests` request slots and `units` of memory. If either is unavailable, reserves nothing and returns
-    /// `None`.
+    /// Reserves `requests` request slots and `units` of memory. If either is unavailable, reserves
+    /// nothing and returns `None`.
     fn reserve(self: &Arc<Self>, requests: usize, units: usize) -> Option<Permit> {
         let take = |of: &AtomicUsize, count| {
             let less = |free: usize| free.checked_sub(count);
@@ -38,7 +40,8 @@ impl Free {
         if !take(&self.requests, requests) {
             return None;
         }
-        // If too little memory is free, dropping this permit releases the request slots taken above.
+        // If too little memory is free, dropping this permit releases the request slots taken
+        // above.
         let mut permit = Permit { free: self.clone(), requests, units: 0 };
         if !take(&self.units, units) {
             return None;
@@ -67,7 +70,8 @@ impl Drop for Permit {
 #[derive(Debug)]
 pub(crate) struct AnswerSpace {
     reserved: Permit,
-    /// Bytes that are reserved but not used yet, because reservations are rounded up to `UNIT_BYTES`.
+    /// Bytes that are reserved but not used yet, because reservations are rounded up to
+    /// `UNIT_BYTES`.
     left: usize,
 }
 
@@ -90,8 +94,8 @@ impl Capacity {
         Self { free: Arc::new(Free { requests, units }), units_max }
     }
 
-    /// Reserves capacity for a request whose message is `bytes` long. The reservation is capped at half of the memory
-    /// limit, so that a busy node can still admit a huge request.
+    /// Reserves capacity for a request whose message is `bytes` long. The reservation is capped at
+    /// half of the memory limit, so that a busy node can still admit a huge request.
     pub(crate) fn reserve(&self, memory: Memory, bytes: usize) -> Option<Permit> {
         let more = match memory {
             Memory::Message => 0,

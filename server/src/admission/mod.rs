@@ -1,7 +1,7 @@
 //! Decides whether this node accepts work, and names the limit when it refuses.
 //!
-//! A refusal is immediate, and nothing was done: clients can retry. Each one counts in `stator_throttled_total` and is logged at the
-//! level `debug` with its [`Limit`].
+//! A refusal is immediate, and nothing was done: clients can retry. Each one counts in
+//! `stator_throttled_total` and is logged at the level `debug` with its [`Limit`].
 //!
 //! ```text
 //! connections, bytes being received, unread answers ──▶ listener::{connections, budget, answers}
@@ -34,8 +34,8 @@ use crate::metrics::Metrics;
 use crate::peers::Peers;
 use crate::state::NodeState;
 
-/// Maximum concurrent status requests that cover many replicas. They are costly, because they read the engine for each
-/// replica. Further requests wait.
+/// Maximum concurrent status requests that cover many replicas. They are costly, because they read
+/// the engine for each replica. Further requests wait.
 const STATUS_READS_MAX: usize = 2;
 
 /// The limit that refused a request.
@@ -174,7 +174,8 @@ impl Admission {
         self.long_reads.clone().acquire_many_owned(threads).await.expect("it is never closed")
     }
 
-    /// Takes all permits for status reads, so that `status_read` blocks until the result is dropped.
+    /// Takes all permits for status reads, so that `status_read` blocks until the result is
+    /// dropped.
     pub(crate) async fn block_status_reads(&self) -> OwnedSemaphorePermit {
         let count = u32::try_from(STATUS_READS_MAX).expect("a few");
         self.status_reads.clone().acquire_many_owned(count).await.expect("it is never closed")

@@ -13,20 +13,24 @@ use stator_storage::partition::PartitionRequest;
 use crate::admission::{Admission, Limit};
 use crate::peers::BlockedQuorum;
 
-/// How long a client should wait before it retries a request that was refused because of a full disk.
+/// How long a client should wait before it retries a request that was refused because of a full
+/// disk.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 const REPLICAS_FULL: &str = "A majority of the partition's replicas cannot take writes: their disks or logs are nearly full. Reads continue.";
-/// The error message for writes that may use the disk's reserved space, and so are refused only when logs are full.
+/// The error message for writes that may use the disk's reserved space, and so are refused only
+/// when logs are full.
 pub(crate) const LOGS_FULL: &str = "A majority of the partition's replicas cannot take writes: their logs are full. Reads continue.";
 /// DynamoDB's error message for a write that a global index throttles.
 const INDEX_LAGS: &str = "The level of configured provisioned throughput for one or more global secondary indexes of the table was \
      exceeded. Consider increasing your provisioning level for the under-provisioned global secondary indexes with the UpdateTable API";
 
 impl Admission {
-    /// Checks whether a partition can store a write, before the log or the engine runs out of space.
+    /// Checks whether a partition can store a write, before the log or the engine runs out of
+    /// space.
     ///
-    /// Catalog writes may use the disk's reserved space, because deleting a table frees space. So may requests that
-    /// delete old changes and expired items, and the comparison that precedes a copy. Full logs block even these writes.
+    /// Catalog writes may use the disk's reserved space, because deleting a table frees space. So
+    /// may requests that delete old changes and expired items, and the comparison that precedes a
+    /// copy. Full logs block even these writes.
     ///
     /// # Errors
     /// `ThrottlingException`: nothing was written.

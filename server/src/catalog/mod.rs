@@ -1,5 +1,5 @@
-//! What this node knows about the catalog without a request: its members, its format, and the cached
-//! records of tables.
+//! What this node knows about the catalog without a request: its members, its format, and the
+//! cached records of tables.
 //!
 //! `serve::records` reads and writes the records, and `controller` acts on them. The crate
 //! `stator-catalog` defines them.

@@ -1,4 +1,5 @@
-//! What this node knows about the catalog: its table, the cached records of other tables, and the cluster's format.
+//! What this node knows about the catalog: its table, the cached records of other tables, and the
+//! cluster's format.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,7 +16,8 @@ use crate::errors::unavailable;
 pub(crate) struct Catalog {
     /// The nodes with the founding replicas of the catalog, in order of their rank.
     pub(crate) founders: Vec<NodeId>,
-    /// The newest known members of the catalog's group, and the catalog's own table with these members.
+    /// The newest known members of the catalog's group, and the catalog's own table with these
+    /// members.
     own: RwLock<(Arc<Configuration>, Arc<Table>)>,
     /// The cached records of all tables except the catalog's own.
     pub(crate) tables: Arc<TableCache>,
@@ -62,7 +64,8 @@ impl Catalog {
         self.written_format.load(Ordering::Relaxed)
     }
 
-    /// The format that a program must support to start in this cluster; 0 before this node has read it.
+    /// The format that a program must support to start in this cluster; 0 before this node has read
+    /// it.
     pub(crate) fn required_format(&self) -> u32 {
         self.required_format.load(Ordering::Relaxed)
     }
@@ -75,7 +78,8 @@ impl Catalog {
     /// Checks that all nodes support a format.
     ///
     /// # Errors
-    /// `Unavailable` if the cluster still writes an older format, or if this node has not read the catalog yet.
+    /// `Unavailable` if the cluster still writes an older format, or if this node has not read the
+    /// catalog yet.
     pub(crate) fn check_format(&self, format: u32) -> Result<()> {
         if self.written_format() < format {
             return Err(unavailable("The cluster is still starting: try again in a few seconds"));

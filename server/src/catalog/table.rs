@@ -27,8 +27,8 @@ impl Table {
         self.record.settings.indexes.iter().map(|record| record.index.clone()).collect()
     }
 
-    /// Returns the filter that hides expired items from reads. `None` if the table does not hide them, or the nodes'
-    /// clocks do not agree on a time.
+    /// Returns the filter that hides expired items from reads. `None` if the table does not hide
+    /// them, or the nodes' clocks do not agree on a time.
     pub(crate) fn hidden(&self, agreed_ms: Option<u64>) -> Option<Hidden> {
         let settings = &self.record.settings;
         let attribute = settings.expires_by.as_ref().filter(|_| settings.hides_expired)?;

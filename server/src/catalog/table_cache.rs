@@ -1,7 +1,8 @@
 //! Caches the catalog's records of tables, by name.
 //!
 //! A record is used for two seconds and then fetched again. The node that changes a table
-//! invalidates the record on all nodes, and a request that does not match a record fetches it again.
+//! invalidates the record on all nodes, and a request that does not match a record fetches it
+//! again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,10 +12,11 @@ use stator_model::schema::TableStatus;
 
 use super::table::Table;
 
-/// How long a cached record is used before one request refreshes it. Other requests keep using the old record, which is
-/// safe: a node refuses requests for a partition that it does not have.
+/// How long a cached record is used before one request refreshes it. Other requests keep using the
+/// old record, which is safe: a node refuses requests for a partition that it does not have.
 const FRESH_NS: u64 = 2_000_000_000;
-/// Maximum records in the cache, which is cleared when it is full. This exceeds a cluster's limit on tables.
+/// Maximum records in the cache, which is cleared when it is full. This exceeds a cluster's limit
+/// on tables.
 const TABLES_MAX: usize = 4096;
 
 /// The result of a lookup.
@@ -55,8 +57,8 @@ impl TableCache {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that the catalog is read at a steady
-    /// rate, however many requests there are.
+    /// Looks up a table. Only one caller at a time gets a record as [`CachedTable::Stale`], so that
+    /// the catalog is read at a steady rate, however many requests there are.
     pub(crate) fn get(&self, name: &str, now_ns: u64) -> CachedTable {
         let entries = self.read();
         let Some(Entry { table, refreshed_ns }) = entries.tables.get(name) else {

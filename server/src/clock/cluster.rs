@@ -1,15 +1,17 @@
 //! The cluster's time: the only clock that may expire or hide data.
 //!
-//! Nodes send their wall clocks with their Raft messages, and store the others' as offsets from their own monotonic clock. The
-//! cluster's time is the latest time that a majority of the catalog's nodes has reached, so a single wrong clock has no effect.
-//! If fewer than three nodes hold the catalog, the other nodes count too. The time is unknown unless a majority of the clocks
+//! Nodes send their wall clocks with their Raft messages, and store the others' as offsets from
+//! their own monotonic clock. The cluster's time is the latest time that a majority of the
+//! catalog's nodes has reached, so a single wrong clock has no effect. If fewer than three nodes
+//! hold the catalog, the other nodes count too. The time is unknown unless a majority of the clocks
 //! are known and agree.
 //!
-//! Nodes of version 0.1.0 do not send their clocks. They are polled instead ([`crate::node`]), so that a corrected clock is
-//! noticed.
+//! Nodes of version 0.1.0 do not send their clocks. They are polled instead ([`crate::node`]), so
+//! that a corrected clock is noticed.
 //!
-//! A single node has no other clock to compare with, and a time server can set all clocks wrong at once. So a forward jump is
-//! accepted only after a delay as long as the jump itself, at most a day.
+//! A single node has no other clock to compare with, and a time server can set all clocks wrong at
+//! once. So a forward jump is accepted only after a delay as long as the jump itself, at most a
+//! day.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -22,7 +24,8 @@ use super::steady::Steady;
 
 /// How far clocks may be apart and still agree, in milliseconds.
 pub(crate) const APART_MAX_MS: u64 = 60_000;
-/// A node uses its own wall clock while that is within this many milliseconds of the cluster's time.
+/// A node uses its own wall clock while that is within this many milliseconds of the cluster's
+/// time.
 const CLOSE_MS: u64 = 1000;
 /// How long a reading of another node's clock stays valid.
 const READING_LIFETIME_NS: u64 = DAY_MS * 1_000_000;
@@ -64,8 +67,8 @@ struct Reading {
 pub(crate) struct ClockReport {
     /// Whether a majority of the clocks agree.
     pub(crate) is_agreed: bool,
-    /// How far each known clock is ahead of the cluster's time, in milliseconds. Relative to this node's clock if there is no
-    /// agreement.
+    /// How far each known clock is ahead of the cluster's time, in milliseconds. Relative to this
+    /// node's clock if there is no agreement.
     pub(crate) ahead_ms: BTreeMap<NodeId, i64>,
 }
 
@@ -78,7 +81,8 @@ impl ClockReport {
 }
 
 impl ClusterClock {
-    /// Creates the clock. `steady` is the agreed time and its recent jumps, as stored before the process restarted.
+    /// Creates the clock. `steady` is the agreed time and its recent jumps, as stored before the
+    /// process restarted.
     pub(crate) fn new(
         machine: Arc<dyn Clock>,
         own: NodeId,
@@ -106,18 +110,20 @@ impl ClusterClock {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).readings.remove(&node);
     }
 
-    /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix epoch.
+    /// The machine's wall clock, which is sent to other nodes, in milliseconds since the Unix
+    /// epoch.
     pub(crate) fn machine_ms(&self) -> u64 {
         self.machine.wall_ms()
     }
 
-    /// The cluster's time, in milliseconds since the Unix epoch. While it is `None`, nothing may expire.
+    /// The cluster's time, in milliseconds since the Unix epoch. While it is `None`, nothing may
+    /// expire.
     pub(crate) fn agreed_ms(&self) -> Option<u64> {
         self.is_agreed.load(Ordering::Acquire).then(|| self.wall_ms())
     }
 
-    /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward jumps are subtracted,
-    /// because they make earlier writes look older than they are.
+    /// The cutoff time for data older than `age_ms`, if the cluster's time is known. Recent forward
+    /// jumps are subtracted, because they make earlier writes look older than they are.
     pub(crate) fn older_than(&self, age_ms: u64) -> Option<u64> {
         let jumped_ms = self.state().steady.jumped_ms(self.machine.monotonic_ns(), age_ms);
         Some(self.agreed_ms()?.saturating_sub(age_ms).saturating_sub(jumped_ms))
@@ -189,8 +195,8 @@ impl Clock for ClusterClock {
         self.machine.monotonic_ns()
     }
 
-    /// The last agreed time, advanced by the monotonic clock. Returns the machine's wall clock if that is close to it, or if no
-    /// time was agreed yet.
+    /// The last agreed time, advanced by the monotonic clock. Returns the machine's wall clock if
+    /// that is close to it, or if no time was agreed yet.
     fn wall_ms(&self) -> u64 {
         let own_ms = self.machine.wall_ms();
         let agreed_ms = match self.offset_ms.load(Ordering::Acquire) {

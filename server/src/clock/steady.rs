@@ -1,7 +1,7 @@
 //! Delays forward jumps of the cluster's time, even across restarts of the process.
 //!
-//! `DIR/clock.toml` stores the time as an offset from the monotonic clock, which runs until the machine reboots. So restarting a
-//! node does not make it accept a jump sooner.
+//! `DIR/clock.toml` stores the time as an offset from the monotonic clock, which runs until the
+//! machine reboots. So restarting a node does not make it accept a jump sooner.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -33,15 +33,16 @@ fn boot_id() -> Option<String> {
     Some(id.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
-/// Filters the cluster's time, so that large forward jumps take effect only after a delay. The time is kept as an
-/// offset from the monotonic clock.
+/// Filters the cluster's time, so that large forward jumps take effect only after a delay. The time
+/// is kept as an offset from the monotonic clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Steady {
     offset_ms: Option<i64>,
     /// A jump that is not accepted yet: whether it is forward, and when it was first seen.
     jumped: Option<(bool, u64)>,
-    /// Accepted forward jumps: when each was accepted, in nanoseconds, and its size in milliseconds.
+    /// Accepted forward jumps: when each was accepted, in nanoseconds, and its size in
+    /// milliseconds.
     followed: VecDeque<(u64, u64)>,
 }
 
@@ -51,8 +52,8 @@ impl Steady {
         self.offset_ms
     }
 
-    /// Returns the clock offset to use, given the measured one. A large forward jump is ignored until it has lasted as
-    /// long as its size, at most a day.
+    /// Returns the clock offset to use, given the measured one. A large forward jump is ignored
+    /// until it has lasted as long as its size, at most a day.
     pub(super) fn follow(&mut self, measured_ms: i64, now_ns: u64) -> i64 {
         let offset_ms = self.offset_ms.unwrap_or(measured_ms);
         let jump_ms = measured_ms.abs_diff(offset_ms);

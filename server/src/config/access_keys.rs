@@ -1,6 +1,7 @@
 //! The access keys for DynamoDB's API, from a file and from variables.
 //!
-//! The file has the format of `~/.aws/credentials`, so that nodes and the AWS tools can read the same one:
+//! The file has the format of `~/.aws/credentials`, so that nodes and the AWS tools can read the
+//! same one:
 //!
 //! ```text
 //! [default]
@@ -9,15 +10,16 @@
 //! ```
 //! `name: value` works, too. Other settings in it are ignored. No error text contains a secret.
 //!
-//! The AWS tools disagree on whether quotes and trailing comments are part of a value. Here they are,
-//! and the node warns of them at its start.
+//! The AWS tools disagree on whether quotes and trailing comments are part of a value. Here they
+//! are, and the node warns of them at its start.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::ConfigError;
 
-/// The environment variable for the id of an access key, which is accepted in addition to the keys in the file.
+/// The environment variable for the id of an access key, which is accepted in addition to the keys
+/// in the file.
 const ID_VARIABLE: &str = "STATOR_ACCESS_KEY_ID";
 const SECRET_VARIABLE: &str = "STATOR_SECRET_ACCESS_KEY";
 
@@ -65,7 +67,8 @@ impl AccessKeys {
         self.0.get(id)
     }
 
-    /// Warns of values with quotes or white space. A passphrase may have them, but a generated key does not.
+    /// Warns of values with quotes or white space. A passphrase may have them, but a generated key
+    /// does not.
     #[cfg(feature = "server")]
     pub(crate) fn warn_of_unusual_values(&self) {
         for warning in self.warnings() {
@@ -165,7 +168,8 @@ impl AccessKeys {
     }
 
     fn insert(&mut self, id: String, key: AccessKey) -> Result<(), String> {
-        // Refuse `/`, `,` and `=` in an id, because they are separators in the `Authorization` header.
+        // Refuse `/`, `,` and `=` in an id, because they are separators in the `Authorization`
+        // header.
         let fits = |byte: u8| byte.is_ascii_graphic() && !b"/,=".contains(&byte);
         if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(fits) {
             return Err(format!(

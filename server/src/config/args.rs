@@ -6,12 +6,14 @@ use super::{ConfigError, NodeConfig, PartialConfig, load};
 
 /// Run a node.
 ///
-/// Each setting can be a flag (--log-budget 2GiB), an environment variable (STATOR_LOG_BUDGET=2GiB) or a line in the --config file
-/// (`log_budget = "2GiB"`). A flag overrides a variable, and a variable overrides the file. Sizes look like 512MiB, 1.5GiB or 2GB,
-/// and times like 250ms, 1h30m or 7d. Lists are separated by commas.
+/// Each setting can be a flag (--log-budget 2GiB), an environment variable (STATOR_LOG_BUDGET=2GiB)
+/// or a line in the --config file (`log_budget = "2GiB"`). A flag overrides a variable, and a
+/// variable overrides the file. Sizes look like 512MiB, 1.5GiB or 2GB, and times like 250ms, 1h30m
+/// or 7d. Lists are separated by commas.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ServeArgs {
-    /// Read settings from this TOML file, under the names of the flags with _ for -; also STATOR_CONFIG
+    /// Read settings from this TOML file, under the names of the flags with _ for -; also
+    /// STATOR_CONFIG
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
@@ -45,15 +47,16 @@ impl ServeArgs {
     }
 }
 
-/// Describes an invalid command line in one line: what is wrong, and what is allowed instead. It omits the usage and
-/// help hints of clap's message.
+/// Describes an invalid command line in one line: what is wrong, and what is allowed instead. It
+/// omits the usage and help hints of clap's message.
 #[must_use]
 pub fn one_line(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim);
     let lines =
         lines.take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"));
-    // Drop clap's tip `to pass '--node' as a value, use '-- --node'`, because no command takes such a value.
+    // Drop clap's tip `to pass '--node' as a value, use '-- --node'`, because no command takes such
+    // a value.
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with("tip: to pass"));
     let text = lines.collect::<Vec<_>>().join(" ").replace(" tip: ", "; ");
     text.strip_prefix("error: ").unwrap_or(&text).to_owned()

@@ -18,17 +18,20 @@ use crate::text;
 /// The maximum size of a file of settings or access keys.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The settings of one source. A setting that is missing here comes from the next source. The comments are the help text of `stator serve`.
+/// The settings of one source. A setting that is missing here comes from the next source. The
+/// comments are the help text of `stator serve`.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "cli", derive(clap::Args))]
 pub struct PartialConfig {
-    /// Keep the data in this directory, which is created if it does not exist [default: stator-data]
+    /// Keep the data in this directory, which is created if it does not exist [default:
+    /// stator-data]
     #[cfg_attr(feature = "cli", arg(long, value_name = "DIR", value_parser = parse::<PathBuf>))]
     pub data_dir: Option<PathBuf>,
 
     /// Listen on this address for clients and other nodes [default: 127.0.0.1:7400]
     ///
-    /// An address that other machines can reach needs --insecure: connections are neither encrypted nor authenticated.
+    /// An address that other machines can reach needs --insecure: connections are neither encrypted
+    /// nor authenticated.
     #[cfg_attr(feature = "cli", arg(long, value_name = "IP:PORT", value_parser = parse::<SocketAddr>))]
     pub listen: Option<SocketAddr>,
 
@@ -38,56 +41,67 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST:PORT"))]
     pub advertise: Option<String>,
 
-    /// Serve /livez, /readyz and /metrics over HTTP on this address, or `off` [default: as --listen, with the next port]
+    /// Serve /livez, /readyz and /metrics over HTTP on this address, or `off` [default: as
+    /// --listen, with the next port]
     #[cfg_attr(feature = "cli", arg(long, value_name = "IP:PORT|off", value_parser = parse::<AdminListen>))]
     pub admin_listen: Option<AdminListen>,
 
     /// Serve DynamoDB's API on this address, too, as in 127.0.0.1:8000
     ///
-    /// The port of --listen serves it as well. This one serves nothing else, so that programs without an access key can be kept out.
+    /// The port of --listen serves it as well. This one serves nothing else, so that programs
+    /// without an access key can be kept out.
     #[cfg_attr(feature = "cli", arg(long, value_name = "IP:PORT", value_parser = parse::<SocketAddr>))]
     pub http_listen: Option<SocketAddr>,
 
-    /// Accept requests of DynamoDB's API only if a key in this file has signed them; the format is that of ~/.aws/credentials
+    /// Accept requests of DynamoDB's API only if a key in this file has signed them; the format is
+    /// that of ~/.aws/credentials
     ///
-    /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. Without keys, the API accepts all credentials.
-    /// Keys do not protect the port of --listen against gRPC clients such as `stator` itself.
+    /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. Without
+    /// keys, the API accepts all credentials. Keys do not protect the port of --listen against gRPC
+    /// clients such as `stator` itself.
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILE", value_parser = parse::<PathBuf>))]
     pub access_keys: Option<PathBuf>,
 
-    /// Allow web pages of these origins to use DynamoDB's API, as in http://localhost:3000, or '*' for all
+    /// Allow web pages of these origins to use DynamoDB's API, as in http://localhost:3000, or '*'
+    /// for all
     #[cfg_attr(feature = "cli", arg(long, value_name = "ORIGIN,...", value_delimiter = ','))]
     pub cors: Option<Vec<String>>,
 
     /// Create a cluster of these nodes, this one included; give each of them the same list
     ///
-    /// The addresses are those of --advertise. The list matters only at the first start. Without it and --join, the node is a cluster
-    /// of its own.
+    /// The addresses are those of --advertise. The list matters only at the first start. Without it
+    /// and --join, the node is a cluster of its own.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST:PORT,...", value_delimiter = ','))]
     pub initial_nodes: Option<Vec<String>>,
 
     /// Join the existing cluster of this node; several can be given, of which one must answer
     ///
-    /// The node joins at its first start. Later starts refuse a data directory that belongs to another cluster.
+    /// The node joins at its first start. Later starts refuse a data directory that belongs to
+    /// another cluster.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOST:PORT,...", value_delimiter = ','))]
     pub join: Option<Vec<String>>,
 
-    /// Connect to another node at this address instead of the one that it advertises, for example through a tunnel
+    /// Connect to another node at this address instead of the one that it advertises, for example
+    /// through a tunnel
     ///
-    /// NODE is its id, which `stator status` shows. The nodes in --initial-nodes have the ids 1, 2, 3 and so on, in the order of the list.
+    /// NODE is its id, which `stator status` shows. The nodes in --initial-nodes have the ids 1, 2,
+    /// 3 and so on, in the order of the list.
     #[cfg_attr(feature = "cli", arg(long, value_name = "NODE=HOST:PORT,...", value_delimiter = ',',
         value_parser = parse::<PeerAddress>))]
     pub peer_address: Option<Vec<PeerAddress>>,
 
-    /// Name the zone of this node, such as its rack or data center; the replicas of a partition are placed in different zones
+    /// Name the zone of this node, such as its rack or data center; the replicas of a partition are
+    /// placed in different zones
     #[cfg_attr(feature = "cli", arg(long, value_name = "NAME"))]
     pub zone: Option<String>,
 
-    /// Name the region of this cluster, for replication between clusters; the same on all of its nodes [default: local]
+    /// Name the region of this cluster, for replication between clusters; the same on all of its
+    /// nodes [default: local]
     #[cfg_attr(feature = "cli", arg(long, value_name = "NAME"))]
     pub region: Option<String>,
 
-    /// Store the data with this engine: fjall or sled; a data directory cannot change it [default: fjall]
+    /// Store the data with this engine: fjall or sled; a data directory cannot change it [default:
+    /// fjall]
     #[cfg_attr(feature = "cli", arg(long, value_name = "NAME", value_parser = parse::<EngineKind>))]
     pub engine: Option<EngineKind>,
 
@@ -95,7 +109,8 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub memory: Option<ByteSize>,
 
-    /// Limit the disk space of the write-ahead log; at least four times --log-segment [default: 1GiB]
+    /// Limit the disk space of the write-ahead log; at least four times --log-segment [default:
+    /// 1GiB]
     ///
     /// A replica that lags more than the log covers gets a snapshot instead.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
@@ -105,23 +120,28 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub log_segment: Option<ByteSize>,
 
-    /// Refuse writes when less disk space than this is free, so that the disk never fills up [default: 256MiB]
+    /// Refuse writes when less disk space than this is free, so that the disk never fills up
+    /// [default: 256MiB]
     ///
     /// The limit is higher while the engine needs more space to merge its files.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub min_free: Option<ByteSize>,
 
-    /// Limit the rate of all snapshots that the node sends to lagging replicas, per second; at least 1MiB [default: 64MiB]
+    /// Limit the rate of all snapshots that the node sends to lagging replicas, per second; at
+    /// least 1MiB [default: 64MiB]
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub snapshot_rate: Option<ByteSize>,
 
-    /// Check the stored data for damage in the background at this rate per second; 0 disables it [default: 1MiB]
+    /// Check the stored data for damage in the background at this rate per second; 0 disables it
+    /// [default: 1MiB]
     ///
-    /// The node reads its items and its log again, and compares its replicas with those of other nodes.
+    /// The node reads its items and its log again, and compares its replicas with those of other
+    /// nodes.
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub scrub_rate: Option<ByteSize>,
 
-    /// Replace the replicas of a node that has been down for this long; off leaves it to `stator node remove` [default: 10m]
+    /// Replace the replicas of a node that has been down for this long; off leaves it to
+    /// `stator node remove` [default: 10m]
     ///
     /// Give all nodes the same value: the node that leads the catalog decides.
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<ReplaceAfter>))]
@@ -131,11 +151,13 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "TIME", value_parser = parse::<Duration>))]
     pub stream_retention: Option<Duration>,
 
-    /// Limit the disk space for the changes of one partition; the oldest are deleted first [default: 8GiB]
+    /// Limit the disk space for the changes of one partition; the oldest are deleted first
+    /// [default: 8GiB]
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub change_log_budget: Option<ByteSize>,
 
-    /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each time (read-index) [default: lease]
+    /// Serve strongly consistent reads by leader lease (lease), or by asking a majority each time
+    /// (read-index) [default: lease]
     ///
     /// Use read-index on virtual machines whose clocks stop while the machine is paused.
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOW", value_parser = parse::<ReadMode>))]
@@ -143,20 +165,23 @@ pub struct PartialConfig {
 
     /// Allow addresses that other machines can reach [default: false]
     ///
-    /// Connections are neither encrypted nor authenticated: everybody who can reach the port can read and write all data.
+    /// Connections are neither encrypted nor authenticated: everybody who can reach the port can
+    /// read and write all data.
     #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub insecure: Option<bool>,
 
     /// Rebuild the engine of this node from the other nodes, which must be running [default: false]
     ///
-    /// For an engine that is damaged, or that may lack data after a power cut. The old engine is kept beside the new one. Give this for
-    /// one start only: each start with it rebuilds the engine again.
+    /// For an engine that is damaged, or that may lack data after a power cut. The old engine is
+    /// kept beside the new one. Give this for one start only: each start with it rebuilds the
+    /// engine again.
     #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub rebuild_engine: Option<bool>,
 
-    /// Start from a data directory that was refused as an old copy, and accept the loss of later writes
+    /// Start from a data directory that was refused as an old copy, and accept the loss of later
+    /// writes
     ///
     /// The error of the refused node names the code. A code is valid for that one refusal.
     #[cfg_attr(feature = "cli", arg(long, value_name = "CODE"))]
@@ -166,7 +191,8 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "FORMAT", value_parser = parse::<LogFormat>))]
     pub log_format: Option<LogFormat>,
 
-    /// Log messages from this level: error, warn, info, debug or trace; also by module, as in info,stator_consensus=debug [default: info]
+    /// Log messages from this level: error, warn, info, debug or trace; also by module, as in
+    /// info,stator_consensus=debug [default: info]
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILTER"))]
     pub log_filter: Option<String>,
 
@@ -186,7 +212,8 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "COUNT", value_parser = parse::<usize>))]
     pub max_in_flight_requests: Option<usize>,
 
-    /// Create tables with this many partitions, unless the request sets the number; at most 1024 [default: 4]
+    /// Create tables with this many partitions, unless the request sets the number; at most 1024
+    /// [default: 4]
     #[cfg_attr(feature = "cli", arg(long, value_name = "COUNT", value_parser = parse::<u32>))]
     pub table_partitions: Option<u32>,
 
@@ -195,7 +222,8 @@ pub struct PartialConfig {
     pub query_threads: Option<usize>,
 }
 
-/// Generates the code that handles each setting. A field that is missing in the list does not compile.
+/// Generates the code that handles each setting. A field that is missing in the list does not
+/// compile.
 macro_rules! settings {
     ($($name:ident)+) => {
         /// The names of all settings.
@@ -277,7 +305,8 @@ impl PartialConfig {
         Self::from_toml(&text).map_err(|error| error.at(file.display()))
     }
 
-    /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty variable counts as missing.
+    /// Reads the settings in environment variables, whose names start with `STATOR_`. An empty
+    /// variable counts as missing.
     ///
     /// # Errors
     /// A misspelt setting, or an invalid value.
@@ -302,7 +331,8 @@ impl PartialConfig {
     /// Adds the defaults, and checks the settings.
     ///
     /// # Errors
-    /// The access keys cannot be read, there is no default admin port, or [`NodeConfig::validate`] refuses a setting.
+    /// The access keys cannot be read, there is no default admin port, or [`NodeConfig::validate`]
+    /// refuses a setting.
     pub fn build(self) -> Result<NodeConfig, ConfigError> {
         self.build_with(&[])
     }
@@ -364,7 +394,8 @@ impl PartialConfig {
     }
 }
 
-/// Combines all sources and checks the settings. The order of precedence is `flags`, environment, file, defaults.
+/// Combines all sources and checks the settings. The order of precedence is `flags`, environment,
+/// file, defaults.
 ///
 /// # Errors
 /// The file cannot be read, or a setting is unknown or invalid.

@@ -3,8 +3,8 @@
 use stator_consensus::Config;
 use stator_storage::engine::EngineOptions;
 
-/// The parts of a node's memory, in bytes. Their sum is less than the whole: the rest is for memory that is not counted, such as the indexes
-/// and filters of an engine, connections and code.
+/// The parts of a node's memory, in bytes. Their sum is less than the whole: the rest is for memory
+/// that is not counted, such as the indexes and filters of an engine, connections and code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
     /// The engine's read cache.
@@ -15,23 +15,27 @@ pub struct MemoryPlan {
     pub known_items: u64,
     /// Data that is about to be written to the log.
     pub log_buffers: u64,
-    /// Log entries of all groups: in flight, waiting to be applied, kept for lagging followers, and in queues to peers.
-    /// [`MemoryPlan::consensus`] and [`MemoryPlan::peer_queues`] split this part.
+    /// Log entries of all groups: in flight, waiting to be applied, kept for lagging followers, and
+    /// in queues to peers. [`MemoryPlan::consensus`] and [`MemoryPlan::peer_queues`] split this
+    /// part.
     pub queues: u64,
     /// Requests in flight, and their answers.
     pub in_flight_requests: u64,
 }
 
-/// The fixed overhead of a node: code, threads, and memory that the allocator keeps. It is taken from the engine's cache.
+/// The fixed overhead of a node: code, threads, and memory that the allocator keeps. It is taken
+/// from the engine's cache.
 const BASE: u64 = 24 << 20;
 
 impl MemoryPlan {
-    /// The smallest allowed memory: the largest request, a batch of 16 MiB, must fit into the part for requests.
+    /// The smallest allowed memory: the largest request, a batch of 16 MiB, must fit into the part
+    /// for requests.
     pub const TOTAL_MIN: u64 = 128 << 20;
 
-    /// Splits `total` bytes by sixteenths: 5½ cache, ½ known items, 3 buffers, 1 log, 2 queues, 2 requests, and 2 that are not counted. The
-    /// log needs at most half a segment of `log_segment` bytes; the rest of its part goes to the cache. 24 MiB of the cache's part are not
-    /// counted either.
+    /// Splits `total` bytes by sixteenths: 5½ cache, ½ known items, 3 buffers, 1 log, 2 queues, 2
+    /// requests, and 2 that are not counted. The log needs at most half a segment of `log_segment`
+    /// bytes; the rest of its part goes to the cache. 24 MiB of the cache's part are not counted
+    /// either.
     #[must_use]
     pub fn new(total: u64, log_segment: u64) -> Self {
         let sixteenth = total / 16;
@@ -46,8 +50,9 @@ impl MemoryPlan {
         }
     }
 
-    /// The limits of the Raft groups, capped by `ceiling`. Entries in flight and entries to apply each get three
-    /// eighths of `queues`. The entry cache may use whatever they leave free of these six eighths.
+    /// The limits of the Raft groups, capped by `ceiling`. Entries in flight and entries to apply
+    /// each get three eighths of `queues`. The entry cache may use whatever they leave free of
+    /// these six eighths.
     #[must_use]
     pub fn consensus(&self, ceiling: Config) -> Config {
         let bytes = |eighths: u64| usize::try_from(self.queues / 8 * eighths).unwrap_or(usize::MAX);

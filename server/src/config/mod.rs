@@ -1,16 +1,17 @@
 //! The settings of a node, checked before anything is changed.
 //!
-//! Settings come from four sources, each of which overrides the one before: defaults, a TOML file, environment variables
-//! (`STATOR_LISTEN` sets `listen`) and flags (`--listen`). A source is a [`PartialConfig`]; [`load`] combines them. Each type has one parser
-//! for all sources (module `value`), so that a value means the same everywhere, and is refused with the same message: one line with the
-//! name, the value and what is expected.
+//! Settings come from four sources, each of which overrides the one before: defaults, a TOML file,
+//! environment variables (`STATOR_LISTEN` sets `listen`) and flags (`--listen`). A source is a
+//! [`PartialConfig`]; [`load`] combines them. Each type has one parser for all sources (module
+//! `value`), so that a value means the same everywhere, and is refused with the same message: one
+//! line with the name, the value and what is expected.
 //!
-//! An unknown flag or key is an error, because it is most likely misspelt. An unknown variable is an error only if it is close to a
-//! setting: see `names`.
+//! An unknown flag or key is an error, because it is most likely misspelt. An unknown variable is
+//! an error only if it is close to a setting: see `names`.
 //!
 //! # What is not here
-//! Durations that must be the same on all nodes (tick, lease and election) are settings of the cluster, not of a node
-//! (R2). Tests set them with [`NodeConfig::timing`].
+//! Durations that must be the same on all nodes (tick, lease and election) are settings of the
+//! cluster, not of a node (R2). Tests set them with [`NodeConfig::timing`].
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -43,18 +44,20 @@ mod value;
 #[cfg(feature = "cli")]
 pub use self::args::{ServeArgs, one_line};
 
-/// The maximum bytes that one write takes in the log, including its keys and the entry and segment overhead. An encoded
-/// item can be four times its size by DynamoDB's rules, as with a list of empty strings.
+/// The maximum bytes that one write takes in the log, including its keys and the entry and segment
+/// overhead. An encoded item can be four times its size by DynamoDB's rules, as with a list of
+/// empty strings.
 const WRITE_BYTES_MAX: usize = stator_model::limits::LOGGED_WRITE_BYTES_MAX + (96 << 10);
 
 /// The smallest size of the log's files.
 pub(crate) const LOG_SEGMENT_MIN: ByteSize = ByteSize::mib(8);
 
-/// The limit on bytes of requests and entries in flight never drops below this, even with a small log. It fits several
-/// writes of the maximum size.
+/// The limit on bytes of requests and entries in flight never drops below this, even with a small
+/// log. It fits several writes of the maximum size.
 const IN_FLIGHT_BYTES_MIN: usize = 6 << 20;
 
-/// The settings of a node. Each field is a key of the file, a variable and a flag; [`PartialConfig`] documents them.
+/// The settings of a node. Each field is a key of the file, a variable and a flag;
+/// [`PartialConfig`] documents them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeConfig {
     /// The data directory.
@@ -71,7 +74,8 @@ pub struct NodeConfig {
     pub access_keys: AccessKeys,
     /// The origins of web pages that may use DynamoDB's API, as in `http://localhost:3000`.
     pub cors: Vec<String>,
-    /// The nodes that create a cluster together, `host:port`, this one included; empty for a single node.
+    /// The nodes that create a cluster together, `host:port`, this one included; empty for a single
+    /// node.
     pub initial_nodes: Vec<String>,
     /// Nodes of the cluster to join, `host:port`.
     pub join: Vec<String>,
@@ -95,7 +99,8 @@ pub struct NodeConfig {
     pub snapshot_rate: ByteSize,
     /// The rate at which replicas and the log are checked, per second; 0 disables it.
     pub scrub_rate: ByteSize,
-    /// How long a node may be missing before its replicas are replaced. `None` if only commands replace replicas.
+    /// How long a node may be missing before its replicas are replaced. `None` if only commands
+    /// replace replicas.
     pub replace_after: Option<Duration>,
     /// How long streams keep changes.
     pub stream_retention: Duration,
@@ -103,7 +108,8 @@ pub struct NodeConfig {
     pub change_log_budget: ByteSize,
     /// How strongly consistent reads are served.
     pub reads: ReadMode,
-    /// Whether to allow addresses that other machines can reach, although connections are not protected.
+    /// Whether to allow addresses that other machines can reach, although connections are not
+    /// protected.
     pub insecure: bool,
     /// Whether to rebuild the engine from the other nodes.
     pub rebuild_engine: bool,
@@ -115,7 +121,8 @@ pub struct NodeConfig {
     pub log_filter: String,
     /// Requests that take at least this long are logged; zero disables it.
     pub slow_request: Duration,
-    /// The default timeout of a request. A client may set its own, up to one minute or this value, whichever is longer.
+    /// The default timeout of a request. A client may set its own, up to one minute or this value,
+    /// whichever is longer.
     pub request_timeout: Duration,
     /// The limit for open connections.
     pub max_connections: usize,
@@ -125,7 +132,8 @@ pub struct NodeConfig {
     pub table_partitions: u32,
     /// The threads for queries, scans and large batches.
     pub query_threads: usize,
-    /// The timing and limits of Raft groups. Only tests change them: they are not settings of a node (R2).
+    /// The timing and limits of Raft groups. Only tests change them: they are not settings of a
+    /// node (R2).
     pub timing: stator_consensus::Config,
     /// The newest format that this node supports. Tests change it to act as another version.
     pub newest_format: u32,
@@ -187,8 +195,9 @@ impl NodeConfig {
         given.map(|given| given.address.as_str())
     }
 
-    /// Returns the address that others connect to: `advertise` if it is set, and otherwise the bound address, `listening`.
-    /// For a node that listens on all interfaces, that is its loopback address.
+    /// Returns the address that others connect to: `advertise` if it is set, and otherwise the
+    /// bound address, `listening`. For a node that listens on all interfaces, that is its loopback
+    /// address.
     #[must_use]
     pub fn advertised(&self, mut listening: SocketAddr) -> String {
         match listening.ip() {
@@ -199,7 +208,8 @@ impl NodeConfig {
         self.advertise.clone().unwrap_or_else(|| listening.to_string())
     }
 
-    /// Whether the node does not know the address at which other machines reach it. Only a single node may run so.
+    /// Whether the node does not know the address at which other machines reach it. Only a single
+    /// node may run so.
     pub(crate) fn lacks_address(&self) -> bool {
         self.advertise.is_none() && self.listen.ip().is_unspecified()
     }
@@ -211,8 +221,8 @@ impl NodeConfig {
         ConfigError::new("listen", self.listen, why)
     }
 
-    /// The timing and limits of Raft groups, according to [`NodeConfig::reads`], [`NodeConfig::memory_plan`] and
-    /// [`NodeConfig::log_budget`].
+    /// The timing and limits of Raft groups, according to [`NodeConfig::reads`],
+    /// [`NodeConfig::memory_plan`] and [`NodeConfig::log_budget`].
     #[must_use]
     pub fn consensus(&self) -> stator_consensus::Config {
         let leases = self.timing.leases && self.reads == ReadMode::Lease;
@@ -221,9 +231,9 @@ impl NodeConfig {
             .within_log(self.log_budget.bytes(), IN_FLIGHT_BYTES_MIN)
     }
 
-    /// Returns the byte limit for the requests in one entry. An entry must fit into every node's log, so it may take a
-    /// quarter of the smallest allowed segment. `WRITE_BYTES_MAX` is subtracted, because the last request can exceed
-    /// its estimate by that much.
+    /// Returns the byte limit for the requests in one entry. An entry must fit into every node's
+    /// log, so it may take a quarter of the smallest allowed segment. `WRITE_BYTES_MAX` is
+    /// subtracted, because the last request can exceed its estimate by that much.
     pub(crate) fn entry_bytes_max(&self) -> usize {
         let quarter = usize::try_from(LOG_SEGMENT_MIN.bytes() / 4).unwrap_or(usize::MAX);
         self.timing.entry_bytes_max.min(quarter.saturating_sub(WRITE_BYTES_MAX))

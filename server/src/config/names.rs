@@ -1,4 +1,5 @@
-//! Unknown names of settings: which variables belong to other programs, and which setting a misspelt name most likely means.
+//! Unknown names of settings: which variables belong to other programs, and which setting a
+//! misspelt name most likely means.
 //!
 //! A file belongs to Stator alone, so each unknown key is an error. The environment is shared:
 //! images and CI jobs set names such as `STATOR_VERSION`. So only a misspelt setting is an error.
@@ -8,15 +9,16 @@ use super::layers::NAMES;
 
 /// The prefix of all variables.
 const VARIABLE: &str = "STATOR_";
-/// Variables that are not settings of a node: its file of settings, an access key, the endpoints for commands, and in builds for tests
-/// the file of simulated faults.
+/// Variables that are not settings of a node: its file of settings, an access key, the endpoints
+/// for commands, and in builds for tests the file of simulated faults.
 const OTHER_VARIABLES: &[&str] = if cfg!(feature = "faults") {
     &["config", "access_key_id", "secret_access_key", "endpoints", "faults"]
 } else {
     &["config", "access_key_id", "secret_access_key", "endpoints"]
 };
 
-/// Selects the variables with the prefix that are not empty. Each item is the whole name, the name without the prefix, and the value.
+/// Selects the variables with the prefix that are not empty. Each item is the whole name, the name
+/// without the prefix, and the value.
 pub(super) fn prefixed_variables(
     variables: impl IntoIterator<Item = (String, String)>,
 ) -> impl Iterator<Item = (String, String, String)> {
@@ -67,8 +69,8 @@ pub(super) fn refuse_variable(variable: &str, name: &str, text: &str) -> Option<
     Some(unknown(variable, "", Some(&format!("{VARIABLE}{}", known.to_uppercase()))))
 }
 
-/// Finds the setting for another usual name of the access keys or the endpoints, such as `AWS_ACCESS_KEY_ID`. Ignoring
-/// it would leave a node open, or send a command to another database.
+/// Finds the setting for another usual name of the access keys or the endpoints, such as
+/// `AWS_ACCESS_KEY_ID`. Ignoring it would leave a node open, or send a command to another database.
 fn critical_name(name: &str) -> Option<&'static str> {
     const FILLERS: [&str; 6] = ["aws", "dynamodb", "http", "api", "file", "path"];
     const ALIASES: [(&str, &str); 9] = [
@@ -97,8 +99,9 @@ pub(super) fn unknown_key(name: &str) -> ConfigError {
     if is_encryption(name) { encryption(name) } else { unknown(name, "", closest_name(name, &[])) }
 }
 
-/// Whether a container platform set the variable. For a service `stator` or `stator-db`, Kubernetes sets variables like
-/// `STATOR_SERVICE_HOST` and `STATOR_DB_PORT=tcp://10.0.0.1:7400` in each container.
+/// Whether a container platform set the variable. For a service `stator` or `stator-db`, Kubernetes
+/// sets variables like `STATOR_SERVICE_HOST` and `STATOR_DB_PORT=tcp://10.0.0.1:7400` in each
+/// container.
 fn is_platform_variable(name: &str, text: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let ends = |end: &[&str]| words.ends_with(end);
@@ -127,7 +130,8 @@ fn unknown(name: &str, more: &str, known: Option<&str>) -> ConfigError {
     ConfigError::text(format!("unknown setting {name}{perhaps}: {more}the settings are {names}"))
 }
 
-/// Refuses a section of a file. `[log]` with `budget` most likely means `log_budget`, and `[node]` with `listen` means `listen`.
+/// Refuses a section of a file. `[log]` with `budget` most likely means `log_budget`, and `[node]`
+/// with `listen` means `listen`.
 pub(super) fn unknown_section(name: &str, section: &toml::Table) -> ConfigError {
     if is_encryption(name) {
         return encryption(&format!("[{name}]"));

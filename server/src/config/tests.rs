@@ -391,7 +391,8 @@ fn the_advertised_address_defaults_to_the_listen_address() {
 #[test]
 fn the_largest_item_fits_into_an_entry_of_the_smallest_log() {
     use stator_model::{AttributeValue, EncodedItem, Item, limits};
-    // The worst case: an empty string in a list counts as one byte of item size, but is stored in four.
+    // The worst case: an empty string in a list counts as one byte of item size, but is stored in
+    // four.
     let texts = vec![AttributeValue::from(""); limits::ITEM_BYTES_MAX - 8];
     let item = Item::from([("a".to_owned(), AttributeValue::L(texts))]);
     let item = EncodedItem::encode(&item);

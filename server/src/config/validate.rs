@@ -14,8 +14,8 @@ type Checked = Result<(), ConfigError>;
 
 const NODES_MAX: usize = 64;
 const ORIGINS_MAX: usize = 64;
-/// The longest list of initial nodes, in bytes with commas. Each call between nodes contains the list, because the nodes identify their
-/// cluster by it.
+/// The longest list of initial nodes, in bytes with commas. Each call between nodes contains the
+/// list, because the nodes identify their cluster by it.
 const FOUNDERS_BYTES_MAX: usize = 4096;
 const NAME_BYTES_MAX: usize = 64;
 /// A host name has at most 253 bytes, and `:65535` follows.
@@ -41,7 +41,8 @@ impl NodeConfig {
         if self.engine != EngineKind::Memory {
             return Ok(());
         }
-        // Refuse the memory engine: a restart would lose its data, while the log and the catalog would still refer to it.
+        // Refuse the memory engine: a restart would lose its data, while the log and the catalog
+        // would still refer to it.
         let why = "expected fjall or sled, because a node stores its data on disk; \
                    for a database in memory, use `stator local` or stator::in_memory";
         Err(ConfigError::new("engine", self.engine, why))
@@ -239,7 +240,8 @@ pub(crate) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(plain)
 }
 
-/// Whether a browser could send this text as the origin of a page. Browsers omit the default ports, 80 and 443.
+/// Whether a browser could send this text as the origin of a page. Browsers omit the default ports,
+/// 80 and 443.
 fn is_origin(text: &str) -> bool {
     let plain =
         |byte: u8| byte.is_ascii_graphic() && !byte.is_ascii_uppercase() && !b"/*".contains(&byte);

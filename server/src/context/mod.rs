@@ -1,5 +1,5 @@
-//! What a node knows about a request while it serves it: its caller, its id, its deadline, the size of its answer, and the capacity
-//! that it consumes.
+//! What a node knows about a request while it serves it: its caller, its id, its deadline, the size
+//! of its answer, and the capacity that it consumes.
 
 mod usage;
 
@@ -12,11 +12,12 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::limits::PAGE_BYTES_MAX;
 pub(crate) use stator_replicas::reads::Freshness;
 
-/// How many bytes of the client's largest message are reserved for keys, positions in streams, and field tags.
+/// How many bytes of the client's largest message are reserved for keys, positions in streams, and
+/// field tags.
 const RESERVED_BYTES: usize = 128 << 10;
 
-/// The longest deadline of a request, unless the node's own setting is longer. A request that waits, for example for a quorum, uses
-/// memory and a place in admission control.
+/// The longest deadline of a request, unless the node's own setting is longer. A request that
+/// waits, for example for a quorum, uses memory and a place in admission control.
 pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Who has sent a request.
@@ -53,24 +54,26 @@ pub(crate) struct CallContext {
     pub(crate) caller: Caller,
     /// The client's id for the request, or a generated one, for logs.
     pub(crate) request_id: Arc<str>,
-    /// When the request, or this attempt at it, began, by the node's monotonic clock, in nanoseconds.
+    /// When the request, or this attempt at it, began, by the node's monotonic clock, in
+    /// nanoseconds.
     pub(crate) arrived_ns: u64,
     /// The deadline, by the node's monotonic clock, in nanoseconds.
     pub(crate) deadline_ns: u64,
-    /// The target partition, if another node has forwarded the request to be served here. Such a request is not
-    /// forwarded again.
+    /// The target partition, if another node has forwarded the request to be served here. Such a
+    /// request is not forwarded again.
     pub(crate) target: Option<Target>,
     /// Whether this is the node's own request to the catalog.
     pub(crate) of_catalog: bool,
-    /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead of retrying until the
-    /// deadline.
+    /// Whether the caller retries by itself. If so, routing gives up after a few attempts instead
+    /// of retrying until the deadline.
     pub(crate) caller_retries: bool,
     /// The node that served the request, if it was forwarded; otherwise 0.
     forwarded: Arc<AtomicU64>,
-    /// How many bytes a page of Scan may still read. Its parts come from several partitions, perhaps on several nodes.
-    /// `None` for other requests, which may read a whole page.
+    /// How many bytes a page of Scan may still read. Its parts come from several partitions,
+    /// perhaps on several nodes. `None` for other requests, which may read a whole page.
     page_room: Option<Arc<AtomicU64>>,
-    /// How many bytes of items the answer can contain. Unlimited for callers in this process and for other nodes.
+    /// How many bytes of items the answer can contain. Unlimited for callers in this process and
+    /// for other nodes.
     answer_bytes_max: usize,
     /// Measures the consumed capacity, if the caller asks for it.
     meter: Option<Arc<usage::Meter>>,
@@ -110,7 +113,8 @@ impl CallContext {
         Self { answer_bytes_max: bytes_max.saturating_sub(RESERVED_BYTES), ..self }
     }
 
-    /// Returns a copy of the context whose answer size limit is reduced by the `bytes` already in the answer.
+    /// Returns a copy of the context whose answer size limit is reduced by the `bytes` already in
+    /// the answer.
     pub(crate) fn with_answered(&self, bytes: usize) -> Self {
         Self { answer_bytes_max: self.answer_bytes_max.saturating_sub(bytes), ..self.clone() }
     }
@@ -120,18 +124,20 @@ impl CallContext {
         self.answer_bytes_max
     }
 
-    /// If a page of `count` items and `bytes` is too large for the answer, returns a smaller item limit for reading it
-    /// again. `None` if the page fits; a single item always does.
+    /// If a page of `count` items and `bytes` is too large for the answer, returns a smaller item
+    /// limit for reading it again. `None` if the page fits; a single item always does.
     pub(crate) fn shorter_page(&self, bytes: usize, count: u32) -> Option<u32> {
         if bytes <= self.answer_bytes_max || count <= 1 {
             return None;
         }
         let part = self.answer_bytes_max as f64 / bytes as f64;
-        // Aim 10% below the estimate, because item sizes vary. The new limit is always less than `count`.
+        // Aim 10% below the estimate, because item sizes vary. The new limit is always less than
+        // `count`.
         Some(((f64::from(count) * part * 0.9) as u32).clamp(1, count - 1))
     }
 
-    /// Returns the context for a catalog request made on behalf of this request, with the same id and deadline.
+    /// Returns the context for a catalog request made on behalf of this request, with the same id
+    /// and deadline.
     pub(crate) fn to_catalog(&self) -> Self {
         let new = Self::new(
             self.caller.clone(),
@@ -149,14 +155,14 @@ impl CallContext {
         Self { deadline_ns, ..self.clone() }
     }
 
-    /// Returns the context for one attempt of a caller that retries by itself. The attempt starts at `now_ns` and lasts
-    /// at most `timeout`.
+    /// Returns the context for one attempt of a caller that retries by itself. The attempt starts
+    /// at `now_ns` and lasts at most `timeout`.
     pub(crate) fn for_an_attempt(&self, timeout: Duration, now_ns: u64) -> Self {
         Self { caller_retries: true, arrived_ns: now_ns, ..self.for_at_most(timeout, now_ns) }
     }
 
-    /// Returns a copy of the context with a new read budget of `bytes_max` for a page, capped at 1 MB. Zero, which
-    /// older nodes send, also means 1 MB.
+    /// Returns a copy of the context with a new read budget of `bytes_max` for a page, capped at 1
+    /// MB. Zero, which older nodes send, also means 1 MB.
     pub(crate) fn with_page_budget(&self, bytes_max: u64) -> Self {
         let whole = PAGE_BYTES_MAX as u64;
         let room = if bytes_max == 0 { whole } else { bytes_max.min(whole) };

@@ -1,11 +1,15 @@
-//! Measures the capacity that a request consumes, if its caller asks for it. Other requests only pay for checking an `Option`.
+//! Measures the capacity that a request consumes, if its caller asks for it. Other requests only
+//! pay for checking an `Option`.
 //!
-//! The meter is part of the [`CallContext`]. Code that reads or writes items adds their cost to it. A node that forwards a request receives the
-//! numbers with the answer, and adds them. Parts of a page are rounded up together, by the node that received the client's request.
+//! The meter is part of the [`CallContext`]. Code that reads or writes items adds their cost to it.
+//! A node that forwards a request receives the numbers with the answer, and adds them. Parts of a
+//! page are rounded up together, by the node that received the client's request.
 //!
 //! # Invariants
-//! - Only what is part of the answer counts: a part that is read again, or returned as unprocessed, has a meter of its own, which is dropped.
-//! - If a node of an older version served a part, nobody knows the capacity, and the answer reports none.
+//! - Only what is part of the answer counts: a part that is read again, or returned as unprocessed,
+//!   has a meter of its own, which is dropped.
+//! - If a node of an older version served a part, nobody knows the capacity, and the answer reports
+//!   none.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -55,7 +59,8 @@ impl CallContext {
         Self { meter: is_asked.then(|| Meter::new(level)), ..self }
     }
 
-    /// The capacity that the request has consumed, by table. Empty if nobody asked for it, or it is unknown.
+    /// The capacity that the request has consumed, by table. Empty if nobody asked for it, or it is
+    /// unknown.
     pub(crate) fn consumed_capacity(&self) -> Vec<ConsumedCapacity> {
         let Some(meter) = &self.meter else { return Vec::new() };
         let tables = meter.with(|tables| tables.clone()).unwrap_or_default().into_iter();
@@ -66,13 +71,14 @@ impl CallContext {
         self.meter.is_some()
     }
 
-    /// Returns a copy of the context without a capacity meter, for internal reads that are not charged to the client.
+    /// Returns a copy of the context without a capacity meter, for internal reads that are not
+    /// charged to the client.
     pub(crate) fn unmetered(&self) -> Self {
         Self { meter: None, ..self.clone() }
     }
 
-    /// Returns a copy of the context with a separate meter, for work whose result may be discarded. If the result is
-    /// used, add its usage with [`CallContext::include`].
+    /// Returns a copy of the context with a separate meter, for work whose result may be discarded.
+    /// If the result is used, add its usage with [`CallContext::include`].
     pub(crate) fn for_a_part(&self) -> Self {
         let meter = self.meter.as_ref().map(|meter| Meter::new(meter.level));
         Self { meter, ..self.clone() }
@@ -108,8 +114,9 @@ impl CallContext {
         self.add_usage(table_name, || Usage::of_page(page));
     }
 
-    /// Rounds the usage of a finished page up to capacity units, unless the request was forwarded here. `read_from` is
-    /// the table that was read: `table_name`, or the internal table of a global index.
+    /// Rounds the usage of a finished page up to capacity units, unless the request was forwarded
+    /// here. `read_from` is the table that was read: `table_name`, or the internal table of a
+    /// global index.
     pub(crate) fn complete_page(
         &self,
         table_name: &str,
@@ -131,7 +138,8 @@ impl CallContext {
         });
     }
 
-    /// Wraps a write so that the partition's leader reports its consumed capacity, if this context has a meter.
+    /// Wraps a write so that the partition's leader reports its consumed capacity, if this context
+    /// has a meter.
     pub(crate) fn metered(&self, request: PartitionRequest) -> PartitionRequest {
         if self.is_metered() { PartitionRequest::Metered(Box::new(request)) } else { request }
     }
@@ -151,8 +159,8 @@ impl CallContext {
         }
     }
 
-    /// Adds the capacity that a forwarded request consumed on another node. If that node reported no `usage`, the total
-    /// becomes unknown.
+    /// Adds the capacity that a forwarded request consumed on another node. If that node reported
+    /// no `usage`, the total becomes unknown.
     pub(crate) fn add_usage_of_node(&self, table_name: &str, usage: Option<wire::Usage>) {
         let Some(meter) = &self.meter else { return };
         match usage {
@@ -161,7 +169,8 @@ impl CallContext {
         }
     }
 
-    /// What the request has consumed here, for the node that forwarded it. Such a request concerns one table.
+    /// What the request has consumed here, for the node that forwarded it. Such a request concerns
+    /// one table.
     pub(crate) fn usage_to_wire(&self) -> Option<wire::Usage> {
         let tables = self.meter.as_ref()?.with(Option::take)?;
         let mut total = Usage::default();

@@ -17,7 +17,8 @@ use crate::verify::{VERIFY_TIME_MAX, Verify};
 const RUNNING_MAX: usize = 4;
 /// How long a result is valid.
 const LIFETIME: Duration = Duration::from_secs(600);
-/// How often a comparison is tried. A partition that cannot be compared is copied anyway, because it may be about to lose its last copy.
+/// How often a comparison is tried. A partition that cannot be compared is copied anyway, because
+/// it may be about to lose its last copy.
 const ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -100,7 +101,8 @@ async fn compare(verify: &Verify, service: &Service, group: GroupId) -> Comparis
     ComparisonState::Passed
 }
 
-/// Whether all replicas that can become the source of a copy have the same items, as far as the comparison shows. Suspects send no snapshots.
+/// Whether all replicas that can become the source of a copy have the same items, as far as the
+/// comparison shows. Suspects send no snapshots.
 fn may_be_copied(compared: &v1::VerifyPartitionResponse) -> bool {
     let sources = compared.replicas.iter().filter(|replica| !replica.suspect);
     let mut sums = sources.filter_map(|replica| replica.sum);

@@ -1,9 +1,9 @@
 //! Creates, backfills and deletes global indexes.
 //!
-//! The entries of an index are a table of their own, see [`stator_catalog::indexes`]. Its partitions
-//! receive the items from the leaders of the table's partitions, in the same way as other regions:
-//! [`stator_replicas::feeds`]. So an index is slightly behind its table, and reads of it are eventually
-//! consistent.
+//! The entries of an index are a table of their own, see [`stator_catalog::indexes`]. Its
+//! partitions receive the items from the leaders of the table's partitions, in the same way as
+//! other regions: [`stator_replicas::feeds`]. So an index is slightly behind its table, and reads
+//! of it are eventually consistent.
 //!
 //! ```text
 //! 1. The table's record names the index as `CREATING`, and the table's partitions start to log the old keys of items.
@@ -11,8 +11,8 @@
 //! 3. Each of its partitions has received all items, and the index becomes `ACTIVE`.
 //! 4. To delete the index, it becomes `DELETING`. Then the table of its entries is deleted, and then the index.
 //! ```
-//! The node that leads the catalog does these steps, and each can be repeated. It also deletes entries whose table is
-//! deleted.
+//! The node that leads the catalog does these steps, and each can be repeated. It also deletes
+//! entries whose table is deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +31,8 @@ use crate::status::StatusReader;
 use crate::tables::TableOperations;
 
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum partitions of a global index. It is low because every partition of the table sends to every partition of the
-/// index.
+/// Maximum partitions of a global index. It is low because every partition of the table sends to
+/// every partition of the index.
 const PARTITIONS_MAX: usize = 16;
 
 /// Creates, backfills and deletes the global indexes of all tables.
@@ -72,8 +72,8 @@ impl IndexTask {
         Ok(is_done)
     }
 
-    /// Starts deleting `entries`, the internal table of a global index, if its index or base table is deleted. Returns
-    /// true if there is nothing to do.
+    /// Starts deleting `entries`, the internal table of a global index, if its index or base table
+    /// is deleted. Returns true if there is nothing to do.
     async fn delete_unused_entries(
         &self,
         entries: &TableRecord,
@@ -111,7 +111,8 @@ impl IndexTask {
         for index in &table.settings.indexes {
             let name = entries_of(&table.name, &index.index.name);
             let of = IndexOf { table_id: table.id, begun_ms: index.begun_ms };
-            // If the internal table of an earlier index still has this name, wait until it is deleted.
+            // If the internal table of an earlier index still has this name, wait until it is
+            // deleted.
             let entries = tables.iter().find(|table| table.name == name);
             let is_taken = entries.is_some_and(|entries| entries.settings.index_of != Some(of));
             let status = match (index.status, entries) {

@@ -1,8 +1,8 @@
 //! The tasks that change the cluster until it matches the catalog's records.
 //!
 //! They run on the node that leads the catalog. Each task does the next step for each record, and
-//! checks again after a pause. Every step can be repeated, and two nodes may do the same step at once
-//! while the catalog gets a new leader.
+//! checks again after a pause. Every step can be repeated, and two nodes may do the same step at
+//! once while the catalog gets a new leader.
 //!
 //! ```text
 //! replicas   creates and removes replicas      regions            decides in which regions a table is
@@ -37,8 +37,8 @@ pub(crate) trait ReconcileTask {
     const INTERVAL: Duration;
     /// How often to check although the catalog has not changed.
     const RECHECK_INTERVAL: Duration = Duration::MAX;
-    /// Whether a client may be waiting for the task. If so, a write to the catalog wakes it, and the
-    /// pauses after that write are short until nothing is left to do.
+    /// Whether a client may be waiting for the task. If so, a write to the catalog wakes it, and
+    /// the pauses after that write are short until nothing is left to do.
     const IS_URGENT: bool = false;
 
     /// Does the next step for each record. Returns whether nothing is left to do.
@@ -48,8 +48,8 @@ pub(crate) trait ReconcileTask {
     fn reset(&mut self) {}
 }
 
-/// Runs the steps of `task` whenever this node leads the catalog. The task must tolerate being cancelled between any
-/// two steps.
+/// Runs the steps of `task` whenever this node leads the catalog. The task must tolerate being
+/// cancelled between any two steps.
 pub(crate) async fn run<T: ReconcileTask>(
     catalog: Arc<Catalog>,
     service: Arc<Service>,

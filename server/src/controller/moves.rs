@@ -1,7 +1,9 @@
-//! Replaces, adds and moves replicas until every partition has the copies that it should have. Runs on the node that leads the catalog.
+//! Replaces, adds and moves replicas until every partition has the copies that it should have. Runs
+//! on the node that leads the catalog.
 //!
-//! [`stator_catalog::moves`] decides the steps. A pass polls all replicas of all nodes, so this task runs one only when the catalog, the
-//! reachable nodes or the full disks have changed, and then at growing intervals.
+//! [`stator_catalog::moves`] decides the steps. A pass polls all replicas of all nodes, so this
+//! task runs one only when the catalog, the reachable nodes or the full disks have changed, and
+//! then at growing intervals.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +33,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause while a change is in progress.
 const WAITING_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The longest pause while there is nothing to do. Faulty replicas, free space and load change without an event.
+/// The longest pause while there is nothing to do. Faulty replicas, free space and load change
+/// without an event.
 const SETTLED_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// After a pass that found nothing to do, the task rests for this multiple of the pass's duration.
 /// So the cost of passes over many tables stays small while tables are created one after another.
@@ -156,7 +159,8 @@ impl Groups for Nodes {
         if of == resources.own {
             return report().await;
         }
-        // A call to a dead node would delay every pass. The node's own messages show when it is back.
+        // A call to a dead node would delay every pass. The node's own messages show when it is
+        // back.
         let (liveness, now_ns) = (&status.liveness, resources.runtime.clock.monotonic_ns());
         let has_missed_call =
             matches!(liveness.of(of, now_ns).0, Liveness::Suspect | Liveness::Dead);

@@ -1,4 +1,5 @@
-//! Keeps the endpoints of other regions current, so that replication continues when their nodes are replaced.
+//! Keeps the endpoints of other regions current, so that replication continues when their nodes are
+//! replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,8 @@ impl EndpointTask {
         if current.iter().all(|endpoint| region.endpoints.contains(endpoint)) {
             return Ok(());
         }
-        // An endpoint that is not a node's own address may be the only way to reach the region. It stays first while it answers.
+        // An endpoint that is not a node's own address may be the only way to reach the region. It
+        // stays first while it answers.
         let others = region.endpoints.iter().filter(|endpoint| !current.contains(endpoint));
         let answering = join_all(others.map(|endpoint| async {
             self.nodes_of(&region, std::slice::from_ref(endpoint)).await.map(|_| endpoint.clone())

@@ -1,8 +1,9 @@
 //! Decides in which regions a table is. Runs on the node that leads the catalog.
 //!
-//! Each region stores the list of a table's regions ([`RegionsRecord`]). It sends the list to the others after a change, until they answer,
-//! and again at intervals. It also does what the list asks of this region: create the table, report that the initial sync is complete, or
-//! delete the table once it was removed from the list. Each step can be repeated.
+//! Each region stores the list of a table's regions ([`RegionsRecord`]). It sends the list to the
+//! others after a change, until they answer, and again at intervals. It also does what the list
+//! asks of this region: create the table, report that the initial sync is complete, or delete the
+//! table once it was removed from the list. Each step can be repeated.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +31,8 @@ const REGION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a table's unchanged list of regions is resent to a region that has acknowledged it.
 const RESEND_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How long to wait for client writes to stop after a table starts to leave this region. It is longer than nodes cache
-/// a table's record.
+/// How long to wait for client writes to stop after a table starts to leave this region. It is
+/// longer than nodes cache a table's record.
 const WRITES_END_AFTER: Duration = Duration::from_secs(5);
 const TABLES_AT_ONCE: usize = 16;
 
@@ -70,7 +71,8 @@ impl ReconcileTask for RegionTask {
 }
 
 impl RegionTask {
-    /// Does the next step for each table that is in several regions. Returns whether nothing is left to do.
+    /// Does the next step for each table that is in several regions. Returns whether nothing is
+    /// left to do.
     async fn update_regions(&self, seen: &mut BTreeMap<u32, TableProgress>) -> Result<bool> {
         let cx = self.service.background_context(CATALOG_TIMEOUT);
         let is_shared = |table: &&Arc<TableRecord>| {
@@ -110,8 +112,8 @@ impl RegionTask {
     ) -> Result<bool> {
         let Some(regions) = &table.settings.regions else { return Ok(true) };
         let Some(status) = regions.status() else {
-            // The other regions removed this region as lost. Keep the local data unless a user has asked to delete the
-            // table.
+            // The other regions removed this region as lost. Keep the local data unless a user has
+            // asked to delete the table.
             return if regions.is_deleted {
                 self.delete_here(table, regions, known).await
             } else {
@@ -173,8 +175,8 @@ impl RegionTask {
         Ok(false)
     }
 
-    /// Sends the list of a table's regions to the regions that have not acknowledged it, and merges their answers. Returns whether all have
-    /// answered.
+    /// Sends the list of a table's regions to the regions that have not acknowledged it, and merges
+    /// their answers. Returns whether all have answered.
     async fn send_regions_to_others(
         &self,
         table: &TableRecord,
@@ -239,15 +241,16 @@ impl RegionTask {
             let left = regions.without(&regions.own);
             let is_other =
                 |region: &&RegionRecord| regions.others().any(|(it, _)| *it == region.name);
-            // Notify the other regions, and ignore failures: an unreachable region learns of the deletion when it next
-            // sends its own list.
+            // Notify the other regions, and ignore failures: an unreachable region learns of the
+            // deletion when it next sends its own list.
             let others = known.iter().filter(is_other);
             join_all(others.map(|region| self.send_regions(table, &left, &region.endpoints))).await;
         }
         Ok(false)
     }
 
-    /// Sends the list of a table's regions to another region. Returns the list as that region knows it.
+    /// Sends the list of a table's regions to another region. Returns the list as that region knows
+    /// it.
     async fn send_regions(
         &self,
         table: &TableRecord,

@@ -1,10 +1,12 @@
-//! Creates and removes replicas until they match the catalog's records. Runs on the node that leads the catalog.
+//! Creates and removes replicas until they match the catalog's records. Runs on the node that leads
+//! the catalog.
 //!
-//! [`reconcile`](stator_catalog::reconcile) decides the next step for each table. Replicas are created at most once, and a record is changed only if it is still the
-//! one that was read. So each step can be repeated, and two nodes may do it at the same time.
+//! [`reconcile`](stator_catalog::reconcile) decides the next step for each table. Replicas are
+//! created at most once, and a record is changed only if it is still the one that was read. So each
+//! step can be repeated, and two nodes may do it at the same time.
 //!
-//! A paused node accepts calls and does not answer. It delays a pass by one call: the rest of the pass skips it, and so do the following passes until it
-//! answers again.
+//! A paused node accepts calls and does not answer. It delays a pass by one call: the rest of the
+//! pass skips it, and so do the following passes until it answers again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -72,7 +74,8 @@ impl ReplicaTask {
         self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes a call to a node, unless the node is skipped. The call ends early if the node falls silent.
+    /// Makes a call to a node, unless the node is skipped. The call ends early if the node falls
+    /// silent.
     async fn call<T>(
         &self,
         to: NodeId,

@@ -50,7 +50,8 @@ pub enum DirError {
         /// The engine in the settings.
         asked: EngineKind,
     },
-    /// The directory belongs to a node and cannot be opened as an embedded database, or the reverse.
+    /// The directory belongs to a node and cannot be opened as an embedded database, or the
+    /// reverse.
     Mode {
         /// The path of the data directory.
         dir: PathBuf,

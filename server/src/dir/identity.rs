@@ -10,8 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::DirError;
 use crate::config::{EngineKind, engine_name};
 
-/// The newest format of `node.toml` and its directory that this version reads. A directory gets it when the members of groups may change, because
-/// older programs would report the new records as damage (R36).
+/// The newest format of `node.toml` and its directory that this version reads. A directory gets it
+/// when the members of groups may change, because older programs would report the new records as
+/// damage (R36).
 pub const FORMAT: u64 = 2;
 /// The format of a new directory.
 const FIRST_FORMAT: u64 = 1;
@@ -38,7 +39,8 @@ pub struct CatalogMember {
     pub replica_id: u64,
     /// The address that others connect to, `host:port`.
     pub address: String,
-    /// The incarnation of the node's data directory, once it is known. A node with another incarnation is a different node (R8).
+    /// The incarnation of the node's data directory, once it is known. A node with another
+    /// incarnation is a different node (R8).
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -48,7 +50,8 @@ pub struct CatalogMember {
     pub incarnation: Option<u64>,
 }
 
-/// Durations that must be the same on all nodes of a cluster, because leases depend on them (R2). In microseconds.
+/// Durations that must be the same on all nodes of a cluster, because leases depend on them (R2).
+/// In microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lengths {
@@ -73,8 +76,8 @@ impl Lengths {
         [("election_us", self.election_us), ("lease_us", self.lease_us)]
     }
 
-    /// Returns an error message if these durations differ from `agreed`. In the message, `who` names the node and
-    /// `place` the source of `agreed`.
+    /// Returns an error message if these durations differ from `agreed`. In the message, `who`
+    /// names the node and `place` the source of `agreed`.
     pub(crate) fn refusal(self, who: &str, agreed: Self, place: &str) -> Option<String> {
         let mut both = self.named().into_iter().zip(agreed.named());
         let ((name, own), (_, agreed)) = both.find(|(own, agreed)| own != agreed)?;
@@ -95,7 +98,8 @@ pub struct Identity {
     /// The engine, which never changes.
     #[serde(with = "engine_name")]
     pub engine: EngineKind,
-    /// A random number from the creation of the directory: a node that has lost its directory is a different node (R8).
+    /// A random number from the creation of the directory: a node that has lost its directory is a
+    /// different node (R8).
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub incarnation: u64,
     /// The cluster's id, once the node has created or joined a cluster.

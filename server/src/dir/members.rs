@@ -1,4 +1,5 @@
-//! `members.toml`: the nodes of the cluster and the replicas of the catalog, as this node last knew them.
+//! `members.toml`: the nodes of the cluster and the replicas of the catalog, as this node last knew
+//! them.
 //!
 //! The founders stay in `node.toml`, whose format older programs read (R31, R36).
 

@@ -13,14 +13,18 @@
 //! ```
 //!
 //! # Invariants
-//! - A directory that is refused is not changed. A directory of another program does not even get a lock file.
-//! - `node.toml` is replaced atomically (written beside, synced, renamed, the directory synced), so a crash leaves the old one or the new
-//!   one. It is written first, after the lock: a directory without it is new, or belongs to another program.
-//! - The kernel holds the lock on an open file: it ends with the process, however that ends, and also excludes a second open in the same
-//!   process. The file is never deleted, because two processes could hold locks of the same name then.
+//! - A directory that is refused is not changed. A directory of another program does not even get a
+//!   lock file.
+//! - `node.toml` is replaced atomically (written beside, synced, renamed, the directory synced), so
+//!   a crash leaves the old one or the new one. It is written first, after the lock: a directory
+//!   without it is new, or belongs to another program.
+//! - The kernel holds the lock on an open file: it ends with the process, however that ends, and
+//!   also excludes a second open in the same process. The file is never deleted, because two
+//!   processes could hold locks of the same name then.
 //!
 //! # Caveats
-//! The lock excludes other processes on this machine. Whether it excludes other machines depends on the file system.
+//! The lock excludes other processes on this machine. Whether it excludes other machines depends on
+//! the file system.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -51,7 +55,8 @@ const LOCAL_CLUSTER: &str = "cluster.json";
 /// The suffix of the temporary file that is used to replace a file atomically.
 const TEMPORARY: &str = ".new";
 const IDENTITY_TEMPORARY: &str = "node.toml.new";
-/// Files that a new directory may contain: those of a first start that was interrupted, and the one that `mkfs` creates.
+/// Files that a new directory may contain: those of a first start that was interrupted, and the one
+/// that `mkfs` creates.
 const ALLOWED_IN_NEW_DIR: [&str; 3] = [LOCK, IDENTITY_TEMPORARY, "lost+found"];
 const SUBDIRECTORIES: [&str; 3] = ["log", "engine", "snapshots"];
 
@@ -64,10 +69,12 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens a directory, and creates it if it does not exist. An existing one is only read, so that it can be opened on a full disk.
+    /// Opens a directory, and creates it if it does not exist. An existing one is only read, so
+    /// that it can be opened on a full disk.
     ///
     /// # Errors
-    /// The directory is in use, damaged or incompatible, or a disk operation fails: see [`DirError`]. A refused directory is not changed.
+    /// The directory is in use, damaged or incompatible, or a disk operation fails: see
+    /// [`DirError`]. A refused directory is not changed.
     pub fn open(path: &Path, engine: EngineKind, mode: Mode) -> Result<Self, DirError> {
         make(path)?;
         refuse_foreign(path)?;
@@ -120,11 +127,12 @@ impl DataDir {
         self.stored().clone()
     }
 
-    /// Assigns the directory permanently to a node of a cluster. Repeating the call changes nothing.
+    /// Assigns the directory permanently to a node of a cluster. Repeating the call changes
+    /// nothing.
     ///
     /// # Errors
-    /// [`DirError::Belongs`] if the directory belongs to another node or cluster; or a disk error, after which the directory may or may not
-    /// belong to the node at the next start.
+    /// [`DirError::Belongs`] if the directory belongs to another node or cluster; or a disk error,
+    /// after which the directory may or may not belong to the node at the next start.
     pub fn join(&self, cluster_id: &str, node_id: u64) -> Result<(), DirError> {
         let mut stored = self.stored();
         let differs = stored.cluster_id.as_deref().is_some_and(|known| known != cluster_id)
@@ -253,8 +261,9 @@ fn holder(lock: &mut File) -> Option<u32> {
     text.trim().parse().ok()
 }
 
-/// Writes the id of this process into its lock file. Only error messages use it, so it is not synced and may fail on a full disk. It always
-/// has the same length, so the file needs no truncation.
+/// Writes the id of this process into its lock file. Only error messages use it, so it is not
+/// synced and may fail on a full disk. It always has the same length, so the file needs no
+/// truncation.
 fn write_pid(lock: &mut File) {
     let _ = lock.rewind().and_then(|()| writeln!(lock, "{:<10}", std::process::id()));
 }

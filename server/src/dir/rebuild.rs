@@ -10,8 +10,8 @@
 //! ```
 //!
 //! # Invariants
-//! - Each step is durable before the next one. After a crash, the next start continues by itself, because it finds the
-//!   note (the file `rebuilding`).
+//! - Each step is durable before the next one. After a crash, the next start continues by itself,
+//!   because it finds the note (the file `rebuilding`).
 //! - The old engine is renamed once, to a new name. Nothing is deleted or overwritten.
 
 use std::fs;
@@ -45,8 +45,8 @@ impl DataDir {
         Ok(self.note()?.is_some())
     }
 
-    /// Renames the old engine's directory and creates an empty one, or resumes these steps after a crash. Returns the
-    /// old engine's new path, if there was an engine.
+    /// Renames the old engine's directory and creates an empty one, or resumes these steps after a
+    /// crash. Returns the old engine's new path, if there was an engine.
     ///
     /// # Errors
     /// A disk operation fails. It is safe to retry.
@@ -113,7 +113,8 @@ impl DataDir {
         write_whole(&self.path, NOTE, &text)
     }
 
-    /// Returns the first unused name `engine.aside-N`, or `None` if the engine's directory is empty.
+    /// Returns the first unused name `engine.aside-N`, or `None` if the engine's directory is
+    /// empty.
     fn name_aside(&self) -> Result<Option<String>, DirError> {
         let engine = self.engine();
         let mut entries = fs::read_dir(&engine).map_err(DirError::io("read", &engine))?;

@@ -5,7 +5,8 @@
 //! DIR/peer-runs.toml  the last known run of each other node
 //! DIR/stale.toml      exists after another node has shown that this directory is an old copy
 //! ```
-//! Older programs ignore these files. The log grows while such a program runs, which only makes the last recorded run look longer.
+//! Older programs ignore these files. The log grows while such a program runs, which only makes the
+//! last recorded run look longer.
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +26,8 @@ pub(crate) const RUNS_MAX: usize = 256;
 /// One run of a node, from a start to the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Run {
-    /// Orders the runs of the directory. It follows the wall clock, so a run from an old copy normally gets a higher number than the runs that the copy lacks.
+    /// Orders the runs of the directory. It follows the wall clock, so a run from an old copy
+    /// normally gets a higher number than the runs that the copy lacks.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
     pub(crate) number: u64,
     /// A random number from the start.
@@ -53,7 +55,8 @@ impl Run {
 pub(crate) struct History {
     /// Whether the end of the last run is not recorded yet.
     is_running: bool,
-    /// The groups that were added to the log when a loss of data was accepted. The engine may not have their replicas yet.
+    /// The groups that were added to the log when a loss of data was accepted. The engine may not
+    /// have their replicas yet.
     pub(crate) missing_groups: Vec<u64>,
     /// The number of the last run that reached a quorum of the catalog, or 0 if no run has.
     #[serde(serialize_with = "to_hex", deserialize_with = "from_hex")]
@@ -72,7 +75,8 @@ impl History {
         write(dir, RUNS, "The last runs of this node", self)
     }
 
-    /// Records where the last run left the log, and returns whether that is new. Only the first call counts, because each start moves the log on.
+    /// Records where the last run left the log, and returns whether that is new. Only the first
+    /// call counts, because each start moves the log on.
     pub(crate) fn end_run(&mut self, log_end: u64) -> bool {
         let was_running = std::mem::take(&mut self.is_running);
         self.runs.last_mut().filter(|_| was_running).map(|last| last.synced = log_end).is_some()
@@ -121,7 +125,8 @@ impl PeerRuns {
 pub(crate) struct StaleMarker {
     /// The node that knows a later state of this directory.
     pub(crate) refused_by: u64,
-    /// Whether this node has reached a quorum of the catalog from this copy, so that it may have committed writes that the others do not have.
+    /// Whether this node has reached a quorum of the catalog from this copy, so that it may have
+    /// committed writes that the others do not have.
     pub(crate) has_served: bool,
     /// The value of `--accept-data-loss` that overrules this refusal.
     pub(crate) code: String,

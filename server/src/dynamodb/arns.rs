@@ -1,6 +1,7 @@
 //! The ARNs by which a request names its tables.
 //!
-//! The typed API only accepts names, so the reader replaces ARNs by names. The answer names each table as the request did.
+//! The typed API only accepts names, so the reader replaces ARNs by names. The answer names each
+//! table as the request did.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,8 @@ use stator_model::api::{Answer, ConsumedCapacity};
 pub(super) struct TableArns(BTreeMap<String, String>);
 
 impl TableArns {
-    /// If `text` is a table's ARN, remembers it and returns the table's name. Otherwise returns `None`, so the ARN of
-    /// an index or stream is later refused as an invalid name.
+    /// If `text` is a table's ARN, remembers it and returns the table's name. Otherwise returns
+    /// `None`, so the ARN of an index or stream is later refused as an invalid name.
     pub(super) fn take_name(&mut self, text: &str) -> Option<String> {
         let path = text.strip_prefix("arn:").and_then(|arn| arn.split_once(":table/"));
         let name = path.map(|(_, path)| path).filter(|path| !path.contains('/'))?;

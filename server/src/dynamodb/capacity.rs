@@ -1,4 +1,5 @@
-//! The capacity settings of a table or a global index. Stator stores and returns them, and does not enforce them.
+//! The capacity settings of a table or a global index. Stator stores and returns them, and does not
+//! enforce them.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -32,9 +33,11 @@ pub(super) struct Capacity {
     increased_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     decreased_ms: Option<u64>,
-    /// The number of times that the provisioned capacity was decreased on the day of `decreased_ms`.
+    /// The number of times that the provisioned capacity was decreased on the day of
+    /// `decreased_ms`.
     decreases: u32,
-    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
+    /// not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -62,7 +65,8 @@ fn invalid<T>(problem: std::fmt::Arguments<'_>) -> Result<T> {
 }
 
 impl CapacityChange {
-    /// Removes and parses the provisioned, on-demand and warm throughput parameters of a table or an index.
+    /// Removes and parses the provisioned, on-demand and warm throughput parameters of a table or
+    /// an index.
     pub(super) fn take(fields: &mut Fields<'_>) -> Self {
         let mut units = |name: &str, members: [&str; 2]| {
             let mut fields = fields.structure(name).unwrap_or_default();
@@ -133,7 +137,8 @@ impl Capacity {
         Self { provisioned: units, ..Self::default() }
     }
 
-    /// Returns the warm throughput, which is at least the provisioned capacity, or `INITIAL` in on-demand mode.
+    /// Returns the warm throughput, which is at least the provisioned capacity, or `INITIAL` in
+    /// on-demand mode.
     fn warm(&self) -> Units {
         let floor = self.provisioned.unwrap_or(INITIAL);
         [self.warm[0].max(floor[0]), self.warm[1].max(floor[1])]
@@ -142,7 +147,8 @@ impl Capacity {
     /// Returns the capacity after a change. `provisioned` is `None` for on-demand mode.
     ///
     /// # Errors
-    /// `ValidationException` if an on-demand limit is out of range or set in provisioned mode, or if the warm throughput is too low.
+    /// `ValidationException` if an on-demand limit is out of range or set in provisioned mode, or
+    /// if the warm throughput is too low.
     pub(super) fn with(
         &self,
         change: &CapacityChange,
@@ -207,13 +213,14 @@ impl Capacity {
         Ok(new)
     }
 
-    /// Whether a warm throughput is stored. For a new table or index, this means that its request set one.
+    /// Whether a warm throughput is stored. For a new table or index, this means that its request
+    /// set one.
     pub(super) const fn has_warm(&self) -> bool {
         self.warm[0] > 0 || self.warm[1] > 0
     }
 
-    /// Returns the capacity that UpdateTable's answer shows: the old provisioned units, but the new times of the last
-    /// increase and decrease.
+    /// Returns the capacity that UpdateTable's answer shows: the old provisioned units, but the new
+    /// times of the last increase and decrease.
     pub(super) fn while_changing(&self, old: &Self, change: &CapacityChange, now_ms: u64) -> Self {
         let mut shown = self.clone();
         if self.provisioned.is_some() && old.provisioned.is_some() {

@@ -1,5 +1,6 @@
-//! The table descriptions that CreateTable, UpdateTable and DeleteTable return. DynamoDB answers before it has made the
-//! change, so these descriptions differ from what DescribeTable returns a moment later.
+//! The table descriptions that CreateTable, UpdateTable and DeleteTable return. DynamoDB answers
+//! before it has made the change, so these descriptions differ from what DescribeTable returns a
+//! moment later.
 
 use serde_json::Value;
 use stator_model::api::UpdateTable;
@@ -42,7 +43,8 @@ fn remove(description: &mut Value, name: &str) {
     }
 }
 
-/// Adjusts a table description for CreateTable's answer: warm throughput is `UPDATING` if it was requested, and omitted otherwise.
+/// Adjusts a table description for CreateTable's answer: warm throughput is `UPDATING` if it was
+/// requested, and omitted otherwise.
 pub(super) fn create(description: &mut Value, options: &Options) {
     for_each(description, |index, written| {
         if options.has_warm(index) {
@@ -53,7 +55,8 @@ pub(super) fn create(description: &mut Value, options: &Options) {
     });
 }
 
-/// Adjusts a table description for UpdateTable's answer: the parts that change are marked `UPDATING`.
+/// Adjusts a table description for UpdateTable's answer: the parts that change are marked
+/// `UPDATING`.
 pub(super) fn update(description: &mut Value, update: &UpdateTable, options: &OptionsChange) {
     let is_more = update.stream.is_some()
         || update.replica_update.is_some()
@@ -78,7 +81,8 @@ pub(super) fn update(description: &mut Value, update: &UpdateTable, options: &Op
     });
 }
 
-/// Reduces a table description to the fields that DynamoDB returns for a table that is being deleted.
+/// Reduces a table description to the fields that DynamoDB returns for a table that is being
+/// deleted.
 pub(super) fn delete(description: &mut Value) {
     if let Value::Object(members) = description {
         members.retain(|name, _| OF_DELETED.contains(&name.as_str()));

@@ -1,5 +1,5 @@
-//! The description of a table, as CreateTable, DescribeTable, UpdateTable and DeleteTable answer it. [`options`](super::options) adds the settings
-//! that only this API has.
+//! The description of a table, as CreateTable, DescribeTable, UpdateTable and DeleteTable answer
+//! it. [`options`](super::options) adds the settings that only this API has.
 
 use serde_json::{Map, Value, json};
 use stator_model::schema::{
@@ -67,7 +67,8 @@ pub(super) fn describe(table: &TableDescription) -> Value {
     description
 }
 
-/// Builds `AttributeDefinitions`: the key attributes of the table and its indexes, without duplicates.
+/// Builds `AttributeDefinitions`: the key attributes of the table and its indexes, without
+/// duplicates.
 fn definitions(table: &TableDescription) -> Value {
     let schema = &table.key_schema;
     let local = schema.local_indexes.iter().map(|index| &index.sort);
@@ -109,7 +110,8 @@ fn local_index(table: &TableDescription, index: &LocalIndex, arn: &str) -> Value
     })
 }
 
-/// Describes a global index. `is_new` is true while the table itself is being created, when no backfill is reported.
+/// Describes a global index. `is_new` is true while the table itself is being created, when no
+/// backfill is reported.
 fn global_index(description: &GlobalIndexDescription, is_new: bool, arn: &str) -> Value {
     let index = &description.index;
     let mut written = json!({

@@ -1,4 +1,5 @@
-//! `SSESpecification`: the encryption key of a table. Stator stores and describes it, and does not encrypt.
+//! `SSESpecification`: the encryption key of a table. Stator stores and describes it, and does not
+//! encrypt.
 
 use serde_json::{Value, json};
 use stator_model::Result;
@@ -42,10 +43,12 @@ impl Encryption {
         Err(invalid(problem))
     }
 
-    /// Returns the ARN of the table's encryption key after this change. `old` is the current key's ARN.
+    /// Returns the ARN of the table's encryption key after this change. `old` is the current key's
+    /// ARN.
     ///
     /// # Errors
-    /// `ValidationException` if the table already has a KMS key, and the request names the same key or no key.
+    /// `ValidationException` if the table already has a KMS key, and the request names the same key
+    /// or no key.
     pub(super) fn key_after(&self, old: Option<&str>) -> Result<Option<String>> {
         let Self::Kms(key) = self else { return Ok(None) };
         let new = key_arn(key.as_deref().unwrap_or(DEFAULT_KEY));

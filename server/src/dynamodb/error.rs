@@ -13,7 +13,8 @@ use crate::entry::Failure;
 use crate::metrics::Outcome;
 use crate::signature::Denial;
 
-/// The maximum length of a message, in bytes. Messages repeat texts of the request, which can be long.
+/// The maximum length of a message, in bytes. Messages repeat texts of the request, which can be
+/// long.
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 
 /// Why a request is refused or has failed.
@@ -58,7 +59,8 @@ impl Refusal {
             Self::TooLarge => 413,
             Self::Error(error) => match error.kind() {
                 ErrorKind::InternalServerError | ErrorKind::Uncertain => 500,
-                // SDKs send the request again in both cases, but 503 promises that nothing was applied.
+                // SDKs send the request again in both cases, but 503 promises that nothing was
+                // applied.
                 ErrorKind::Unavailable | ErrorKind::DeadlineExceeded => {
                     if error.applied() == Applied::No { 503 } else { 500 }
                 }
@@ -141,8 +143,8 @@ pub(super) fn worded(operation: &str, error: Error) -> Error {
     if is_of_request { of_request(operation, error) } else { error }
 }
 
-/// Rewrites an error that does not depend on the table or item. PutItem, UpdateItem and DeleteItem add `1 validation error
-/// detected`.
+/// Rewrites an error that does not depend on the table or item. PutItem, UpdateItem and DeleteItem
+/// add `1 validation error detected`.
 pub(super) fn of_request(operation: &str, error: Error) -> Error {
     if operation == "BatchWriteItem" && error.reason() == Some(&Cause::EmptyNumber) {
         // BatchWriteItem's message has no trailing colon.

@@ -1,4 +1,5 @@
-//! Typed access to the fields of a request. The request has been checked against its schema (`Shape`), so each field has its declared type.
+//! Typed access to the fields of a request. The request has been checked against its schema
+//! (`Shape`), so each field has its declared type.
 
 use stator_model::api::{Names, Values};
 use stator_model::shape::{Document, Field};
@@ -109,7 +110,8 @@ impl<'a> Fields<'a> {
         texts.collect()
     }
 
-    /// Removes the list field `name` and returns its objects. A null element becomes an empty object.
+    /// Removes the list field `name` and returns its objects. A null element becomes an empty
+    /// object.
     pub(super) fn structures(&mut self, name: &str) -> impl Iterator<Item = Self> + use<'a> {
         self.list(name).into_iter().map(Self::of)
     }

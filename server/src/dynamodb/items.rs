@@ -108,7 +108,8 @@ pub(super) fn batch_get_item(mut fields: Fields<'_>) -> Result<BatchGetItem> {
     let tables = fields.map("RequestItems").into_iter();
     let tables: Vec<_> = tables.map(|(table, get)| (table, Fields::of(get))).collect();
     let has = |name| (name, tables.iter().any(|(_, get)| get.has(name)));
-    // DynamoDB refuses `AttributesToGet` and `ProjectionExpression` in one call, even for different tables.
+    // DynamoDB refuses `AttributesToGet` and `ProjectionExpression` in one call, even for different
+    // tables.
     stator_model::legacy::refuse_mixing(&[has("AttributesToGet")], &[has("ProjectionExpression")])?;
     let mut request_items: BTreeMap<String, KeysAndAttributes> = BTreeMap::new();
     for (table, mut fields) in tables {

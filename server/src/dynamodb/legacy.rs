@@ -11,7 +11,8 @@ use stator_model::{Error, Result};
 
 use super::fields::Fields;
 
-/// The legacy parameters of all operations, in the order in which DynamoDB's error messages list them.
+/// The legacy parameters of all operations, in the order in which DynamoDB's error messages list
+/// them.
 const LEGACY: [&str; 7] = [
     "AttributesToGet",
     "AttributeUpdates",
@@ -21,7 +22,8 @@ const LEGACY: [&str; 7] = [
     "ConditionalOperator",
     "KeyConditions",
 ];
-/// The expression parameters of all operations, in the order in which DynamoDB's error messages list them.
+/// The expression parameters of all operations, in the order in which DynamoDB's error messages
+/// list them.
 const EXPRESSIONS: [&str; 5] = [
     "ProjectionExpression",
     "UpdateExpression",
@@ -30,7 +32,8 @@ const EXPRESSIONS: [&str; 5] = [
     "KeyConditionExpression",
 ];
 
-/// Refuses a request that has both legacy parameters and expressions. DynamoDB reports this before invalid values.
+/// Refuses a request that has both legacy parameters and expressions. DynamoDB reports this before
+/// invalid values.
 pub(super) fn refuse_mixing(fields: &Fields<'_>) -> Result<()> {
     let has_key_expression = fields.has("KeyConditionExpression");
     // KeyConditions can be combined with other expressions.
@@ -52,7 +55,8 @@ pub(super) fn take(fields: &mut Fields<'_>) -> Result<LegacyParameters> {
         expected: by_attribute(fields, "Expected", expected)?,
         filter: by_attribute(fields, filter, condition)?,
         key_conditions: by_attribute(fields, "KeyConditions", condition)?,
-        // Use the default for an unknown operator here. `order::unknown_choice` refuses it, but errors in the conditions take precedence.
+        // Use the default for an unknown operator here. `order::unknown_choice` refuses it, but
+        // errors in the conditions take precedence.
         conditional_operator: operator
             .map(|name| ConditionalOperator::from_name(&name).unwrap_or_default()),
     })

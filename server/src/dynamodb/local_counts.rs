@@ -1,7 +1,8 @@
 //! The number and size of the items in local indexes, for the description of a table.
 //!
 //! Partitions count only the items of the table, so this module reads the index. It skips the
-//! indexes of a large table and gives up on a large index, which then keeps the figures of its table: they are an upper bound.
+//! indexes of a large table and gives up on a large index, which then keeps the figures of its
+//! table: they are an upper bound.
 
 use std::time::Duration;
 

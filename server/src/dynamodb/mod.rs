@@ -1,19 +1,25 @@
-//! DynamoDB's API over HTTP, as its SDKs speak it: JSON 1.0, with the operation in the header `X-Amz-Target`.
+//! DynamoDB's API over HTTP, as its SDKs speak it: JSON 1.0, with the operation in the header
+//! `X-Amz-Target`.
 //!
-//! It shares the node's client port with gRPC. `listener::http` answers `POST /` over HTTP/1.1 and HTTP/2, after the same admission control, and
-//! this module translates. A request takes these steps:
+//! It shares the node's client port with gRPC. `listener::http` answers `POST /` over HTTP/1.1 and
+//! HTTP/2, after the same admission control, and this module translates. A request takes these
+//! steps:
 //!
-//! 1. `reader` reads the body into a [`Document`](stator_model::shape::Document), guided by the generated shape of the operation ([`stator_model::shape`]). A value of the
-//!    wrong JSON type ends the request with a `SerializationException`.
+//! 1. `reader` reads the body into a [`Document`](stator_model::shape::Document), guided by the
+//!    generated shape of the operation ([`stator_model::shape`]). A value of the wrong JSON type
+//!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
-//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy` and `streams`. The call then passes the
-//!    node's [`Entry`] once, under its own name. `partiql` converts statements after that, when it has their table.
-//! 4. `table_call` does the operations on a table, which has settings and tags that the typed API does not have. `tables` and `schema` read
-//!    their parameters, and `changing` adjusts the table description in the answer to a change.
+//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy` and
+//!    `streams`. The call then passes the node's [`Entry`] once, under its own name. `partiql`
+//!    converts statements after that, when it has their table.
+//! 4. `table_call` does the operations on a table, which has settings and tags that the typed API
+//!    does not have. `tables` and `schema` read their parameters, and `changing` adjusts the table
+//!    description in the answer to a change.
 //! 5. `answer`, `streams` and `description` write the answer as JSON, `error` an error.
 //!    `region` puts the client's region into its ARNs.
 //!
-//! `operations` lists which operations are supported, which report a disabled feature, and which are refused.
+//! `operations` lists which operations are supported, which report a disabled feature, and which
+//! are refused.
 //!
 //! `docs/guide/dynamodb-api.md` lists what works.
 
@@ -237,7 +243,8 @@ impl Call {
     }
 }
 
-/// Serves a request. A filter on a secondary index follows DynamoDB's rules here, which differ from the typed API's.
+/// Serves a request. A filter on a secondary index follows DynamoDB's rules here, which differ from
+/// the typed API's.
 async fn serve(request: &Request, node: &NodeParts, cx: &CallContext) -> Result<Answer> {
     let filters_index = match request {
         Request::Scan(it) => it.index_name.is_some() && it.filter_expression.is_some(),
@@ -272,8 +279,8 @@ fn unwritable(error: serde_json::Error) -> Error {
     Error::internal(format!("The answer cannot be written: {error}"))
 }
 
-/// Converts a request's fields to `Work`, and also returns its legacy parameters. The checks run in DynamoDB's order,
-/// so that the same error comes first.
+/// Converts a request's fields to `Work`, and also returns its legacy parameters. The checks run in
+/// DynamoDB's order, so that the same error comes first.
 fn convert(kind: OperationKind, mut fields: Fields<'_>) -> Result<(Work, LegacyParameters)> {
     order::check_written(kind.name(), &fields)?;
     legacy::refuse_mixing(&fields)?;

@@ -1,8 +1,8 @@
 //! The operations of DynamoDB and DynamoDB Streams, and whether Stator supports them.
 //!
-//! Stator answers each operation that has a request schema ([`Shape::of_request`]). Some of these report that a feature
-//! is disabled. It refuses all others by name. `docs/guide/dynamodb-operations.md` lists them; a test compares it with
-//! `manual`.
+//! Stator answers each operation that has a request schema ([`Shape::of_request`]). Some of these
+//! report that a feature is disabled. It refuses all others by name.
+//! `docs/guide/dynamodb-operations.md` lists them; a test compares it with `manual`.
 
 use serde_json::{Value, json};
 use stator_model::schema::TableDescription;
@@ -189,7 +189,8 @@ The three operations on resource policies fail with `ResourceNotFoundException` 
 mod tests {
     use super::*;
 
-    /// Run this test with `STATOR_WRITE_MANUAL=1` to regenerate `docs/guide/dynamodb-operations.md`.
+    /// Run this test with `STATOR_WRITE_MANUAL=1` to regenerate
+    /// `docs/guide/dynamodb-operations.md`.
     #[test]
     fn the_manual_lists_every_operation() {
         const PAGE: &str =

@@ -1,8 +1,9 @@
-//! The settings of a table that Stator stores and returns, but that have no effect: billing, capacity, table class, encryption and tags.
+//! The settings of a table that Stator stores and returns, but that have no effect: billing,
+//! capacity, table class, encryption and tags.
 //!
-//! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which only this module
-//! reads. Unknown fields are kept in `rest`, and missing ones get defaults, so that nodes of different versions can
-//! update the same record.
+//! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which
+//! only this module reads. Unknown fields are kept in `rest`, and missing ones get defaults, so
+//! that nodes of different versions can update the same record.
 
 mod change;
 
@@ -37,7 +38,8 @@ pub(super) struct Options {
     encryption_key: Option<String>,
     #[serde(skip_serializing_if = "Tags::is_empty")]
     pub(super) tags: Tags,
-    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
+    /// not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -49,7 +51,8 @@ struct Class {
     /// When the table class was last changed. `None` if it was set at creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_ms: Option<u64>,
-    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does not lose them.
+    /// Unknown JSON fields from newer versions of Stator, kept so that rewriting the record does
+    /// not lose them.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -90,8 +93,8 @@ impl Options {
     /// Returns the options after a change. `indexes` are the table's global indexes after it.
     ///
     /// # Errors
-    /// `ValidationException` if the change is invalid for the table's current options. `ResourceNotFoundException` if
-    /// it names an unknown index.
+    /// `ValidationException` if the change is invalid for the table's current options.
+    /// `ResourceNotFoundException` if it names an unknown index.
     pub(super) fn with(
         &self,
         change: &OptionsChange,
@@ -195,7 +198,8 @@ impl Options {
         old.with(requested, provisioned, (is_new, CapacityOwner::Index(name)), now_ms)
     }
 
-    /// Returns the options that UpdateTable's answer shows. As in DynamoDB, most still have their values from before the change.
+    /// Returns the options that UpdateTable's answer shows. As in DynamoDB, most still have their
+    /// values from before the change.
     pub(super) fn while_changing(&self, old: &Self, change: &OptionsChange, now_ms: u64) -> Self {
         let mut shown = self.clone();
         shown.table = self.table.while_changing(&old.table, &change.table, now_ms);
@@ -231,14 +235,15 @@ impl Options {
             .is_some_and(Capacity::has_warm)
     }
 
-    /// Returns the capacity of an index, or the table's provisioned capacity if none is stored for the index.
+    /// Returns the capacity of an index, or the table's provisioned capacity if none is stored for
+    /// the index.
     fn index(&self, name: &str) -> Capacity {
         let of_table = || Capacity::provisioned(self.table.provisioned);
         self.indexes.get(name).cloned().unwrap_or_else(of_table)
     }
 
-    /// Adds the options to the description of a table. `created_ms` is `None` if the table was not on demand when it was created, or is being
-    /// created.
+    /// Adds the options to the description of a table. `created_ms` is `None` if the table was not
+    /// on demand when it was created, or is being created.
     pub(super) fn describe(&self, created_ms: Option<u64>, written: &mut Value, now_ms: u64) {
         self.table.describe(written, now_ms);
         // A table that was always provisioned has no `BillingModeSummary`.

@@ -1,4 +1,5 @@
-//! Checks that run early or late, so that a request with several mistakes gets the same error as from DynamoDB.
+//! Checks that run early or late, so that a request with several mistakes gets the same error as
+//! from DynamoDB.
 
 use stator_model::api::refuse_useless_placeholders;
 use stator_model::shape::Document;
@@ -11,7 +12,8 @@ use super::value::is_unreadable;
 const EXPRESSIONS: [&str; 4] =
     ["KeyConditionExpression", "FilterExpression", "UpdateExpression", "ConditionExpression"];
 
-/// Refuses an item or key with an invalid value. PutItem, UpdateItem and DeleteItem check it before their other parameters.
+/// Refuses an item or key with an invalid value. PutItem, UpdateItem and DeleteItem check it before
+/// their other parameters.
 pub(super) fn check_written(operation: &str, fields: &Fields<'_>) -> Result<()> {
     let name = match operation {
         "PutItem" => "Item",
@@ -26,7 +28,8 @@ pub(super) fn check_written(operation: &str, fields: &Fields<'_>) -> Result<()> 
     }
 }
 
-/// Refuses placeholders with invalid values, and placeholders that no expression can use. DynamoDB checks this before keys and items.
+/// Refuses placeholders with invalid values, and placeholders that no expression can use. DynamoDB
+/// checks this before keys and items.
 pub(super) fn check_placeholders(fields: &Fields<'_>) -> Result<()> {
     if let Some(Document::Item(Err(invalid))) = fields.get(VALUES)
         && !is_unreadable(&invalid.error)
@@ -41,11 +44,12 @@ pub(super) fn check_placeholders(fields: &Fields<'_>) -> Result<()> {
     )
 }
 
-/// Removes `ExclusiveStartKey` if it has an invalid value, and returns its error. The caller reports this error only if
-/// the expressions are valid.
+/// Removes `ExclusiveStartKey` if it has an invalid value, and returns its error. The caller
+/// reports this error only if the expressions are valid.
 ///
 /// # Errors
-/// The key contains something that is not an attribute value. This error takes precedence over errors in expressions.
+/// The key contains something that is not an attribute value. This error takes precedence over
+/// errors in expressions.
 pub(super) fn take_invalid_start_key(fields: &mut Fields<'_>) -> Result<Option<Error>> {
     const NAME: &str = "ExclusiveStartKey";
     let Some(Document::Item(Err(_))) = fields.get(NAME) else { return Ok(None) };
@@ -58,7 +62,8 @@ pub(super) fn take_invalid_start_key(fields: &mut Fields<'_>) -> Result<Option<E
     }
 }
 
-/// The error for an unknown `ConditionalOperator` or `Select`. DynamoDB reports it after the errors of the legacy parameters.
+/// The error for an unknown `ConditionalOperator` or `Select`. DynamoDB reports it after the errors
+/// of the legacy parameters.
 pub(super) fn unknown_choice(fields: &Fields<'_>) -> Option<Error> {
     const CHOICES: [(&str, &str, &[&str]); 2] = [
         ("ConditionalOperator", "Value '{}' at 'conditionalOperator'", &["AND", "OR"]),

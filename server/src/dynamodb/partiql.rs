@@ -1,6 +1,7 @@
 //! PartiQL: `ExecuteStatement` and `BatchExecuteStatement`.
 //!
-//! A statement runs as a request of [`stator_model::api`]. The keys and indexes of its table decide which one.
+//! A statement runs as a request of [`stator_model::api`]. The keys and indexes of its table decide
+//! which one.
 
 mod batch;
 #[cfg(test)]
@@ -32,7 +33,8 @@ const PARTS_PER_PAGE: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Execution {
     statement: Statement,
-    /// The hash of the statement and its parameters. A `NextToken` is only valid if it contains this hash.
+    /// The hash of the statement and its parameters. A `NextToken` is only valid if it contains
+    /// this hash.
     hash: u64,
     options: ReadOptions,
     /// Whether the `NextToken` is of a plan that splits a partition key. `None` without a token.

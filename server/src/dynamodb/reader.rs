@@ -1,7 +1,8 @@
 //! Reads the JSON of a request into a [`Document`], guided by the request's shape.
 //!
-//! Members that the shape does not have are skipped. The ARN of a table becomes its name. A value of the wrong JSON type ends the request at
-//! once. An invalid attribute value, such as a malformed number, is kept for later, because violations of the shape are reported first.
+//! Members that the shape does not have are skipped. The ARN of a table becomes its name. A value
+//! of the wrong JSON type ends the request at once. An invalid attribute value, such as a malformed
+//! number, is kept for later, because violations of the shape are reported first.
 //!
 //! `serde_json` refuses more than 128 nested arrays and objects, so the recursion here is bounded.
 
@@ -26,7 +27,8 @@ const SILENT: &str = "";
 /// Reads a request with this shape. Returns its members, and the ARNs by which it names tables.
 ///
 /// # Errors
-/// `SerializationException` if the body is not JSON, or has a value of the wrong type, a duplicate key or too many elements.
+/// `SerializationException` if the body is not JSON, or has a value of the wrong type, a duplicate
+/// key or too many elements.
 pub(super) fn read<'a>(
     shape: &'static Shape,
     body: &'a [u8],
@@ -51,15 +53,18 @@ pub(super) const fn not_json() -> Refusal {
     Refusal::Serialization(Cow::Borrowed(SILENT))
 }
 
-/// The maximum number of members and elements in a request, without attribute values. No valid request has as many.
+/// The maximum number of members and elements in a request, without attribute values. No valid
+/// request has as many.
 const ELEMENTS_MAX: usize = 100_000;
-/// The maximum number of attributes, and of elements of lists, sets and maps, in a request: 25 items with 40,000 each.
+/// The maximum number of attributes, and of elements of lists, sets and maps, in a request: 25
+/// items with 40,000 each.
 const VALUES_MAX: usize = 1_000_000;
 
 /// The state while a request is read.
 #[derive(Default)]
 pub(super) struct ReadState {
-    /// The message of the parse error. It is kept here because `serde_json` would append a line number to it.
+    /// The message of the parse error. It is kept here because `serde_json` would append a line
+    /// number to it.
     text: Cell<Cow<'static, str>>,
     arns: RefCell<TableArns>,
     elements: Cell<usize>,
@@ -154,7 +159,8 @@ impl Token {
                 format!("{} cannot be converted to {scalar}", token.name()).into()
             }
             (_, Parent::Structure) => "Unexpected field type".into(),
-            // Inside a list or map, DynamoDB sends a message if it expected a structure, but not if it expected another list or map.
+            // Inside a list or map, DynamoDB sends a message if it expected a structure, but not if
+            // it expected another list or map.
             _ if matches!(expected, Kind::Value | Kind::Structure(_)) => {
                 "Unexpected value type in payload".into()
             }
@@ -199,7 +205,8 @@ impl Seed<'_> {
         }
     }
 
-    /// Converts a number. Fractions are cut off, and numbers out of range become the nearest valid one.
+    /// Converts a number. Fractions are cut off, and numbers out of range become the nearest valid
+    /// one.
     fn number<'de, E: serde::de::Error>(self, text: &str) -> Result<Document<'de>, E> {
         let (min, max) = match self.shape.kind {
             Kind::Integer => (i32::MIN.into(), i32::MAX.into()),

@@ -20,7 +20,8 @@ const FALLBACK: &str = "us-east-1";
 pub(crate) struct Region<'a>(&'a str);
 
 impl<'a> Region<'a> {
-    /// Uses the region from the request's signature, if it has the form of AWS's, such as `eu-west-1`.
+    /// Uses the region from the request's signature, if it has the form of AWS's, such as
+    /// `eu-west-1`.
     pub(crate) fn new(signed: Option<&'a str>) -> Self {
         let is_of_aws = |name: &&str| {
             let mut parts = name.rsplit('-');

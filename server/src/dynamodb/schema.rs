@@ -56,7 +56,8 @@ impl Definitions {
         Ok(KeySchema::new(partition, sort))
     }
 
-    /// Parses the `KeySchema` of a table or local index: one partition key attribute and an optional sort key attribute.
+    /// Parses the `KeySchema` of a table or local index: one partition key attribute and an
+    /// optional sort key attribute.
     fn pair(&mut self, fields: &mut Fields<'_>) -> Result<(KeyAttribute, Option<KeyAttribute>)> {
         let keys = self.keys(fields)?;
         match keys.as_slice() {
@@ -67,8 +68,8 @@ impl Definitions {
         }
     }
 
-    /// Takes a `KeySchema`, which must begin with a `HASH` element. Returns each attribute, and whether it is part of the
-    /// partition key.
+    /// Takes a `KeySchema`, which must begin with a `HASH` element. Returns each attribute, and
+    /// whether it is part of the partition key.
     fn keys(&mut self, fields: &mut Fields<'_>) -> Result<Vec<(KeyAttribute, bool)>> {
         let elements = fields.structures("KeySchema").map(|mut element| {
             let is_partition = element.is("KeyType", "HASH");

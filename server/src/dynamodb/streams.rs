@@ -1,6 +1,7 @@
 //! The operations of DynamoDB Streams.
 //!
-//! Stator's own view `IMAGES_AND_CONFLICTS` looks like `NEW_AND_OLD_IMAGES` here: records of conflicts are left out.
+//! Stator's own view `IMAGES_AND_CONFLICTS` looks like `NEW_AND_OLD_IMAGES` here: records of
+//! conflicts are left out.
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -53,8 +54,8 @@ pub(super) fn describe_stream(mut fields: Fields<'_>) -> stator_model::Result<De
     {
         return Err(invalid(format_args!("{name} of ShardFilter cannot be null")));
     }
-    // `ShardFilter` asks for a shard's children, but partitions never split. Return an empty list by starting after the
-    // highest possible shard id.
+    // `ShardFilter` asks for a shard's children, but partitions never split. Return an empty list
+    // by starting after the highest possible shard id.
     let is_filtered = filter.is_some();
     let start = fields.text("ExclusiveStartShardId");
     // As in DynamoDB, an invalid `ExclusiveStartShardId` also gives an empty list.
@@ -160,7 +161,8 @@ fn shard(shard: &Shard) -> Value {
     written
 }
 
-/// Encodes the answer of GetRecords, without conflict records. Each record reports `view` as `StreamViewType` and `region` as `awsRegion`.
+/// Encodes the answer of GetRecords, without conflict records. Each record reports `view` as
+/// `StreamViewType` and `region` as `awsRegion`.
 pub(super) fn write_records(
     answer: &GetRecordsAnswer,
     view: Option<StreamView>,

@@ -128,7 +128,8 @@ impl TableCall {
         Ok(answer.to_string().into_bytes())
     }
 
-    /// Builds the table description for this request's answer. For an update, `before` holds the previous options.
+    /// Builds the table description for this request's answer. For an update, `before` holds the
+    /// previous options.
     pub(super) fn describe(
         &self,
         table: &TableDescription,
@@ -222,7 +223,8 @@ async fn create_table(
     options: &Options,
     cx: &CallContext,
 ) -> Result<TableRecord> {
-    // If a table of this name is being created or deleted, report that. The typed API would only report that it exists.
+    // If a table of this name is being created or deleted, report that. The typed API would only
+    // report that it exists.
     let other = node.service.table_record(&create.table_name, cx).await?;
     if let Some(other) = other.filter(is_busy) {
         return Err(busy(&other, "changed"));
@@ -238,7 +240,8 @@ fn is_busy(record: &TableRecord) -> bool {
     matches!(record.describe().status, TableStatus::Creating | TableStatus::Deleting)
 }
 
-/// Refuses to delete a table that is being changed. The typed API accepts this, so that a broken table can be deleted.
+/// Refuses to delete a table that is being changed. The typed API accepts this, so that a broken
+/// table can be deleted.
 pub(super) fn check_settled(record: &TableRecord) -> Result<()> {
     const INDEXES: &str = "Attempt to change a resource which is still in use: Cannot delete table while indexes are being created, \
                            updated, or deleted.";
@@ -255,7 +258,8 @@ pub(super) fn check_settled(record: &TableRecord) -> Result<()> {
 }
 
 impl Change {
-    /// Returns the table's options after the change, as JSON. `record` already includes the request's other changes, such as a new index.
+    /// Returns the table's options after the change, as JSON. `record` already includes the
+    /// request's other changes, such as a new index.
     fn apply(&self, record: &TableRecord, now_ms: u64) -> Result<Option<String>> {
         let mut options = Options::of(record)?;
         match self {

@@ -1,7 +1,7 @@
 //! Requests about tables.
 //!
-//! Each becomes a request of the typed API, plus [options](super::options) for the settings that only DynamoDB's API
-//! has. A request that needs a feature which Stator does not have is refused.
+//! Each becomes a request of the typed API, plus [options](super::options) for the settings that
+//! only DynamoDB's API has. A request that needs a feature which Stator does not have is refused.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,8 @@ use super::options::{Options, OptionsChange};
 use super::schema::{Definitions, first_duplicate, invalid};
 use super::{replica_updates, tags};
 
-/// UpdateTable parameters that must be the only change in a request, each with its name in error messages.
+/// UpdateTable parameters that must be the only change in a request, each with its name in error
+/// messages.
 const ALONE: [(&str, &str); 5] = [
     ("SSESpecification", "Server-Side Encryption modification"),
     ("TableClass", "TableClass modification"),
@@ -245,7 +246,8 @@ pub(super) fn update_table(fields: &mut Fields<'_>) -> Result<(UpdateTable, Opti
         replica_update: replica_updates::take(fields)?,
         global_index_update: indexes.pop(),
     };
-    // Skip validation if only options change: the typed API does not know them, and would refuse the update as empty.
+    // Skip validation if only options change: the typed API does not know them, and would refuse
+    // the update as empty.
     let has_options = options != OptionsChange::default();
     let nothing = UpdateTable { table_name: update.table_name.clone(), ..UpdateTable::default() };
     if update != nothing || !has_options {

@@ -77,7 +77,8 @@ fn check_key(key: &str) -> Result<()> {
     Ok(())
 }
 
-/// Whether a tag may contain this text: letters and digits of any script, spaces, and some other characters.
+/// Whether a tag may contain this text: letters and digits of any script, spaces, and some other
+/// characters.
 fn is_valid(text: &str, chars_max: usize) -> bool {
     let in_tag = |c: char| c.is_alphanumeric() || c.is_whitespace() || "+-=._:/@".contains(c);
     text.chars().count() <= chars_max && text.chars().all(in_tag)
@@ -94,7 +95,8 @@ pub(super) fn require_arn(fields: &Fields<'_>) -> Result<()> {
 /// Takes `ResourceArn`, and returns it with the name of the table.
 ///
 /// # Errors
-/// `ValidationException` if it is not the ARN of a table or stream, `ResourceNotFoundException` if no table can have that name.
+/// `ValidationException` if it is not the ARN of a table or stream, `ResourceNotFoundException` if
+/// no table can have that name.
 pub(super) fn take_arn(fields: &mut Fields<'_>) -> Result<(String, String)> {
     require_arn(fields)?;
     let arn = fields.text("ResourceArn").unwrap_or_default();
@@ -121,7 +123,8 @@ pub(super) fn table_of(arn: &str) -> Result<(String, bool)> {
     match table.map(|(_, path)| path.split('/').collect::<Vec<_>>()).as_deref() {
         Some(path @ ([name] | [name, "stream", _])) if !name.is_empty() => {
             let table = DescribeTable { table_name: (*name).to_owned() };
-            // Report an invalid name as not found, so that an ARN cannot reach the internal table of a global index.
+            // Report an invalid name as not found, so that an ARN cannot reach the internal table
+            // of a global index.
             table.validate().map_err(|_| not_found(arn))?;
             Ok((table.table_name, path.len() > 1))
         }

@@ -1,4 +1,5 @@
-//! Tests of request parsing and error texts. The texts were recorded from DynamoDB, except those that name Stator.
+//! Tests of request parsing and error texts. The texts were recorded from DynamoDB, except those
+//! that name Stator.
 
 mod arns;
 mod changing;

@@ -31,7 +31,8 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
     })
 }
 
-/// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's view.
+/// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's
+/// view.
 pub(super) fn write(
     request: &Request,
     answer: &Answer,

@@ -50,7 +50,8 @@ pub(super) fn read_item<'de, A: MapAccess<'de>>(
     Ok(invalid.map_or(Ok(item), Err))
 }
 
-/// Whether an error says that something is not an attribute value at all. Other errors are about the contents of a value.
+/// Whether an error says that something is not an attribute value at all. Other errors are about
+/// the contents of a value.
 pub(super) fn is_unreadable(error: &Error) -> bool {
     error.reason() == Some(&Cause::NotAValue)
 }
@@ -107,7 +108,8 @@ fn read_typed<'de, A: MapAccess<'de>>(
         "L" => &Shape::VALUES,
         _ => &Shape::ITEM,
     };
-    // At the nesting limit, keep the current level for the contents. The list or map is refused below anyway.
+    // At the nesting limit, keep the current level for the contents. The list or map is refused
+    // below anyway.
     let level = deeper(seed.level);
     let inner = *level.as_ref().unwrap_or(&seed.level);
     let document =
@@ -166,7 +168,8 @@ fn set<E: Raised>(
     }))
 }
 
-/// Validates a value with the item codec. Only rare types with many rules, such as sets, take this slower path.
+/// Validates a value with the item codec. Only rare types with many rules, such as sets, take this
+/// slower path.
 fn validate_with_codec(value: Wire) -> Result<AttributeValue> {
     let value = v1::AttributeValue { value: Some(value) };
     value_from_bytes(&value.encode_to_vec().into())

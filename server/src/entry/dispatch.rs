@@ -41,7 +41,8 @@ macro_rules! dispatch {
         )* }
         others $others:tt
     ) => {
-        /// Hides the types of the futures, so that crates which embed a node do not compile them again.
+        /// Hides the types of the futures, so that crates which embed a node do not compile them
+        /// again.
         #[inline(never)]
         fn boxed<'a>(
             node: &'a NodeParts,

@@ -1,7 +1,8 @@
 //! Fault injection for tests: a slow disk, a full disk, or a wrong wall clock.
 //!
-//! Only test builds have the feature `faults`. Other builds refuse to start if `STATOR_FAULTS` is set. The variable names a file that is
-//! read ten times a second, so a test can change the faults of a running node:
+//! Only test builds have the feature `faults`. Other builds refuse to start if `STATOR_FAULTS` is
+//! set. The variable names a file that is read ten times a second, so a test can change the faults
+//! of a running node:
 //!
 //! ```toml
 //! sync_delay_ms = 80                # each sync of the log takes this much longer
@@ -10,8 +11,9 @@
 //! wall_clock_offset_ms = -7200000   # the wall clock is two hours behind
 //! ```
 //!
-//! Faults that the file omits are off. A missing or invalid file stops the node, so that a test cannot pass without its fault. Replace the
-//! file atomically, because it may be read at any moment.
+//! Faults that the file omits are off. A missing or invalid file stops the node, so that a test
+//! cannot pass without its fault. Replace the file atomically, because it may be read at any
+//! moment.
 
 mod slow_reads;
 

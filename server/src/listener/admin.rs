@@ -24,8 +24,8 @@ struct Source {
 }
 
 impl Source {
-    /// Counts the cluster's replicas after each metrics scrape; the next scrape reports the result. So a scrape never
-    /// waits for other nodes, and a node that is not scraped never asks them.
+    /// Counts the cluster's replicas after each metrics scrape; the next scrape reports the result.
+    /// So a scrape never waits for other nodes, and a node that is not scraped never asks them.
     async fn count_copies_after_scrapes(&self) {
         let NodeParts { clock, service, membership, metrics, .. } = &*self.node;
         loop {

@@ -31,7 +31,8 @@ use crate::peers::runs::{Phase, Refusal};
 
 /// Accepts or refuses a call before its body is decoded. Authentication of clients belongs here.
 pub(super) trait Admission: Clone + Send + Sync + 'static {
-    /// Admits a call. If this method adds an [`Outgoing`] to the call's extensions, `WithAdmission` moves it to the response.
+    /// Admits a call. If this method adds an [`Outgoing`] to the call's extensions, `WithAdmission`
+    /// moves it to the response.
     ///
     /// # Errors
     /// The call is refused. The client receives this status, and the service is not called.
@@ -124,8 +125,8 @@ impl Admission for ClientAdmission {
     }
 }
 
-/// Limits the streams of the standard gRPC services for reflection and health. Their answers are small and do not count
-/// against `AnswerBudget`.
+/// Limits the streams of the standard gRPC services for reflection and health. Their answers are
+/// small and do not count against `AnswerBudget`.
 #[derive(Clone)]
 pub(super) struct StreamAdmission {
     clients: ClientAdmission,
@@ -137,15 +138,16 @@ pub(super) struct StreamAdmission {
     time_max: Option<Duration>,
 }
 
-/// The maximum number of reflection streams on all connections. Only interactive tools use them, and each can leave tens of
-/// kilobytes unread.
+/// The maximum number of reflection streams on all connections. Only interactive tools use them,
+/// and each can leave tens of kilobytes unread.
 const REFLECTIONS_MAX: usize = 16;
-/// How long a reflection stream may last: ten seconds for the request to arrive, as for any call, and five for the
-/// client to read.
+/// How long a reflection stream may last: ten seconds for the request to arrive, as for any call,
+/// and five for the client to read.
 const REFLECTION_TIME: Duration = Duration::from_secs(15);
 
 impl StreamAdmission {
-    /// Creates the limits for gRPC reflection: at most `REFLECTIONS_MAX` streams, each open for at most `REFLECTION_TIME`.
+    /// Creates the limits for gRPC reflection: at most `REFLECTIONS_MAX` streams, each open for at
+    /// most `REFLECTION_TIME`.
     pub(super) fn of_reflection(clients: ClientAdmission) -> Self {
         Self {
             clients,
@@ -155,8 +157,8 @@ impl StreamAdmission {
         }
     }
 
-    /// Creates the limits for streams that watch the node's health: at most `max_connections` streams. They have no
-    /// time limit, because clients keep them open to choose a healthy node.
+    /// Creates the limits for streams that watch the node's health: at most `max_connections`
+    /// streams. They have no time limit, because clients keep them open to choose a healthy node.
     pub(super) fn of_health(clients: ClientAdmission) -> Self {
         let permits = Arc::new(Semaphore::new(clients.entry.config().max_connections));
         Self { clients, path: "/grpc.health.v1.Health/Watch", permits, time_max: None }
@@ -171,7 +173,8 @@ impl Admission for StreamAdmission {
         }
         let conn = connection_of(call)?;
         let permit = |of: &Arc<Semaphore>| of.clone().try_acquire_owned().ok();
-        // Take the permit of the connection first, so that a connection at its limit uses none of the shared permits.
+        // Take the permit of the connection first, so that a connection at its limit uses none of
+        // the shared permits.
         let permits = permit(&conn.standard_streams).zip(permit(&self.permits));
         let Some((own, of_all)) = permits else {
             Limit::Connection.count(self.clients.entry.metrics());
@@ -191,17 +194,19 @@ impl Admission for StreamAdmission {
 #[derive(Clone)]
 pub(super) struct PeerAdmission {
     pub(super) node: Arc<NodeParts>,
-    /// Limits the bytes that are received from all nodes. Clients have a limit of their own, so they cannot block the
-    /// nodes.
+    /// Limits the bytes that are received from all nodes. Clients have a limit of their own, so
+    /// they cannot block the nodes.
     pub(super) global: Arc<RequestBudget>,
 }
 
 /// The only method of the peer service that a node may call before it is a member.
 const JOIN: &str = "/stator.peer.v1.Peer/Join";
-/// The streaming methods between nodes. They bypass `RequestBudget`, because their handlers limit the incoming data themselves.
+/// The streaming methods between nodes. They bypass `RequestBudget`, because their handlers limit
+/// the incoming data themselves.
 const STREAMS: [&str; 2] = ["/stator.peer.v1.Peer/Messages", "/stator.peer.v1.Peer/SendSnapshot"];
 
-/// The methods that a node answers while it repairs an old copy of its data directory. Other nodes may be doing the same.
+/// The methods that a node answers while it repairs an old copy of its data directory. Other nodes
+/// may be doing the same.
 const WHILE_RECOVERING: [&str; 2] =
     ["/stator.peer.v1.Peer/DescribeMembers", "/stator.peer.v1.Peer/DescribeLogs"];
 
@@ -232,8 +237,8 @@ impl Admission for PeerAdmission {
 /// Returns the connection of a call.
 ///
 /// # Errors
-/// The call has an `Origin` header, which browsers send with every request that can write, and SDKs do not. This keeps
-/// a web page from writing to its visitor's database.
+/// The call has an `Origin` header, which browsers send with every request that can write, and SDKs
+/// do not. This keeps a web page from writing to its visitor's database.
 fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     if call.headers().contains_key(ORIGIN) {
         return Err(refusal(&Error::validation("Requests from web pages are refused")));
@@ -242,8 +247,8 @@ fn connection_of(call: &Request<Body>) -> Result<Arc<ConnectionState>, Status> {
     conn.cloned().ok_or_else(|| Status::internal("the request belongs to no connection"))
 }
 
-/// Refuses this node if the caller knows a run that its data directory lacks (R34). The caller need not be a known member, because it may have joined
-/// after the directory was copied.
+/// Refuses this node if the caller knows a run that its data directory lacks (R34). The caller need
+/// not be a known member, because it may have joined after the directory was copied.
 ///
 /// # Errors
 /// This node's data directory is an old copy.
@@ -271,9 +276,9 @@ fn check_own_directory(
     Ok(())
 }
 
-/// Checks that the caller is a member of the cluster, and that the call is for this node. An unknown caller may have
-/// just joined, so it is looked up in the local catalog replica. If that fails, the list of nodes is refreshed in the
-/// background.
+/// Checks that the caller is a member of the cluster, and that the call is for this node. An
+/// unknown caller may have just joined, so it is looked up in the local catalog replica. If that
+/// fails, the list of nodes is refreshed in the background.
 ///
 /// # Errors
 /// The caller is not a known member, its identity does not match, or the call is for another node.

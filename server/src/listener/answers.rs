@@ -1,21 +1,22 @@
 //! Limits how many bytes of answers wait for clients to read them.
 //!
-//! An HTTP/2 client that does not read leaves its answers in this node's memory. So each answer counts, from when it is
-//! complete until the operating system has taken its last byte, against the share of its connection and against the
-//! limit for all connections.
+//! An HTTP/2 client that does not read leaves its answers in this node's memory. So each answer
+//! counts, from when it is complete until the operating system has taken its last byte, against the
+//! share of its connection and against the limit for all connections.
 //!
-//! HTTP/2 buffers a whole piece of a response as soon as the client accepts one byte of it. So an answer is sent in
-//! small pieces that each own their reservation. A piece frees its space once it is sent, which also shows that the
-//! client is reading.
+//! HTTP/2 buffers a whole piece of a response as soon as the client accepts one byte of it. So an
+//! answer is sent in small pieces that each own their reservation. A piece frees its space once it
+//! is sent, which also shows that the client is reading.
 //!
-//! If an answer exceeds the limit, a read is refused, and a stream waits for space before it reads the next page. A
-//! write is always answered, but its connection is closed at twice its share. When complete answers use more than half
-//! of the limit, the node disconnects clients that have read nothing for `STALL_TIME`. Space held while the server
-//! builds a page does not count as slow reading.
+//! If an answer exceeds the limit, a read is refused, and a stream waits for space before it reads
+//! the next page. A write is always answered, but its connection is closed at twice its share. When
+//! complete answers use more than half of the limit, the node disconnects clients that have read
+//! nothing for `STALL_TIME`. Space held while the server builds a page does not count as slow
+//! reading.
 //!
-//! A stream reserves space in three steps, and each leaves space for the next: its request may fill the budget to one
-//! half, a page being built to three quarters, and a complete answer fully. These fractions apply to the node's limit
-//! and to each connection's share.
+//! A stream reserves space in three steps, and each leaves space for the next: its request may fill
+//! the budget to one half, a page being built to three quarters, and a complete answer fully. These
+//! fractions apply to the node's limit and to each connection's share.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -134,7 +135,8 @@ impl ConnectionAnswers {
         Arc::new(Self { held, unread, progress_ms, global: global.clone() })
     }
 
-    /// Returns the connection's share in bytes: a quarter of the node's limit, but enough for the largest answer.
+    /// Returns the connection's share in bytes: a quarter of the node's limit, but enough for the
+    /// largest answer.
     fn max(&self) -> usize {
         (self.global.max / 4).max(LARGEST)
     }
@@ -144,15 +146,17 @@ impl ConnectionAnswers {
         self.held(0).complete(bytes)
     }
 
-    /// Reserves space for an answer that is not built yet, or returns `None` if there is not enough. It reserves at
-    /// most three quarters of the connection's share; [`Reservation::complete`] tries to get the rest.
+    /// Reserves space for an answer that is not built yet, or returns `None` if there is not
+    /// enough. It reserves at most three quarters of the connection's share;
+    /// [`Reservation::complete`] tries to get the rest.
     pub(super) fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (own_max, global_max) = (self.max() / 4 * 3, self.global.max / 4 * 3);
         let bytes = bytes.min(own_max);
         self.grow(bytes, own_max, global_max).then(|| self.held(bytes).waiting_for(WaitsFor::Later))
     }
 
-    /// Reserves space to keep the request of a page stream in memory. The space counts as unread until the client asks for the first page.
+    /// Reserves space to keep the request of a page stream in memory. The space counts as unread
+    /// until the client asks for the first page.
     pub(super) fn take_request(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let bytes = counted_bytes(bytes);
         let (own_max, global_max) = (self.max() / 2, self.global.max / 2);
@@ -226,8 +230,8 @@ const fn counted_bytes(bytes: usize) -> usize {
 }
 
 impl Reservation {
-    /// Resizes the reservation to the complete answer's size, and marks it as unread by the client. Returns `None` if
-    /// the answer does not fit.
+    /// Resizes the reservation to the complete answer's size, and marks it as unread by the client.
+    /// Returns `None` if the answer does not fit.
     pub(super) fn complete(mut self, bytes: usize) -> Option<Self> {
         self.set_waits_for(WaitsFor::Node);
         let (bytes, answers) = (counted_bytes(bytes), &self.answers);
@@ -290,7 +294,8 @@ impl Drop for Reservation {
     }
 }
 
-/// The reservations and permits that a response holds until it is sent. A response is one answer or a stream of pages.
+/// The reservations and permits that a response holds until it is sent. A response is one answer or
+/// a stream of pages.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     /// The space of answers that were not sent yet.
@@ -304,13 +309,14 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Holds a stream's permits and its request's reservation until the last byte is sent or the connection closes.
+    /// Holds a stream's permits and its request's reservation until the last byte is sent or the
+    /// connection closes.
     pub(super) fn stream(permits: Vec<OwnedSemaphorePermit>, request: Option<Reservation>) -> Self {
         Self { request: Mutex::new(request), _permits: permits, ..Self::default() }
     }
 
-    /// Closes the connection if the client has not read everything in this time. Nothing else frees answers that wait
-    /// in HTTP/2.
+    /// Closes the connection if the client has not read everything in this time. Nothing else frees
+    /// answers that wait in HTTP/2.
     pub(super) fn close_after(&mut self, time: Duration, conn: &Arc<ConnectionState>) {
         let conn = Arc::downgrade(conn);
         self.end.get_or_insert_default().spawn(async move {
@@ -330,15 +336,17 @@ impl Outgoing {
         }
     }
 
-    /// Records whether the stream is waiting for the client to read (true) or for the node to build a page (false).
-    /// Only in the first case can its request's reservation make the client count as stuck.
+    /// Records whether the stream is waiting for the client to read (true) or for the node to build
+    /// a page (false). Only in the first case can its request's reservation make the client count
+    /// as stuck.
     pub(super) fn set_unread(&self, is_unread: bool) {
         if let Some(request) = &mut *lock(&self.request) {
             request.set_waits_for(if is_unread { WaitsFor::Client } else { WaitsFor::Node });
         }
     }
 
-    /// Splits off the reservation for the next piece to send. The last piece gets all remaining space.
+    /// Splits off the reservation for the next piece to send. The last piece gets all remaining
+    /// space.
     fn piece(&self, bytes: usize, is_last: bool) -> Option<Reservation> {
         let mut held = lock(&self.held);
         if is_last { held.take() } else { held.as_mut().map(|held| held.split(bytes)) }
@@ -349,7 +357,8 @@ fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Wraps the body of a response that carries an `Outgoing`, so that its reserved space is freed piece by piece as it is sent.
+/// Wraps the body of a response that carries an `Outgoing`, so that its reserved space is freed
+/// piece by piece as it is sent.
 pub(super) fn counted(mut response: Response<Body>) -> Response<Body> {
     match response.extensions_mut().remove::<Arc<Outgoing>>() {
         Some(outgoing) => {

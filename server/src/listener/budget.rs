@@ -1,11 +1,13 @@
 //! Limits how many bytes of requests are being received.
 //!
-//! The node's admission control only sees complete requests. This module counts the bytes of incomplete ones, for each
-//! connection and for the node. A request over a limit is refused at once, and its bytes are dropped.
+//! The node's admission control only sees complete requests. This module counts the bytes of
+//! incomplete ones, for each connection and for the node. A request over a limit is refused at
+//! once, and its bytes are dropped.
 //!
-//! Large requests leave a quarter of the space to small ones, and the small requests of one connection use at most an
-//! eighth of it. So a connection that never completes its requests does not block the others. If many such connections
-//! use all the space, the oldest incomplete requests are refused, once they are half a second old.
+//! Large requests leave a quarter of the space to small ones, and the small requests of one
+//! connection use at most an eighth of it. So a connection that never completes its requests does
+//! not block the others. If many such connections use all the space, the oldest incomplete requests
+//! are refused, once they are half a second old.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -68,8 +70,8 @@ impl RequestBudget {
         slow.push_back(Arc::downgrade(call));
     }
 
-    /// Refuses the oldest incomplete request and frees its space, unless it is younger than `GRACE_TIME`. Returns
-    /// whether a request was refused.
+    /// Refuses the oldest incomplete request and frees its space, unless it is younger than
+    /// `GRACE_TIME`. Returns whether a request was refused.
     fn end_slowest(&self) -> bool {
         let mut slow = self.lock();
         while let Some(call) = slow.front() {
@@ -111,7 +113,8 @@ impl Call {
         })
     }
 
-    /// Counts more bytes, unless this would exceed a limit. Only the reader of the request calls this.
+    /// Counts more bytes, unless this would exceed a limit. Only the reader of the request calls
+    /// this.
     fn take(&self, bytes: usize) -> bool {
         let taken = self.budget.take(bytes, self.bytes.load(Ordering::Relaxed));
         if taken {
@@ -120,7 +123,8 @@ impl Call {
         taken
     }
 
-    /// Refuses the request and frees its space. Any thread may call this: bytes that the reader reserves concurrently are freed on drop.
+    /// Refuses the request and frees its space. Any thread may call this: bytes that the reader
+    /// reserves concurrently are freed on drop.
     fn end(&self) {
         self.is_ended.store(true, Ordering::Release);
         self.release();
@@ -146,13 +150,15 @@ pub(super) struct ConnectionBudget {
 }
 
 impl ConnectionBudget {
-    /// Creates the budget of a connection, which fits one request of the maximum size or many small ones.
+    /// Creates the budget of a connection, which fits one request of the maximum size or many small
+    /// ones.
     pub(super) fn of_connection(global: &Arc<RequestBudget>) -> Self {
         Self { held: AtomicUsize::new(0), global: global.clone() }
     }
 
-    /// Reserves `bytes` more for a request that already holds `before` bytes. Returns false if this would exceed a
-    /// limit. At the node's limit, it first tries to free space by ending slow requests.
+    /// Reserves `bytes` more for a request that already holds `before` bytes. Returns false if this
+    /// would exceed a limit. At the node's limit, it first tries to free space by ending slow
+    /// requests.
     fn take(&self, bytes: usize, before: usize) -> bool {
         let (global, order) = (&self.global, Ordering::Relaxed);
         let (own_max, global_max) = if before.saturating_add(bytes) > SMALL {
@@ -184,7 +190,8 @@ impl ConnectionBudget {
     }
 }
 
-/// The reservation for a partly received call on a lane. It covers the call's full length from the start.
+/// The reservation for a partly received call on a lane. It covers the call's full length from the
+/// start.
 #[derive(Debug)]
 pub(super) struct ArrivingCall(Arc<Call>);
 

@@ -1,4 +1,5 @@
-//! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the answers.
+//! The gRPC service for clients. It decodes requests, passes them to the node, and encodes the
+//! answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +31,11 @@ mod pages;
 
 /// Processing ends up to this long before the client's timeout, to leave time for sending an error.
 const ERROR_TIME: Duration = Duration::from_millis(10);
-/// The maximum number of streams of pages on all connections. Each can keep its request and two pages in memory for a slow client.
+/// The maximum number of streams of pages on all connections. Each can keep its request and two
+/// pages in memory for a slow client.
 const PAGE_STREAMS_MAX: usize = 256;
-/// The maximum number of concurrent `DescribeCluster` calls. Each asks all nodes for all their replicas, and can list
-/// ten thousand partitions.
+/// The maximum number of concurrent `DescribeCluster` calls. Each asks all nodes for all their
+/// replicas, and can list ten thousand partitions.
 const DESCRIPTIONS_MAX: usize = 8;
 
 /// The caller of the service for clients, which has no credentials.
@@ -132,7 +134,8 @@ impl ClientService {
         Ok(response(answer, held))
     }
 
-    /// Returns a function that reserves capacity for a request that asks all nodes for their replicas.
+    /// Returns a function that reserves capacity for a request that asks all nodes for their
+    /// replicas.
     fn description_permit(
         &self,
     ) -> impl FnOnce(&NodeParts) -> Result<OwnedSemaphorePermit> + use<> {
@@ -144,7 +147,8 @@ impl ClientService {
         }
     }
 
-    /// Adds the endpoint of the node that served the request, so that the client uses it the next time.
+    /// Adds the endpoint of the node that served the request, so that the client uses it the next
+    /// time.
     fn add_route(&self, cx: &CallContext, metadata: &mut MetadataMap) {
         let endpoint = cx.served_by().and_then(|node| self.entry.endpoint_of(node));
         if let Some(endpoint) = endpoint.and_then(|endpoint| endpoint.parse().ok()) {
@@ -225,8 +229,8 @@ pub(super) fn reserve_answer(
     Ok(Some(held))
 }
 
-/// Returns the time allowed for processing. It is a little less than the client's timeout, so that the node can send
-/// its own error before gRPC cancels the call.
+/// Returns the time allowed for processing. It is a little less than the client's timeout, so that
+/// the node can send its own error before gRPC cancels the call.
 fn time(metadata: &MetadataMap) -> Option<Duration> {
     timeout(metadata).map(processing_time)
 }

@@ -1,9 +1,10 @@
-//! Limits the number of connections. Clients and nodes have separate limits, so that many clients cannot disconnect the
-//! cluster's nodes.
+//! Limits the number of connections. Clients and nodes have separate limits, so that many clients
+//! cannot disconnect the cluster's nodes.
 //!
-//! Clients and nodes use the same port, and only the first call shows which has connected. Until then, a connection
-//! counts as waiting. If too many are waiting, the oldest is closed, so silent connections cannot keep out new clients.
-//! A client over the limit has its call refused, and its connection still counts as waiting.
+//! Clients and nodes use the same port, and only the first call shows which has connected. Until
+//! then, a connection counts as waiting. If too many are waiting, the oldest is closed, so silent
+//! connections cannot keep out new clients. A client over the limit has its call refused, and its
+//! connection still counts as waiting.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,18 +20,19 @@ use super::answers::{self, ConnectionAnswers};
 use super::budget::ConnectionBudget;
 use crate::metrics::Metrics;
 
-/// The maximum number of connections of other nodes. Each node has one for its stream of messages, two for lanes, one for calls,
-/// and one for each snapshot.
+/// The maximum number of connections of other nodes. Each node has one for its stream of messages,
+/// two for lanes, one for calls, and one for each snapshot.
 const PEERS_MAX: usize = 336;
 /// The maximum number of connections that have not had a call admitted yet.
 const WAITING_MAX: usize = 256;
 /// How long a connection may wait for its first call.
 const WAITING_TIME: Duration = Duration::from_secs(10);
 
-/// The maximum number of concurrent streams of pages on one connection. It keeps one client from taking all of the node's stream permits.
+/// The maximum number of concurrent streams of pages on one connection. It keeps one client from
+/// taking all of the node's stream permits.
 const PAGE_STREAMS_MAX: usize = 64;
-/// The maximum number of concurrent streams of the standard gRPC services on one connection. A client watches one or two services,
-/// and can start again before its old stream has ended.
+/// The maximum number of concurrent streams of the standard gRPC services on one connection. A
+/// client watches one or two services, and can start again before its old stream has ended.
 const STANDARD_STREAMS_MAX: usize = 4;
 
 /// The connections of a node.
@@ -133,8 +135,8 @@ impl ConnectionState {
         self.acquire(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
     }
 
-    /// Counts the connection as another node's, and releases its client permit if it has one. Returns false if nodes
-    /// have too many connections; the connection then counts as waiting.
+    /// Counts the connection as another node's, and releases its client permit if it has one.
+    /// Returns false if nodes have too many connections; the connection then counts as waiting.
     pub(super) fn admit_as_peer(self: &Arc<Self>) -> bool {
         let mut kind = self.lock();
         let was_client = matches!(*kind, Some(ConnectionKind::Client { .. }));

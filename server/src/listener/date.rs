@@ -3,7 +3,8 @@
 use tonic::codegen::http::header::DATE;
 use tonic::codegen::http::{HeaderValue, Response};
 
-/// In a simulation, sets the `date` header to the simulated time. On a real machine, hyper sets the header.
+/// In a simulation, sets the `date` header to the simulated time. On a real machine, hyper sets the
+/// header.
 pub(super) fn add_simulated_date<B>(response: &mut Response<B>) {
     if let Some(machine) = stator_machine::simulated()
         && let Some(Ok(date)) = format(machine.wall_ms()).map(HeaderValue::try_from)

@@ -1,4 +1,5 @@
-//! Access to a node's services for fuzzing. Calls skip the socket and HTTP/2; lanes use a real socket.
+//! Access to a node's services for fuzzing. Calls skip the socket and HTTP/2; lanes use a real
+//! socket.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};

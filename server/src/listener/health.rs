@@ -1,7 +1,7 @@
 //! Answers `grpc.health.v1.Health` with the same state as `/readyz` on the admin port.
 //!
-//! Many conditions decide whether a node is ready, so they are polled a few times per second. A node is not ready while
-//! it hands over its leaderships before it stops.
+//! Many conditions decide whether a node is ready, so they are polled a few times per second. A
+//! node is not ready while it hands over its leaderships before it stops.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,11 +1,12 @@
-//! DynamoDB's API on the client port, over HTTP/1.1 and HTTP/2, and on a port of its own. [`crate::dynamodb`]
-//! translates requests and answers.
+//! DynamoDB's API on the client port, over HTTP/1.1 and HTTP/2, and on a port of its own.
+//! [`crate::dynamodb`] translates requests and answers.
 //!
-//! HTTP requests pass the same admission control as gRPC calls: the limits on client connections, on bytes being
-//! received, and on unread answers.
+//! HTTP requests pass the same admission control as gRPC calls: the limits on client connections,
+//! on bytes being received, and on unread answers.
 //!
-//! - `connection` serves HTTP/1.1: the usual requests of SDKs by `plain`, and all others by hyper and this module.
-//!   Requests of HTTP/2 come from tonic, which serves gRPC on the same connections.
+//! - `connection` serves HTTP/1.1: the usual requests of SDKs by `plain`, and all others by hyper
+//!   and this module. Requests of HTTP/2 come from tonic, which serves gRPC on the same
+//!   connections.
 //! - `call` runs a request, whichever way it came.
 //! - [`crate::signature`] verifies who sent a request, if the node has access keys.
 //! - `coding` handles compression, `cors` requests from web pages, and `health` health checks.
@@ -53,7 +54,8 @@ const REQUEST_ID: &str = "x-amzn-requestid";
 const CRC32: &str = "x-amz-crc32";
 const TEXT: &str = "text/plain; charset=utf-8";
 const XML: &str = "application/xml";
-/// A body of more bytes than this is hashed on a blocking thread, so that it does not delay other requests.
+/// A body of more bytes than this is hashed on a blocking thread, so that it does not delay other
+/// requests.
 const QUICK_MAX: usize = 256 << 10;
 /// The maximum number of long bodies that are hashed at the same time.
 static HASHING: Semaphore = Semaphore::const_new(4);

@@ -1,6 +1,7 @@
 //! Accepts connections.
 //!
-//! The first bytes show the protocol of a connection. Lanes and HTTP/1.1 are served from here, and HTTP/2 by tonic.
+//! The first bytes show the protocol of a connection. Lanes and HTTP/1.1 are served from here, and
+//! HTTP/2 by tonic.
 
 use std::future::poll_fn;
 use std::io;
@@ -27,7 +28,8 @@ use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::runtime::fatal_on_panic;
 
-/// The pause after the operating system could not accept a connection, for example because too many files are open.
+/// The pause after the operating system could not accept a connection, for example because too many
+/// files are open.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The start of an HTTP/2 connection. No HTTP/1.1 request starts with it.
@@ -52,8 +54,8 @@ pub(super) struct Shared {
     pub(super) global: Arc<RequestBudget>,
 }
 
-/// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic, and a receiver that
-/// is notified once all lanes and HTTP/1.1 connections have ended.
+/// Accepts connections until the node stops. Returns a stream of the HTTP/2 connections, for tonic,
+/// and a receiver that is notified once all lanes and HTTP/1.1 connections have ended.
 pub(super) fn connections(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
@@ -68,7 +70,8 @@ pub(super) fn connections(
     (ReceiverStream::new(stream), accept(entry, listener, shared, serve))
 }
 
-/// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all connections have ended.
+/// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all
+/// connections have ended.
 #[cfg(feature = "server")]
 pub(super) fn serve_http(
     entry: Arc<Entry>,
@@ -82,8 +85,8 @@ pub(super) fn serve_http(
     accept(entry, listener, shared, serve)
 }
 
-/// Accepts connections until the node stops, and serves each in its own task. The returned receiver gets a message once
-/// all of them have ended.
+/// Accepts connections until the node stops, and serves each in its own task. The returned receiver
+/// gets a message once all of them have ended.
 fn accept<F: Future<Output = ()> + Send + 'static>(
     entry: Arc<Entry>,
     listener: TcpListener,
@@ -122,8 +125,8 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                 }
             }
         }
-        // Close the listener now: new connections must be refused instead of waiting, and a node that restarts needs
-        // the port.
+        // Close the listener now: new connections must be refused instead of waiting, and a node
+        // that restarts needs the port.
         drop((listener, serve, shared, entry));
         while conns.join_next().await.is_some() {}
         // The receiver may already be dropped.
@@ -150,8 +153,8 @@ async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
                 stream.read_exact(&mut start).await.map(|_| Protocol::Lane(start))
             }
             read if read.starts_with(PREFACE) => Ok(Protocol::Http2),
-            // Too few bytes have arrived to distinguish `PRI` from `POST`. Sleep before retrying, because `peek` would
-            // return the same bytes at once.
+            // Too few bytes have arrived to distinguish `PRI` from `POST`. Sleep before retrying,
+            // because `peek` would return the same bytes at once.
             read if PREFACE.starts_with(read) => {
                 tokio::time::sleep(PREFACE_PAUSE).await;
                 continue;
@@ -242,8 +245,8 @@ impl Connection {
         }
     }
 
-    /// Returns the stream, or an error once `cut_off` has been called. Both reads and writes check this: HTTP/2 does
-    /// not read while an answer waits to be written.
+    /// Returns the stream, or an error once `cut_off` has been called. Both reads and writes check
+    /// this: HTTP/2 does not read while an answer waits to be written.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.conn.poll_cut(cx).is_ready() {
             return Err(io::ErrorKind::ConnectionAborted.into());

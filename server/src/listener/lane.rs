@@ -1,13 +1,13 @@
 //! Serves lanes. [`stator_proto::lane`] describes the protocol and its purpose.
 //!
-//! One task serves a connection: it reads calls, processes them concurrently, and writes all answers that are ready at
-//! once. No other task is involved.
+//! One task serves a connection: it reads calls, processes them concurrently, and writes all
+//! answers that are ready at once. No other task is involved.
 //!
 //! # Bounds
-//! A connection has a limit of concurrent calls; further calls are refused. No more calls are read while a few frames
-//! of answers wait for the client. Calls larger than a frame are not allowed. The other limits are those of gRPC: for
-//! connections, for the requests that the node processes, for waiting answers (`answers`), and for calls that arrive
-//! slowly (`budget`).
+//! A connection has a limit of concurrent calls; further calls are refused. No more calls are read
+//! while a few frames of answers wait for the client. Calls larger than a frame are not allowed.
+//! The other limits are those of gRPC: for connections, for the requests that the node processes,
+//! for waiting answers (`answers`), and for calls that arrive slowly (`budget`).
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -37,9 +37,11 @@ use crate::entry::Entry;
 
 /// No more calls are read while this many bytes of answers wait.
 const UNSENT_MAX: usize = lane::FRAME_BYTES_MAX;
-/// The interval between liveness checks. A lane is closed if its client sent nothing during a whole interval.
+/// The interval between liveness checks. A lane is closed if its client sent nothing during a whole
+/// interval.
 const SILENCE_MAX: Duration = ALIVE_EVERY.saturating_mul(3);
-/// The minimum size of the read buffer, enough for several small calls. An idle connection keeps a buffer of this size.
+/// The minimum size of the read buffer, enough for several small calls. An idle connection keeps a
+/// buffer of this size.
 const READ_BYTES: usize = 8 << 10;
 /// How long answers are collected before they are written and other tasks can run.
 const TURN: Duration = Duration::from_millis(1);
@@ -84,7 +86,8 @@ pub(super) async fn serve<S: LaneService>(
         () = async { entry.state().stopping().await; sleep(STOPPING_MAX).await } => {
             Err(io::ErrorKind::TimedOut.into())
         }
-        // Poll this branch last: a busy client uses up tokio's cooperative budget, which would starve later branches.
+        // Poll this branch last: a busy client uses up tokio's cooperative budget, which would
+        // starve later branches.
         ended = answer_all(&service, &mut lane_conn) => ended,
     };
     if let Err(error) = ended {
@@ -93,7 +96,8 @@ pub(super) async fn serve<S: LaneService>(
     // Allow the node to be dropped.
     drop(service);
     if lane_conn.sent_goodbye {
-        // Drain the input first: closing a socket with unread input resets the connection, and the client could lose answers.
+        // Drain the input first: closing a socket with unread input resets the connection, and the
+        // client could lose answers.
         let _ = timeout(HANG_UP_TIME, lane_conn.drain()).await;
     }
 }
@@ -109,7 +113,8 @@ async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection)
             if lane_conn.conn.poll_cut(cx).is_ready() {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
-            // Close a silent lane. Silence is the only sign of a client that has failed without closing the connection.
+            // Close a silent lane. Silence is the only sign of a client that has failed without
+            // closing the connection.
             while silence.poll_tick(cx).is_ready() {
                 if !std::mem::take(&mut lane_conn.has_received) {
                     return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
@@ -227,7 +232,8 @@ struct LaneConnection {
     writing: Outgoing,
     /// The size of `writing` before any of it was written.
     writing_bytes: usize,
-    /// Whether `Goodbye`, which announces that the node is stopping, has been queued for the client.
+    /// Whether `Goodbye`, which announces that the node is stopping, has been queued for the
+    /// client.
     sent_goodbye: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Receives Raft messages from other nodes, over a gRPC stream or its lane, and passes them to this node's hosts.
+//! Receives Raft messages from other nodes, over a gRPC stream or its lane, and passes them to this
+//! node's hosts.
 
 use std::io;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::state::NodeState;
 const FLOODED_PAUSE: Duration = Duration::from_millis(1);
 /// How long the ticket of a lane may take to arrive.
 const TICKET_TIMEOUT: Duration = Duration::from_secs(10);
-/// A lane is closed after this long without data. It needs its own timeout, because it can fail while its gRPC stream still works.
+/// A lane is closed after this long without data. It needs its own timeout, because it can fail
+/// while its gRPC stream still works.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// How much is read from a lane at once.
 const READ_BYTES: usize = 64 << 10;
@@ -41,13 +43,15 @@ pub(super) struct MessageReceiver {
 }
 
 impl MessageReceiver {
-    /// Passes a batch to the hosts. Returns false if this node no longer accepts messages from the sender.
+    /// Passes a batch to the hosts. Returns false if this node no longer accepts messages from the
+    /// sender.
     pub(super) async fn receive(&mut self, batch: wire::MessageBatch) -> bool {
         let Self { node, peers, from, .. } = self;
         if !peers.runs.is_serving() && !Box::pin(wait_until_serving(node, peers)).await {
             return false;
         }
-        // Reject the batch if the sender has meanwhile been removed or its id given to another data directory (R8), or if this node has failed.
+        // Reject the batch if the sender has meanwhile been removed or its id given to another data
+        // directory (R8), or if this node has failed.
         if node.state.has_failed()
             || peers.is_removed(*from)
             || peers.incarnation(*from) != Some(self.incarnation)
@@ -60,7 +64,8 @@ impl MessageReceiver {
         let now_ns = node.clock.monotonic_ns();
         let is_due = u128::from(now_ns - self.pinged_ns) >= node.config.timing.tick.as_nanos();
         if is_due {
-            // Record the sender's clock before delivering its messages: they can make a replica the leader, which needs the cluster's time.
+            // Record the sender's clock before delivering its messages: they can make a replica the
+            // leader, which needs the cluster's time.
             node.time.hear(*from, batch.wall_ms);
         }
         node.router.liveness.record_contact(*from, now_ns);
@@ -68,14 +73,16 @@ impl MessageReceiver {
         for message in batch.messages {
             take(node, *from, message);
         }
-        // Run the hosts only after queuing all messages, so that each host processes them in one turn.
+        // Run the hosts only after queuing all messages, so that each host processes them in one
+        // turn.
         node.resources.replicas.run_hosts();
         // Hosts count silence in ticks, so it is enough to wake them once per tick.
         if is_due {
             self.pinged_ns = now_ns;
             node.resources.replicas.send_to_hosts(|| Event::Ping(*from));
         }
-        // If the hosts cannot keep up, read no more. The messages then wait at the sender, which has a bounded queue.
+        // If the hosts cannot keep up, read no more. The messages then wait at the sender, which
+        // has a bounded queue.
         while node.resources.replicas.is_flooded() && !node.state.is_stopping() {
             tokio::time::sleep(FLOODED_PAUSE).await;
         }
@@ -83,7 +90,8 @@ impl MessageReceiver {
     }
 }
 
-/// Waits until the other nodes have accepted this node's data directory. Returns false if the node is refused or stops.
+/// Waits until the other nodes have accepted this node's data directory. Returns false if the node
+/// is refused or stops.
 async fn wait_until_serving(node: &NodeParts, peers: &Peers) -> bool {
     let decided = peers.runs.wait_for(|phase| match phase {
         Phase::Asking(_) => None,
@@ -96,7 +104,8 @@ async fn wait_until_serving(node: &NodeParts, peers: &Peers) -> bool {
     }
 }
 
-/// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream that this node has accepted.
+/// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream
+/// that this node has accepted.
 pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
     let Some(ticket) = read_ticket(&node.state, &mut stream).await else { return };
@@ -112,7 +121,8 @@ pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc
         () = std::future::poll_fn(|cx| conn.poll_cut(cx)) => {}
         () = taken.left.notified() => {}
         () = node.state.stopping() => {}
-        // Poll this branch last, because a busy reader uses up tokio's cooperative budget. Errors are ignored: the lane ends either way.
+        // Poll this branch last, because a busy reader uses up tokio's cooperative budget. Errors
+        // are ignored: the lane ends either way.
         _ = listen(receiver, stream) => {}
     }
     taken.over.notify_one();
@@ -161,7 +171,8 @@ fn join(mut earlier: wire::MessageBatch, later: wire::MessageBatch) -> wire::Mes
     wire::MessageBatch { messages: earlier.messages, run: later.run.or(earlier.run), ..later }
 }
 
-/// Passes a message to the host of its Raft group. Drops it if the sending replica does not belong to the node `from`.
+/// Passes a message to the host of its Raft group. Drops it if the sending replica does not belong
+/// to the node `from`.
 fn take(node: &NodeParts, from: NodeId, message: wire::GroupMessage) {
     let Some(message) = peer_message(message) else { return };
     let Some(replica) = node.resources.replicas.get(message.group) else { return };

@@ -1,5 +1,5 @@
-//! The listeners of a node. One port serves gRPC, lanes and DynamoDB's API, for clients and other nodes. Another one
-//! serves HTTP for operators.
+//! The listeners of a node. One port serves gRPC, lanes and DynamoDB's API, for clients and other
+//! nodes. Another one serves HTTP for operators.
 
 #[cfg(feature = "server")]
 mod admin;
@@ -50,10 +50,12 @@ use crate::regions::links::REGION_MESSAGE_BYTES_MAX;
 const STREAMS_PER_CONNECTION: u32 = 512;
 /// The HTTP/2 flow-control window of a stream, in bytes. It is large enough for a fast network.
 const STREAM_WINDOW: u32 = 1 << 20;
-/// The HTTP/2 flow-control window of a connection. Each connection can buffer this many bytes, regardless of admission control.
+/// The HTTP/2 flow-control window of a connection. Each connection can buffer this many bytes,
+/// regardless of admission control.
 const CONNECTION_WINDOW: u32 = 2 << 20;
-/// The maximum number of cancelled calls that may queue up on a connection before HTTP/2 closes it. The limit is high,
-/// because after a pause the node finds all calls that clients have sent and cancelled meanwhile.
+/// The maximum number of cancelled calls that may queue up on a connection before HTTP/2 closes it.
+/// The limit is high, because after a pause the node finds all calls that clients have sent and
+/// cancelled meanwhile.
 const PENDING_RESETS_MAX: usize = 32 << 10;
 /// The largest headers of a call, in bytes.
 const HEADERS_MAX: u32 = 16 << 10;
@@ -67,8 +69,8 @@ pub(crate) struct HttpOptions {
     pub(crate) answers_as_dynamodb_local: bool,
 }
 
-/// Serves clients and other nodes until the node stops. The listener `http`, if there is one, only serves DynamoDB's
-/// API.
+/// Serves clients and other nodes until the node stops. The listener `http`, if there is one, only
+/// serves DynamoDB's API.
 pub(crate) async fn serve(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
@@ -104,7 +106,8 @@ pub(crate) async fn serve(
     // Open connections must not prevent a stopping node from ending.
     let all_served = async {
         let result = served.await;
-        // An error means that the task that accepts connections has ended, so there is nothing to wait for.
+        // An error means that the task that accepts connections has ended, so there is nothing to
+        // wait for.
         let _ = others_ended.await;
         if let Some(http_ended) = http_ended {
             let _ = http_ended.await;
@@ -149,7 +152,8 @@ async fn routes(
         .build_v1()
         .map_err(|error| format!("cannot load the API's descriptors: {error}"))?;
     let service = Arc::new(client::ClientService::new(entry.clone()));
-    // Requests from other regions may be compressed. Limit their decompressed size here; admission control limits the compressed size.
+    // Requests from other regions may be compressed. Limit their decompressed size here; admission
+    // control limits the compressed size.
     let region = RegionServer::from_arc(service.clone())
         .accept_compressed(CompressionEncoding::Gzip)
         .max_decoding_message_size(REGION_MESSAGE_BYTES_MAX);

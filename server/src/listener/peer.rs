@@ -1,4 +1,5 @@
-//! The gRPC service for other nodes. It validates their messages, because another node may be faulty.
+//! The gRPC service for other nodes. It validates their messages, because another node may be
+//! faulty.
 
 mod forwarded;
 
@@ -214,7 +215,8 @@ impl Peer for PeerService {
             added_at: ReplicaId(name.replica_id).added_at(),
         });
         let names: Vec<_> = names.collect();
-        // A replica of the catalog is removed only once this node knows itself that it has left the group.
+        // A replica of the catalog is removed only once this node knows itself that it has left the
+        // group.
         let catalog = self.node.service.catalog_table();
         let has_left =
             |name: &ReplicaName| catalog.partitions()[0].has_removed(self.node.id(), name.added_at);

@@ -35,7 +35,8 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::MergeItemsRequest>,
     ) -> Result<Response<v1::MergeItemsResponse>, Status> {
-        // Refuse writes to an index: only partitions of this cluster may write to it, not other regions.
+        // Refuse writes to an index: only partitions of this cluster may write to it, not other
+        // regions.
         if kind_of(&request.get_ref().table_name) != "table" {
             return Err(Status::not_found("there is no table of that name"));
         }

@@ -1,4 +1,5 @@
-//! Watches the wall clocks of the nodes, reports those that are wrong, and stores the time that they agree on: see [`cluster`](crate::clock::cluster).
+//! Watches the wall clocks of the nodes, reports those that are wrong, and stores the time that
+//! they agree on: see [`cluster`](crate::clock::cluster).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ use crate::runtime::run_blocking;
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// How long a node may take to answer with its clock.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// A clock is reported after it was wrong in this many comparisons, because a node that was paused briefly sends old times.
+/// A clock is reported after it was wrong in this many comparisons, because a node that was paused
+/// briefly sends old times.
 const WRONG_FOR: u32 = 3;
 
 /// Compares the clocks of the nodes.
@@ -35,7 +37,8 @@ pub(crate) struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Periodically compares the clocks, logs warnings and stores the agreed time, until it is cancelled.
+    /// Periodically compares the clocks, logs warnings and stores the agreed time, until it is
+    /// cancelled.
     pub(crate) async fn run(self) {
         let mut watched = Watched::default();
         let mut stored = Steady::default();
@@ -72,7 +75,8 @@ impl ClockWatch {
     }
 }
 
-/// Counts for how many consecutive comparisons each clock has been wrong, and no majority has agreed.
+/// Counts for how many consecutive comparisons each clock has been wrong, and no majority has
+/// agreed.
 #[derive(Debug, Default)]
 struct Watched {
     wrong: BTreeMap<NodeId, u32>,

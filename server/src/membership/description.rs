@@ -70,7 +70,8 @@ pub(crate) async fn describe_routes(
     })
 }
 
-/// Describes the state of the cluster. While the catalog has no leader, the description contains only the nodes that this node knows, and no tables.
+/// Describes the state of the cluster. While the catalog has no leader, the description contains
+/// only the nodes that this node knows, and no tables.
 pub(crate) async fn describe_cluster(
     membership: &Membership,
     cx: &CallContext,

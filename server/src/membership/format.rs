@@ -1,17 +1,23 @@
-//! Which format the cluster writes: of logs, engines, records of the catalog, and messages between nodes.
+//! Which format the cluster writes: of logs, engines, records of the catalog, and messages between
+//! nodes.
 //!
-//! A node reads every format up to the newest that it knows, and writes the cluster's. The catalog's `cluster` record has two numbers:
-//! `format_version`, which a program has to know to start, and `written_format`, which the nodes write. The node that leads the catalog raises
-//! them one after the other, each when every node of the cluster answers that it knows the next format. Until the first is raised, each node can
-//! go back to the older program.
+//! A node reads every format up to the newest that it knows, and writes the cluster's. The
+//! catalog's `cluster` record has two numbers: `format_version`, which a program has to know to
+//! start, and `written_format`, which the nodes write. The node that leads the catalog raises them
+//! one after the other, each when every node of the cluster answers that it knows the next format.
+//! Until the first is raised, each node can go back to the older program.
 //!
-//! Two steps are needed because an older program can start between the poll and the change of the record. It reads `format_version` only
-//! when it starts. After that number is raised no older program starts, so a second poll finds all that run.
+//! Two steps are needed because an older program can start between the poll and the change of the
+//! record. It reads `format_version` only when it starts. After that number is raised no older
+//! program starts, so a second poll finds all that run.
 //!
-//! The leader polls the running programs, because the catalog's record of a node can describe a newer program that has been replaced by an
-//! older one (R37). A node that does not answer keeps the numbers as they are until it is removed: it may come back with the older program.
+//! The leader polls the running programs, because the catalog's record of a node can describe a
+//! newer program that has been replaced by an older one (R37). A node that does not answer keeps
+//! the numbers as they are until it is removed: it may come back with the older program.
 //!
-//! A change of a format checks [`Catalog::written_format`](crate::catalog::state::Catalog::written_format) wherever it writes, and raises [`NEWEST`](crate::formats::NEWEST).
+//! A change of a format checks
+//! [`Catalog::written_format`](crate::catalog::state::Catalog::written_format) wherever it writes,
+//! and raises [`NEWEST`](crate::formats::NEWEST).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +42,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Membership {
-    /// Periodically reads the cluster's format version, and raises it when possible, until the node stops.
+    /// Periodically reads the cluster's format version, and raises it when possible, until the node
+    /// stops.
     pub(crate) async fn follow_format(self: Arc<Self>) {
         loop {
             let is_raised =
@@ -51,13 +58,15 @@ impl Membership {
         }
     }
 
-    /// Reads the cluster's format, and takes the next step to raise it if this node leads the catalog and every node knows the next one.
+    /// Reads the cluster's format, and takes the next step to raise it if this node leads the
+    /// catalog and every node knows the next one.
     pub(crate) async fn update_format(&self, cx: &CallContext) -> Result<()> {
         let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
         let cluster = cluster.unwrap_or_default();
         let written = self.adopt_format(&cluster)?;
         let next = written + 1;
-        // An embedded database has no use for the newer formats, so older programs can still open it.
+        // An embedded database has no use for the newer formats, so older programs can still open
+        // it.
         if next > self.config.newest_format
             || self.peers.is_none()
             || !self.service.leads_catalog()
@@ -79,7 +88,8 @@ impl Membership {
     /// Records the formats of the cluster, and returns the one that it writes.
     ///
     /// # Errors
-    /// The record has no format version, or this program does not support the required one. The latter also stops the node.
+    /// The record has no format version, or this program does not support the required one. The
+    /// latter also stops the node.
     pub(crate) fn adopt_format(&self, cluster: &Item) -> Result<u32> {
         let format = number(cluster, "format_version");
         let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
@@ -96,8 +106,8 @@ impl Membership {
         Ok(written)
     }
 
-    /// Whether every other node reports that it supports `format`. This includes founders without a catalog record, which
-    /// may still be starting.
+    /// Whether every other node reports that it supports `format`. This includes founders without a
+    /// catalog record, which may still be starting.
     async fn all_know(&self, format: u32, cluster: &Item, cx: &CallContext) -> Result<bool> {
         let founders = number(cluster, "founders").map_or(0, u64::from);
         let mut others: BTreeSet<NodeId> = (1..=founders).map(NodeId).collect();

@@ -1,4 +1,5 @@
-//! The identity of a node: from its directory, from the list of initial nodes, or from the cluster that it joins.
+//! The identity of a node: from its directory, from the list of initial nodes, or from the cluster
+//! that it joins.
 
 use std::time::Duration;
 
@@ -44,7 +45,8 @@ impl NodeIdentity {
     }
 }
 
-/// Determines the identity of this node: from its directory, from the list of initial nodes, or by joining.
+/// Determines the identity of this node: from its directory, from the list of initial nodes, or by
+/// joining.
 pub(crate) async fn determine(
     config: &NodeConfig,
     dir: &DataDir,
@@ -57,8 +59,8 @@ pub(crate) async fn determine(
     if let Some(why) = agreed.and_then(|agreed| lengths.refusal("this build", agreed, &place)) {
         return Err(refused(why));
     }
-    // Refuse a changed list of initial nodes even before the cluster exists: an earlier start may have created a
-    // catalog replica from the old list.
+    // Refuse a changed list of initial nodes even before the cluster exists: an earlier start may
+    // have created a catalog replica from the old list.
     if !identity.catalog.is_empty() && !config.initial_nodes.is_empty() {
         agrees(config, &identity.catalog, identity.node_id.is_some())?;
     }
@@ -105,8 +107,8 @@ pub(crate) async fn determine(
     let catalog: Vec<CatalogMember> = founders.collect();
     let remembered = dir.remember(|identity| {
         identity.catalog = catalog.clone();
-        // After a successful join, store this node's election and lease durations as the cluster's: it accepts only
-        // nodes whose durations match.
+        // After a successful join, store this node's election and lease durations as the cluster's:
+        // it accepts only nodes whose durations match.
         if cluster_id.is_some() {
             identity.lengths = Some(lengths);
         }

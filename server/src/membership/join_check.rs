@@ -1,7 +1,7 @@
 //! Checks `--join` for a data directory that already belongs to a cluster.
 //!
-//! Service files usually keep `--join` after the first start, and all nodes may restart at once. So a start is never
-//! refused only because the addresses do not answer.
+//! Service files usually keep `--join` after the first start, and all nodes may restart at once. So
+//! a start is never refused only because the addresses do not answer.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a single founder may take to read its own catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Refuses to start if a `--join` address belongs to another cluster, and none belongs to the data directory's cluster.
-/// Writes nothing.
+/// Refuses to start if a `--join` address belongs to another cluster, and none belongs to the data
+/// directory's cluster. Writes nothing.
 pub(crate) async fn refuse_other_cluster(
     config: &NodeConfig,
     dir: &DataDir,
@@ -46,7 +46,8 @@ pub(crate) async fn refuse_other_cluster(
     while let Some((address, is_same)) = probes.next().await {
         match is_same {
             Some(true) => return Ok(()),
-            // A founder may have lost its disk and started a new cluster. The rest of this node's cluster still needs this node.
+            // A founder may have lost its disk and started a new cluster. The rest of this node's
+            // cluster still needs this node.
             Some(false) if identity.catalog.iter().any(|founder| founder.address == *address) => {
                 tracing::warn!(address, "the address of a founder belongs to another cluster");
             }
@@ -63,10 +64,11 @@ pub(crate) async fn refuse_other_cluster(
     ))
 }
 
-/// Refuses `--join` if the data directory belongs to a single-node cluster, whether or not the `--join` addresses
-/// answer.
+/// Refuses `--join` if the data directory belongs to a single-node cluster, whether or not the
+/// `--join` addresses answer.
 ///
-/// Only the catalog records whether nodes have joined a single founder. So this runs after the replicas have resumed, and before the node serves.
+/// Only the catalog records whether nodes have joined a single founder. So this runs after the
+/// replicas have resumed, and before the node serves.
 pub(crate) async fn refuse_single_node(
     config: &NodeConfig,
     membership: &Membership,
@@ -76,8 +78,8 @@ pub(crate) async fn refuse_single_node(
     if config.join.is_empty() || config.join.contains(&record.address) || knows_others {
         return Ok(());
     }
-    // Read the nodes through the catalog's leader: after a crash, another node's record may be in the log but not yet
-    // in the engine.
+    // Read the nodes through the catalog's leader: after a crash, another node's record may be in
+    // the log but not yet in the engine.
     let cx = service.background_context(CATALOG_TIMEOUT);
     match service.records(&cx).all_nodes().await {
         Ok(nodes) if nodes.iter().all(|node| node.id == record.id) => {

@@ -1,7 +1,8 @@
 //! Adds nodes to a running cluster.
 //!
-//! A new node asks any member ([`ask_to_join`]). The member checks the request, gives the node an id, and stores its record in the catalog
-//! ([`Membership::add_node`]). A node that has lost its disk joins as a new one, and its former self is removed.
+//! A new node asks any member ([`ask_to_join`]). The member checks the request, gives the node an
+//! id, and stores its record in the catalog ([`Membership::add_node`]). A node that has lost its
+//! disk joins as a new one, and its former self is removed.
 
 use std::time::Duration;
 
@@ -20,14 +21,16 @@ use crate::dir::members::KnownNode;
 use crate::errors::unavailable;
 use crate::peers::grpc;
 
-/// The timeout of a join request to one member. Retrying is safe, because the joining node gets the same id again.
+/// The timeout of a join request to one member. Retrying is safe, because the joining node gets the
+/// same id again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum nodes in a cluster. A limit is needed because every node tracks all others.
 pub(super) const NODES_MAX: usize = 256;
 const VERSION_BYTES_MAX: usize = 64;
 
-/// Validates a join request before its fields are stored in the catalog. Returns the reason if it is invalid.
+/// Validates a join request before its fields are stored in the catalog. Returns the reason if it
+/// is invalid.
 fn check_request(request: &wire::JoinRequest, agreed: Option<Lengths>) -> Option<String> {
     let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
     if !is_address(&request.address) {
@@ -159,7 +162,8 @@ impl Membership {
     /// Removes the node whose address a joining node has, because it has lost its data directory.
     ///
     /// # Errors
-    /// That node still answers, or a partition cannot do without it. The empty directory may be a mistake, such as a disk that is not mounted.
+    /// That node still answers, or a partition cannot do without it. The empty directory may be a
+    /// mistake, such as a disk that is not mounted.
     async fn remove_former_node(&self, former: &NodeRecord, cx: &CallContext) -> Result<()> {
         let NodeRecord { id, address, .. } = former;
         let cluster = self.cluster_state(cx).await;
@@ -196,8 +200,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the node id for the data directory with this `incarnation`, and allocates one if needed. Repeated
-    /// requests get the same id from any member.
+    /// Returns the node id for the data directory with this `incarnation`, and allocates one if
+    /// needed. Repeated requests get the same id from any member.
     async fn id_for(&self, incarnation: u64, cx: &CallContext) -> Result<NodeId> {
         let key = record_key("joined", &format!("{incarnation:016x}"));
         let number_of = |item: &Item, name: &str| item.get(name)?.as_n()?.to_u64();

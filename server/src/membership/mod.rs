@@ -38,7 +38,8 @@ use crate::serve::Service;
 use crate::state::NodeState;
 use crate::status::StatusReader;
 
-/// The advice for a node that cannot continue with its data directory, and whose data other nodes have.
+/// The advice for a node that cannot continue with its data directory, and whose data other nodes
+/// have.
 pub(crate) const JOIN_AGAIN: &str =
     "start the node with an empty --data-dir and with --join ADDRESS instead of --initial-nodes";
 

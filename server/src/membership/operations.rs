@@ -1,4 +1,5 @@
-//! The operator's requests about nodes: drain, remove, and remove as lost. The controller then moves the replicas.
+//! The operator's requests about nodes: drain, remove, and remove as lost. The controller then
+//! moves the replicas.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,9 @@
-//! What a node knows about the members of its cluster: all nodes, and the replicas of the catalog (R31).
+//! What a node knows about the members of its cluster: all nodes, and the replicas of the catalog
+//! (R31).
 //!
-//! A node needs this to find the catalog, so it cannot rely on the catalog for it. It stores the roster in `members.toml`, and exchanges it with other
-//! nodes. Rosters merge in any order: nodes are only added or removed for good, and the newer configuration of the catalog wins.
+//! A node needs this to find the catalog, so it cannot rely on the catalog for it. It stores the
+//! roster in `members.toml`, and exchanges it with other nodes. Rosters merge in any order: nodes
+//! are only added or removed for good, and the newer configuration of the catalog wins.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -55,9 +57,11 @@ impl From<&NodeRecord> for KnownNode {
 }
 
 impl Membership {
-    /// Exchanges rosters with the other nodes in turn, until it is cancelled. Also keeps the cluster's clock informed of the catalog's nodes.
+    /// Exchanges rosters with the other nodes in turn, until it is cancelled. Also keeps the
+    /// cluster's clock informed of the catalog's nodes.
     ///
-    /// The exchange also repairs addresses, so it runs in every format. A node that knows no rosters answers with a harmless error.
+    /// The exchange also repairs addresses, so it runs in every format. A node that knows no
+    /// rosters answers with a harmless error.
     pub(crate) async fn exchange_rosters(self: Arc<Self>) {
         let Some(peers) = &self.peers else { return };
         for round in 0_usize.. {
@@ -76,7 +80,8 @@ impl Membership {
         }
     }
 
-    /// Adds what another node or `members.toml` knows. The addresses of known nodes stay, because they may be newer.
+    /// Adds what another node or `members.toml` knows. The addresses of known nodes stay, because
+    /// they may be newer.
     pub(crate) fn merge_roster(&self, members: StoredMembers) {
         for node in members.nodes {
             let is_known = self.roster.nodes().contains_key(&NodeId(node.node_id));
@@ -89,7 +94,8 @@ impl Membership {
         }
     }
 
-    /// Records a node, and connects to it or disconnects from it. Stops this node if it has been removed itself.
+    /// Records a node, and connects to it or disconnects from it. Stops this node if it has been
+    /// removed itself.
     pub(crate) fn record_node(&self, node: KnownNode) {
         let id = NodeId(node.node_id);
         let mut nodes = self.roster.nodes();
@@ -140,7 +146,8 @@ impl Membership {
         }
     }
 
-    /// Whether the catalog's last known configuration gives this node a replica that it has not removed yet.
+    /// Whether the catalog's last known configuration gives this node a replica that it has not
+    /// removed yet.
     pub(super) fn holds_catalog(&self) -> bool {
         let replicas = &self.resources.replicas;
         let first_usable =

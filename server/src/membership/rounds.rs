@@ -1,7 +1,8 @@
 //! Keeps a node a member of its cluster.
 //!
-//! In regular rounds, a node agrees on the cluster's id, stores its own record in the catalog, reads the records of the other nodes, creates the
-//! replicas that were assigned to it while it was down, and removes those that were moved away.
+//! In regular rounds, a node agrees on the cluster's id, stores its own record in the catalog,
+//! reads the records of the other nodes, creates the replicas that were assigned to it while it was
+//! down, and removes those that were moved away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +30,8 @@ const FAILED_PAUSE: Duration = Duration::from_millis(50);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Membership {
-    /// Creates the catalog if this node is a founder, then syncs this node with the catalog in rounds until it is
-    /// cancelled.
+    /// Creates the catalog if this node is a founder, then syncs this node with the catalog in
+    /// rounds until it is cancelled.
     pub(crate) async fn run(self: Arc<Self>) {
         if let Err(why) = self.create_catalog_with_founders().await {
             self.state.fail(&why);
@@ -81,7 +82,8 @@ impl Membership {
         }
     }
 
-    /// Stores that this run has reached the catalog, for a later refusal of the data directory (R34).
+    /// Stores that this run has reached the catalog, for a later refusal of the data directory
+    /// (R34).
     pub(crate) async fn store_serving(&self) {
         let Some((peers, dir)) = self.peers.clone().zip(self.dir.clone()) else { return };
         if peers.runs.is_serving_stored() {
@@ -93,7 +95,8 @@ impl Membership {
         }
     }
 
-    /// Resolves when an unknown node calls this one, so that the next round can look it up in the catalog early.
+    /// Resolves when an unknown node calls this one, so that the next round can look it up in the
+    /// catalog early.
     async fn unknown_caller(&self) {
         match &self.peers {
             Some(peers) => peers.unknown_callers.notified().await,
@@ -156,8 +159,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Stores this node's record in the catalog. Stops the node if its id is registered with another data directory,
-    /// because it must not vote in that node's place (R8).
+    /// Stores this node's record in the catalog. Stops the node if its id is registered with
+    /// another data directory, because it must not vote in that node's place (R8).
     async fn store_own_record(&self, cx: &CallContext) -> Result<()> {
         let own = &self.record;
         let known = self.service.records(cx).get(record_key("node", &own.id.to_string())).await?;
@@ -175,8 +178,8 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the error message for a node whose id is registered with another data directory. It has extra advice if
-    /// this node has not joined a cluster yet.
+    /// Returns the error message for a node whose id is registered with another data directory. It
+    /// has extra advice if this node has not joined a cluster yet.
     pub(super) fn known_by_another_directory(&self) -> String {
         let is_member = self.dir.as_ref().is_some_and(|dir| dir.identity().cluster_id.is_some());
         let advice = if is_member {
@@ -198,8 +201,9 @@ impl Membership {
         others.filter_map(|id| self.address_of(id)).collect()
     }
 
-    /// Loads the other nodes from the local replica of the catalog. A node that has lost its data directory must not be accepted with its old id,
-    /// even before the catalog has a leader (R8). Directories of older versions have no `members.toml`.
+    /// Loads the other nodes from the local replica of the catalog. A node that has lost its data
+    /// directory must not be accepted with its old id, even before the catalog has a leader (R8).
+    /// Directories of older versions have no `members.toml`.
     pub(crate) fn load_nodes(&self) -> Result<()> {
         let replica = self.resources.replicas.get(CATALOG_GROUP);
         let replica = replica.filter(|it| self.peers.is_some() && it.data.note().is_some());

@@ -1,6 +1,7 @@
 //! Gauges for the number of healthy replicas ("copies") of the catalog and of each table.
 //!
-//! Each count replaces all series at once, so deleted tables disappear. There are no series before the first count, because zeros would raise alarms.
+//! Each count replaces all series at once, so deleted tables disappear. There are no series before
+//! the first count, because zeros would raise alarms.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,7 +23,8 @@ const GAUGES: [GaugeSpec; 3] = [
     }),
 ];
 
-/// The latest counts of healthy replicas, and when they were taken, in milliseconds since the Unix epoch.
+/// The latest counts of healthy replicas, and when they were taken, in milliseconds since the Unix
+/// epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CopyGauges(Arc<Mutex<Option<(ClusterCopies, u64)>>>);
 
@@ -59,8 +61,9 @@ impl Collector for CopyGauges {
 }
 
 impl super::Metrics {
-    /// Sets the gauges of healthy replicas for the catalog and all tables. `counted_ms` is the wall time of the count.
-    /// If the catalog could not be read, the tables keep their last counts and that time, so that alerts do not clear in an outage.
+    /// Sets the gauges of healthy replicas for the catalog and all tables. `counted_ms` is the wall
+    /// time of the count. If the catalog could not be read, the tables keep their last counts and
+    /// that time, so that alerts do not clear in an outage.
     pub fn copies(&self, copies: ClusterCopies, counted_ms: u64) {
         match &mut *self.copies.0.lock().unwrap_or_else(PoisonError::into_inner) {
             Some((last, _)) if !copies.tables_known => last.catalog = copies.catalog,

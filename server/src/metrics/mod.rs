@@ -1,15 +1,17 @@
 //! A node's Prometheus metrics.
 //!
-//! Each node has its own [`Metrics`], so several nodes can run in one process. Each metric has its own function, which makes its uses easy
-//! to find. Names include their units.
+//! Each node has its own [`Metrics`], so several nodes can run in one process. Each metric has its
+//! own function, which makes its uses easy to find. Names include their units.
 //!
 //! # Bounds
-//! Label values come from fixed sets (operation, result, host number, step), and are never keys or addresses. So the number of series is
-//! fixed when the node starts. Only tables and global indexes add series, see `copies` and `regions`.
+//! Label values come from fixed sets (operation, result, host number, step), and are never keys or
+//! addresses. So the number of series is fixed when the node starts. Only tables and global indexes
+//! add series, see `copies` and `regions`.
 //!
 //! # Cost
-//! Requests and turns use handles that are looked up at the start, so they cost an atomic addition per counter and a short lock per
-//! histogram. Gauges (sizes, lengths, numbers of groups) are set at each scrape: see [`crate::admin::AdminSource::gather`].
+//! Requests and turns use handles that are looked up at the start, so they cost an atomic addition
+//! per counter and a short lock per histogram. Gauges (sizes, lengths, numbers of groups) are set
+//! at each scrape: see [`crate::admin::AdminSource::gather`].
 
 use std::fmt;
 use std::sync::atomic::AtomicU64;
@@ -53,7 +55,8 @@ pub struct GroupCounts {
     pub asleep: u64,
     /// Replicas stopped by a fault.
     pub failed: u64,
-    /// Replicas with at least 100 committed entries left to apply, for example while they install a snapshot.
+    /// Replicas with at least 100 committed entries left to apply, for example while they install a
+    /// snapshot.
     pub unapplied: u64,
     /// Followers on other nodes that lag far behind a leader on this node.
     pub behind: u64,
@@ -136,7 +139,8 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Creates the metrics of a node with `hosts` hosts. `started_ms` is its start time by the wall clock.
+    /// Creates the metrics of a node with `hosts` hosts. `started_ms` is its start time by the wall
+    /// clock.
     #[must_use]
     pub fn new(hosts: usize, started_ms: u64) -> Self {
         let mut registry = Registry::default();

@@ -108,7 +108,8 @@ impl Metrics {
         truncations: u64,
         refused_messages: u64,
     ) {
-        // Skip zeros, which are the usual case: an atomic addition on a counter that cores share is costly.
+        // Skip zeros, which are the usual case: an atomic addition on a counter that cores share is
+        // costly.
         let add = |counter: &Counter, more| {
             if more > 0 {
                 counter.inc_by(more);
@@ -213,7 +214,8 @@ impl Metrics {
         self.apply_waiting.set(jobs as u64);
     }
 
-    /// All replicas of a partition were compared, and the comparison ended at `at_ms` by the wall clock.
+    /// All replicas of a partition were compared, and the comparison ended at `at_ms` by the wall
+    /// clock.
     pub fn compared(&self, differ: bool, at_ms: u64) {
         self.compared.inc();
         self.compared_ms.set(at_ms);
@@ -248,7 +250,8 @@ impl Metrics {
         self.expiry_lag_seconds.set(late.as_secs());
     }
 
-    /// Sets how far this node's wall clock is ahead of the cluster's time, and whether a majority of the clocks agree.
+    /// Sets how far this node's wall clock is ahead of the cluster's time, and whether a majority
+    /// of the clocks agree.
     pub(crate) fn clock(&self, ahead_ms: i64, is_agreed: bool) {
         self.clock_ahead_seconds.set(ahead_ms as f64 / 1000.0);
         self.clocks_agree.set(is_agreed.into());

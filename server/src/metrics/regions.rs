@@ -1,4 +1,5 @@
-//! Metrics of multi-region tables and global indexes. There is one series per table and region or index, so their number stays small.
+//! Metrics of multi-region tables and global indexes. There is one series per table and region or
+//! index, so their number stays small.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

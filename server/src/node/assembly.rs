@@ -1,4 +1,5 @@
-//! The steps that build a node, in order: [`open_storage`], [`start_replication`], [`assemble_node`].
+//! The steps that build a node, in order: [`open_storage`], [`start_replication`],
+//! [`assemble_node`].
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -151,7 +152,8 @@ pub(super) async fn open_storage(
     Ok((storage, inventory))
 }
 
-/// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots to send.
+/// Sets up the connections to other nodes and starts the loops. Also returns the queue of snapshots
+/// to send.
 pub(super) fn start_replication(
     storage: &mut OpenStorage,
     identity: &NodeIdentity,
@@ -233,7 +235,8 @@ pub(super) fn start_replication(
     Ok((replication, snapshot_orders))
 }
 
-/// Creates the parts that serve requests, and combines all parts into a node. Its replicas, listeners and tasks do not run yet.
+/// Creates the parts that serve requests, and combines all parts into a node. Its replicas,
+/// listeners and tasks do not run yet.
 pub(super) fn assemble_node(
     storage: OpenStorage,
     replication: Replication,
@@ -366,7 +369,8 @@ pub(super) fn assemble_node(
     }
 }
 
-/// Creates the parts below the service: the lifecycle of replicas, the router and admission control.
+/// Creates the parts below the service: the lifecycle of replicas, the router and admission
+/// control.
 fn service_context(
     storage: &OpenStorage,
     replication: &Replication,
@@ -381,7 +385,8 @@ fn service_context(
     let known_bytes = usize::try_from(config.memory_plan().known_items).unwrap_or(usize::MAX);
     let known_items = KnownItems::new(known_bytes, [random(), random()]);
     let tables = catalog.tables.clone();
-    // Drop a table's cached record when one of its replicas is removed, because a new table may soon reuse the name.
+    // Drop a table's cached record when one of its replicas is removed, because a new table may
+    // soon reuse the name.
     let on_removal = move |spec: &PartitionSpec| tables.remove(&spec.table_name);
     let lifecycle = Arc::new(Lifecycle::new(resources.clone(), handles, known_items, on_removal));
     let router = Arc::new(Router {

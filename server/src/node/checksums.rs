@@ -13,13 +13,14 @@ use crate::runtime::run_on_storage;
 pub struct ReplicaChecksum {
     /// The id of the replica's Raft group.
     pub group: u64,
-    /// `None` while the replica's data does not correspond to one log index, for example while it installs a snapshot.
+    /// `None` while the replica's data does not correspond to one log index, for example while it
+    /// installs a snapshot.
     pub checksum: Option<PartitionChecksum>,
 }
 
 impl Node {
-    /// Computes the checksum of each replica on this node, in the order of their groups. Replicas of a group with the same applied index have the same checksum. Reads all data of
-    /// the node.
+    /// Computes the checksum of each replica on this node, in the order of their groups. Replicas
+    /// of a group with the same applied index have the same checksum. Reads all data of the node.
     ///
     /// # Errors
     /// An error of the engine, or damaged data.

@@ -1,4 +1,5 @@
-//! Starts the loops of a node, and the writer of its log: each on a thread of its own, or as a task of a simulation.
+//! Starts the loops of a node, and the writer of its log: each on a thread of its own, or as a task
+//! of a simulation.
 
 use std::convert::Infallible;
 use std::io;
@@ -91,7 +92,8 @@ pub(super) async fn join(loops: Vec<RunningLoop>, resources: Arc<Resources>) {
     }
 }
 
-/// Blocks until the threads have ended, and cancels the tasks: a simulated process that is killed does no more work.
+/// Blocks until the threads have ended, and cancels the tasks: a simulated process that is killed
+/// does no more work.
 pub(super) fn stop(loops: Vec<RunningLoop>) {
     for running in loops {
         match running {
@@ -121,7 +123,8 @@ async fn write_log(mut writer: LogWriter, mut filler: SegmentFiller, machine: Ar
         match std::future::poll_fn(|cx| writer.poll_step(cx)).await {
             WriterStep::Closed => return,
             WriterStep::Written { .. } => while filler.step() {},
-            // Pause before each sync, so that the simulation can kill the node while writes are unsynced.
+            // Pause before each sync, so that the simulation can kill the node while writes are
+            // unsynced.
             _ if writer.is_before_sync() => machine.pause().await,
             _ => {}
         }

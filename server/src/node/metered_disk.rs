@@ -1,4 +1,5 @@
-//! Measures how long the log's syncs take. In builds for tests, it can also simulate a slow or full disk.
+//! Measures how long the log's syncs take. In builds for tests, it can also simulate a slow or full
+//! disk.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,7 +12,8 @@ use crate::disk_pace::Syncs;
 use crate::faults::Faults;
 use crate::metrics::Metrics;
 
-/// Wraps the log's disk, and records the bytes and duration of each sync, including the writes since the previous sync.
+/// Wraps the log's disk, and records the bytes and duration of each sync, including the writes
+/// since the previous sync.
 pub(super) struct MeteredDisk {
     disk: Arc<dyn Disk>,
     metrics: Arc<Metrics>,

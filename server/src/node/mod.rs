@@ -1,11 +1,13 @@
 //! A node: creates its parts, connects them, and stops them.
 //!
-//! A node starts in an order in which it checks everything before it changes anything: sockets, data directory, log and engine, replicas, threads,
-//! listeners. [`Node::shutdown`] stops it in the reverse order.
+//! A node starts in an order in which it checks everything before it changes anything: sockets,
+//! data directory, log and engine, replicas, threads, listeners. [`Node::shutdown`] stops it in the
+//! reverse order.
 //!
-//! The data directory must stay locked while the log or the engine is open. Fields are dropped in order, so a struct
-//! that holds either must end with a field that keeps the lock: the `DataDir`, the `Resources` or the `Service`.
-//! Blocking work of a background task uses `run_on_storage`, because it can outlive its task.
+//! The data directory must stay locked while the log or the engine is open. Fields are dropped in
+//! order, so a struct that holds either must end with a field that keeps the lock: the `DataDir`,
+//! the `Resources` or the `Service`. Blocking work of a background task uses `run_on_storage`,
+//! because it can outlive its task.
 //!
 //! A node has no global state, so that several can run in one process.
 
@@ -75,8 +77,8 @@ impl NodeParts {
 }
 
 impl Node {
-    /// Answers a request. `timeout` defaults to the node's `request_timeout`, and is capped at that setting or one
-    /// minute, whichever is longer.
+    /// Answers a request. `timeout` defaults to the node's `request_timeout`, and is capped at that
+    /// setting or one minute, whichever is longer.
     ///
     /// # Errors
     /// The error of the operation.
@@ -90,7 +92,8 @@ impl Node {
         self.entry.answer(request, request.estimated_bytes(), &cx).await
     }
 
-    /// Answers a request like [`Node::call`], and also returns the capacity that it consumed, by table.
+    /// Answers a request like [`Node::call`], and also returns the capacity that it consumed, by
+    /// table.
     ///
     /// # Errors
     /// The errors of [`Node::call`].
@@ -163,7 +166,8 @@ impl Node {
     /// Waits until the node is ready to serve.
     ///
     /// # Errors
-    /// The timeout passed or the node failed. The error lists the reasons why the node is not ready.
+    /// The timeout passed or the node failed. The error lists the reasons why the node is not
+    /// ready.
     pub async fn wait_ready(&self, timeout: Duration) -> std::result::Result<(), Vec<String>> {
         let deadline = tokio::time::Instant::now() + timeout;
         loop {

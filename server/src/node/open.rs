@@ -48,8 +48,9 @@ pub(super) struct OpenContext {
     pub(super) clock: Arc<dyn Clock>,
 }
 
-/// Opens the log, then the engine, so that an invalid log is refused before the engine's files change. Without `dir`,
-/// both are in memory. If `is_rebuilt`, the old engine is moved aside unless an earlier start did so.
+/// Opens the log, then the engine, so that an invalid log is refused before the engine's files
+/// change. Without `dir`, both are in memory. If `is_rebuilt`, the old engine is moved aside unless
+/// an earlier start did so.
 pub(super) fn open(
     config: &NodeConfig,
     dir: Option<&DataDir>,
@@ -168,8 +169,9 @@ fn trusted(opened: Opened) -> Result<Arc<dyn Engine>> {
     )))
 }
 
-/// Fails if the log has a replica that the engine lacks. This means data loss, because a replica is added to the engine
-/// before the log, and removed from the engine last. Only the groups in `expected` were added to the log first.
+/// Fails if the log has a replica that the engine lacks. This means data loss, because a replica is
+/// added to the engine before the log, and removed from the engine last. Only the groups in
+/// `expected` were added to the log first.
 pub(crate) fn refuse_losses(inventory: &Inventory, expected: &[u64]) -> Result<()> {
     let Some(first) = inventory.lost.keys().find(|group| !expected.contains(&group.0)) else {
         return Ok(());

@@ -80,8 +80,8 @@ impl Node {
 }
 
 impl Drop for Node {
-    /// Stops the node at once, like a crash. Blocks until its threads have ended, unless [`Node::shutdown`] has already
-    /// joined them.
+    /// Stops the node at once, like a crash. Blocks until its threads have ended, unless
+    /// [`Node::shutdown`] has already joined them.
     fn drop(&mut self) {
         self.inner.state.stop();
         for task in &self.tasks {

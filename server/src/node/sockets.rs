@@ -14,7 +14,8 @@ const BIND_ATTEMPTS: usize = 10;
 /// The pause between two attempts to bind.
 const BIND_PAUSE: Duration = Duration::from_millis(50);
 
-/// Listens on an address. If it is in use, this tries again for a moment, because the last process of this node may just be ending.
+/// Listens on an address. If it is in use, this tries again for a moment, because the last process
+/// of this node may just be ending.
 async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     for _ in 0..BIND_ATTEMPTS {
         match TcpListener::bind(address).await {

@@ -20,10 +20,12 @@ use crate::recovery::rebuild;
 const MEMORY_LOG_BUDGET: ByteSize = ByteSize::mib(256);
 
 impl Node {
-    /// Opens an embedded database: a single node without sockets. With `in_memory`, it writes no file.
+    /// Opens an embedded database: a single node without sockets. With `in_memory`, it writes no
+    /// file.
     ///
     /// # Errors
-    /// The data directory, log or engine cannot be opened, or `rebuild_engine` is set. The message is one line.
+    /// The data directory, log or engine cannot be opened, or `rebuild_engine` is set. The message
+    /// is one line.
     pub async fn embedded(config: NodeConfig, in_memory: bool) -> Result<Self, StartError> {
         Self::standalone(config, in_memory, Arc::new(FileStorage), None).await
     }

@@ -27,8 +27,9 @@ impl Node {
     /// Starts a node that serves clients and other nodes.
     ///
     /// # Errors
-    /// The settings are invalid, the data directory is unusable, or the node cannot join its cluster. The message is
-    /// one line. The items and the identity of the node stay unchanged, except after a disk error.
+    /// The settings are invalid, the data directory is unusable, or the node cannot join its
+    /// cluster. The message is one line. The items and the identity of the node stay unchanged,
+    /// except after a disk error.
     pub async fn serve(config: NodeConfig, sockets: Sockets) -> Result<Self, StartError> {
         Self::serve_on(Arc::new(FileStorage), config, sockets).await
     }
@@ -78,7 +79,8 @@ impl Node {
             add_founders(&node.inner, &identity);
             if let Some(marker) = &accepted_loss {
                 load_stored_nodes(&node.inner, &identity, &inventory).map_err(refused)?;
-                // Other nodes may accept their losses at the same time, and need this node's answers for that.
+                // Other nodes may accept their losses at the same time, and need this node's
+                // answers for that.
                 node.listen(sockets.take())?;
                 let repaired =
                     data_loss::accept(&node.inner.recovery, marker, recovery, &inventory).await;
@@ -97,8 +99,8 @@ impl Node {
                 return Err(error);
             }
             node.until_stopped("the check of runs", stale::watch(node.inner.recovery.clone()));
-            // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the task that keeps asking
-            // them.
+            // The engine is damaged, but the other nodes could not supply a rebuild yet. Wake the
+            // task that keeps asking them.
             if !is_rebuilt && is_engine_damaged {
                 node.inner.damage_found.notify_one();
             }

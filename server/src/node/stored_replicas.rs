@@ -7,7 +7,8 @@ use stator_replicas::inventory::Inventory;
 use crate::membership::identity::NodeIdentity;
 use crate::parts::NodeParts;
 
-/// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the catalog if this node is a founder.
+/// Starts the replicas, continues interrupted deletions, loads the other nodes, and creates the
+/// catalog if this node is a founder.
 pub(super) async fn resume(
     node: &NodeParts,
     identity: &NodeIdentity,
@@ -15,8 +16,8 @@ pub(super) async fn resume(
     is_rebuilt: bool,
 ) -> Result<(), String> {
     node.lifecycle.resume(inventory, is_rebuilt);
-    // Load the identities of the other nodes before they can connect, so that a node with a replaced data directory is
-    // rejected.
+    // Load the identities of the other nodes before they can connect, so that a node with a
+    // replaced data directory is rejected.
     node.membership.load_nodes().map_err(|error| error.to_string())?;
     node.membership.merge_roster(identity.members.clone());
     if node.membership.must_meet() {
@@ -25,7 +26,8 @@ pub(super) async fn resume(
     node.membership.create_catalog().await
 }
 
-/// Loads the other nodes before the replicas start. `members.toml` may lack some, and directories of older versions do not have it.
+/// Loads the other nodes before the replicas start. `members.toml` may lack some, and directories
+/// of older versions do not have it.
 pub(super) fn load_stored_nodes(
     node: &NodeParts,
     identity: &NodeIdentity,

@@ -1,7 +1,8 @@
-//! Calls to other nodes: forwarding requests, creating and removing replicas, reading their states and checksums.
+//! Calls to other nodes: forwarding requests, creating and removing replicas, reading their states
+//! and checksums.
 //!
-//! An error says whether the node may have processed the request. If the request was certainly not sent, it can be sent
-//! to another node. Otherwise a write may have been applied.
+//! An error says whether the node may have processed the request. If the request was certainly not
+//! sent, it can be sent to another node. Otherwise a write may have been applied.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -42,7 +43,8 @@ pub(crate) struct Failed {
     pub(super) shown: String,
     /// The error message without the status code.
     pub(crate) message: String,
-    /// The reason why the called node rejects this node's identity, as the value of the header `PEER_REFUSED`.
+    /// The reason why the called node rejects this node's identity, as the value of the header
+    /// `PEER_REFUSED`.
     pub(super) refusal: Option<String>,
     /// The number of the run that this node's data directory lacks, if that is the reason.
     pub(super) lost_run: Option<u64>,
@@ -88,15 +90,16 @@ impl std::fmt::Display for Failed {
     }
 }
 
-/// The connection for calls to a node, or the attempt to open it. The attempt continues even if no caller waits.
+/// The connection for calls to a node, or the attempt to open it. The attempt continues even if no
+/// caller waits.
 pub(super) type PendingChannel = Shared<BoxFuture<'static, Result<Channel, String>>>;
 
 /// The connection for calls to a node, and the address that it leads to.
 pub(super) type Connection = Option<(String, PendingChannel)>;
 
 impl Peers {
-    /// Returns the connection to a node. Concurrent callers share one attempt and its result. The first caller after a
-    /// failed attempt starts another one.
+    /// Returns the connection to a node. Concurrent callers share one attempt and its result. The
+    /// first caller after a failed attempt starts another one.
     ///
     /// # Errors
     /// The node's address is unknown.
@@ -113,13 +116,15 @@ impl Peers {
         }
         let at = address.clone();
         let pending = async move { connect(&at).await }.boxed().shared();
-        // Run the attempt as a task, so that a caller with a short timeout does not cancel it for the others.
+        // Run the attempt as a task, so that a caller with a short timeout does not cancel it for
+        // the others.
         self.runtime.spawn(pending.clone());
         *connection = Some((address, pending.clone()));
         Ok(pending)
     }
 
-    /// Drops a failed connection to a node, unless it has been replaced. The next call opens a new one.
+    /// Drops a failed connection to a node, unless it has been replaced. The next call opens a new
+    /// one.
     pub(super) fn disconnect(&self, node: NodeId, failed: &PendingChannel) {
         let Some(peer) = self.peer(node) else { return };
         let mut connection = peer.connection.lock().unwrap_or_else(PoisonError::into_inner);
@@ -152,13 +157,14 @@ impl Peers {
         match tokio::time::timeout_at(deadline, send(client)).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(failed)) if failed.refusal.is_some() => {
-                // The request was rejected without being processed. Reconnect for the next call, because the address
-                // may have moved to another node.
+                // The request was rejected without being processed. Reconnect for the next call,
+                // because the address may have moved to another node.
                 self.disconnect(node, &pending);
                 Err(CallFailure::NotSent(self.record_failure(node, &failed)))
             }
             Ok(Err(failed)) => {
-                // Keep the connection if the called node itself sent the error, because then the connection works.
+                // Keep the connection if the called node itself sent the error, because then the
+                // connection works.
                 if !failed.from_stator {
                     self.disconnect(node, &pending);
                 }
@@ -168,7 +174,8 @@ impl Peers {
                 Err(CallFailure::Lost(failed))
             }
             Err(_) => {
-                // Reconnect only after a long timeout. A short one does not show that the connection has failed.
+                // Reconnect only after a long timeout. A short one does not show that the
+                // connection has failed.
                 if timeout >= CONNECT_TIMEOUT {
                     self.disconnect(node, &pending);
                 }

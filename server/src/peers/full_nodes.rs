@@ -1,12 +1,14 @@
-//! The nodes that report a full log or a nearly full disk. They report it with every batch of messages.
+//! The nodes that report a full log or a nearly full disk. They report it with every batch of
+//! messages.
 //!
-//! A leader here proposes no entry that a majority of a partition's replicas would soon refuse, because the entry would
-//! wait and its result would be unknown. A node reports a full disk when less than its reserve is free, but refuses
-//! entries only when less than half of it is free, so that entries in flight still fit. It always accepts entries of
-//! the catalog. It reports a full log when it already accepts no entries.
+//! A leader here proposes no entry that a majority of a partition's replicas would soon refuse,
+//! because the entry would wait and its result would be unknown. A node reports a full disk when
+//! less than its reserve is free, but refuses entries only when less than half of it is free, so
+//! that entries in flight still fit. It always accepts entries of the catalog. It reports a full
+//! log when it already accepts no entries.
 //!
-//! A report ends when the node reports something else, when its stream ends, or when it has sent nothing for a while,
-//! because the node may have failed.
+//! A report ends when the node reports something else, when its stream ends, or when it has sent
+//! nothing for a while, because the node may have failed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

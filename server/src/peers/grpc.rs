@@ -42,7 +42,8 @@ pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_secs(5))
         .keep_alive_timeout(Duration::from_secs(5))
-        // Send keep-alives on idle connections too. Otherwise a call that starts on an idle connection may get no keep-alive checks.
+        // Send keep-alives on idle connections too. Otherwise a call that starts on an idle
+        // connection may get no keep-alive checks.
         .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
@@ -168,7 +169,8 @@ impl Client {
         into_result(self.0.replica_status(request).await)
     }
 
-    /// Reads the node's wall clock, in milliseconds since the Unix epoch; 0 if the answer has no date.
+    /// Reads the node's wall clock, in milliseconds since the Unix epoch; 0 if the answer has no
+    /// date.
     pub(super) async fn wall_ms(
         mut self,
         request: wire::ReplicaStatusRequest,
@@ -228,10 +230,11 @@ impl Client {
 
 /// The answer to a stream of messages.
 pub(super) struct Incoming {
-    /// The node that accepted the stream, and the incarnation of its data directory. `None` if the server is not a
-    /// node.
+    /// The node that accepted the stream, and the incarnation of its data directory. `None` if the
+    /// server is not a node.
     pub(super) from: Option<(NodeId, u64)>,
-    /// The ticket that this node must present to open a lane. `None` if the other node does not support lanes.
+    /// The ticket that this node must present to open a lane. `None` if the other node does not
+    /// support lanes.
     pub(super) ticket: Option<u64>,
     /// The same for a lane for forwarded requests.
     pub(super) forward_ticket: Option<u64>,
@@ -272,7 +275,8 @@ fn number(headers: &HeaderMap, name: &str, radix: u32) -> Option<u64> {
     u64::from_str_radix(headers.get(name)?.to_str().ok()?, radix).ok()
 }
 
-/// Reads the date header of an answer, in whole seconds. Nodes of older versions report their clock only in this way.
+/// Reads the date header of an answer, in whole seconds. Nodes of older versions report their clock
+/// only in this way.
 fn date_ms(headers: &HeaderMap) -> u64 {
     let parser = jiff::fmt::rfc2822::DateTimeParser::new();
     let date = headers.get(DATE).and_then(|date| parser.parse_timestamp(date).ok());
@@ -358,7 +362,8 @@ impl Credentials {
         }
     }
 
-    /// Sets the node that the calls are for, and the incarnation of its data directory if it is known.
+    /// Sets the node that the calls are for, and the incarnation of its data directory if it is
+    /// known.
     pub(super) fn to(self, node: NodeId, incarnation: Option<u64>) -> Self {
         let to_incarnation = incarnation.and_then(|known| format!("{known:x}").parse().ok());
         Self { to: Some(node.0.into()), to_incarnation, ..self }

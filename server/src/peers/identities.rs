@@ -1,4 +1,5 @@
-//! Checks the identities of other nodes, and records their objections to this one. [`introduction`](super::introduction) defines an identity.
+//! Checks the identities of other nodes, and records their objections to this one.
+//! [`introduction`](super::introduction) defines an identity.
 
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
@@ -12,8 +13,8 @@ use super::runs::{Phase, Refusal};
 use super::{Failed, Peers};
 
 impl Peers {
-    /// Stores the error of a failed call if it is an identity rejection, and otherwise clears the node's stored
-    /// identity error. Returns the text to report.
+    /// Stores the error of a failed call if it is an identity rejection, and otherwise clears the
+    /// node's stored identity error. Returns the text to report.
     pub(super) fn record_failure(&self, node: NodeId, failed: &Failed) -> String {
         let why = &failed.message;
         let identity_errors = failed.refusal.as_deref().map(|reason| match reason {
@@ -46,10 +47,12 @@ impl Peers {
         }
     }
 
-    /// Checks that the server that accepted a stream is `node`. If so, marks the node as connected and returns true.
+    /// Checks that the server that accepted a stream is `node`. If so, marks the node as connected
+    /// and returns true.
     ///
-    /// The address may lead to a different node, whose incarnation must not be stored for this id. Such a node usually
-    /// rejects the stream itself, but it cannot if it has the same id and the call names no incarnation.
+    /// The address may lead to a different node, whose incarnation must not be stored for this id.
+    /// Such a node usually rejects the stream itself, but it cannot if it has the same id and the
+    /// call names no incarnation.
     pub(super) fn check_acceptor(
         &self,
         node: NodeId,
@@ -73,7 +76,8 @@ impl Peers {
         false
     }
 
-    /// Whether `incarnation` identifies the data directory of `node`. If no incarnation is expected yet, `accept_founder` decides.
+    /// Whether `incarnation` identifies the data directory of `node`. If no incarnation is expected
+    /// yet, `accept_founder` decides.
     fn has_directory(&self, node: NodeId, incarnation: u64) -> bool {
         match self.expected(node) {
             Some(known) => known == incarnation,
@@ -81,14 +85,17 @@ impl Peers {
         }
     }
 
-    /// Pins each founding node to the incarnation that it last presented, so that a different one is rejected.
+    /// Pins each founding node to the incarnation that it last presented, so that a different one
+    /// is rejected.
     pub(crate) fn fix_founders(&self) {
-        // Hold the lock, so that a concurrent `accept_founder` cannot replace an incarnation after this returns.
+        // Hold the lock, so that a concurrent `accept_founder` cannot replace an incarnation after
+        // this returns.
         let _guard = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         self.founders_fixed.store(true, Ordering::Release);
     }
 
-    /// Whether another node has rejected this one because this node's id belongs to a different data directory.
+    /// Whether another node has rejected this one because this node's id belongs to a different
+    /// data directory.
     pub(crate) fn is_id_taken(&self) -> bool {
         self.id_taken.load(Ordering::Acquire)
     }
@@ -104,7 +111,8 @@ impl Peers {
         self.expected.write().unwrap_or_else(PoisonError::into_inner).insert(node, incarnation);
     }
 
-    /// Returns the incarnation of a node's data directory as recorded in the catalog or `node.toml`.
+    /// Returns the incarnation of a node's data directory as recorded in the catalog or
+    /// `node.toml`.
     pub(super) fn expected(&self, node: NodeId) -> Option<u64> {
         self.expected.read().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
@@ -112,14 +120,16 @@ impl Peers {
     /// Checks the identity of a node that calls, and whether the call is for this node.
     ///
     /// # Errors
-    /// The caller is not a known member, its identity does not match, or the call is for another node.
+    /// The caller is not a known member, its identity does not match, or the call is for another
+    /// node.
     pub(crate) fn admit(&self, caller: &CallerIdentity<'_>) -> Result<NodeId, Rejection> {
         let node = caller.node;
         let theirs = caller.cluster_id;
         match self.cluster_id().filter(|_| !theirs.is_empty()) {
             Some(ours) if ours == theirs => {}
             Some(ours) => return Err(Rejection::OtherCluster { theirs: theirs.to_owned(), ours }),
-            // The caller or this node does not know the cluster's id yet, so compare their lists of founding nodes.
+            // The caller or this node does not know the cluster's id yet, so compare their lists of
+            // founding nodes.
             None if same_founders(self.own.founders_text(), caller.founders) => {}
             None => {
                 return Err(Rejection::OtherFounders {
@@ -150,8 +160,8 @@ impl Peers {
         }
     }
 
-    /// Records a founding node's incarnation, and returns whether it is accepted. After `fix_founders`, it must match
-    /// the one already recorded.
+    /// Records a founding node's incarnation, and returns whether it is accepted. After
+    /// `fix_founders`, it must match the one already recorded.
     fn accept_founder(&self, node: NodeId, incarnation: u64) -> bool {
         let mut founders_seen = self.founders_seen.lock().unwrap_or_else(PoisonError::into_inner);
         let known = founders_seen.entry(node).or_insert(incarnation);

@@ -1,26 +1,30 @@
-//! The identity of nodes: each call between nodes names its sender and its receiver, which are checked here.
+//! The identity of nodes: each call between nodes names its sender and its receiver, which are
+//! checked here.
 //!
-//! A node is identified by its id, by the incarnation of its data directory, and by its cluster's id. Before the
-//! founders have created the cluster's id, they compare the lists of founders that they were started with, because a
-//! node's id is its position in the list.
+//! A node is identified by its id, by the incarnation of its data directory, and by its cluster's
+//! id. Before the founders have created the cluster's id, they compare the lists of founders that
+//! they were started with, because a node's id is its position in the list.
 //!
-//! A node rejects calls for another node: an address may have moved to it, and the caller would mistake its answers for
-//! the other node's.
+//! A node rejects calls for another node: an address may have moved to it, and the caller would
+//! mistake its answers for the other node's.
 //!
-//! These checks find configuration errors. They do not protect against attackers, because nothing in them is secret.
+//! These checks find configuration errors. They do not protect against attackers, because nothing
+//! in them is secret.
 
 use std::fmt;
 
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;
 
-/// How many founders' addresses a node stores in its data directory. These first founders have the catalog's replicas.
+/// How many founders' addresses a node stores in its data directory. These first founders have the
+/// catalog's replicas.
 const STORED_FOUNDERS: usize = 3;
 
 /// The sender belongs to another cluster.
 pub(super) const OTHER_CLUSTER: &str = "other-cluster";
 
-/// Rejection reason: the sender's id belongs to another data directory. The sender has lost its data, or two nodes share an id.
+/// Rejection reason: the sender's id belongs to another data directory. The sender has lost its
+/// data, or two nodes share an id.
 pub(super) const OTHER_DIRECTORY: &str = "other-directory";
 
 /// The sender was removed from the cluster.
@@ -65,13 +69,14 @@ pub(crate) struct CallerIdentity<'a> {
     pub(crate) incarnation: u64,
     /// The addresses of the founders that the sender knows.
     pub(crate) founders: &'a str,
-    /// The node that the call is for, and the incarnation of its data directory if the sender knows it.
+    /// The node that the call is for, and the incarnation of its data directory if the sender knows
+    /// it.
     pub(crate) to: Option<(NodeId, Option<u64>)>,
 }
 
 impl<'a> CallerIdentity<'a> {
-    /// Reads the sender's identity from the first frame of a stream. `to` stays empty, because the receiver was already
-    /// checked from the headers.
+    /// Reads the sender's identity from the first frame of a stream. `to` stays empty, because the
+    /// receiver was already checked from the headers.
     pub(crate) fn of_hello(hello: &'a wire::Hello) -> Self {
         Self {
             cluster_id: &hello.cluster_id,
@@ -92,9 +97,11 @@ pub(crate) enum Rejection {
     OtherCluster { theirs: String, ours: String },
     /// The sender was started with another list of founders.
     OtherFounders { theirs: String, ours: String },
-    /// The catalog or this node's `node.toml` records a different data directory for the sender's id.
+    /// The catalog or this node's `node.toml` records a different data directory for the sender's
+    /// id.
     OtherDirectory(NodeId),
-    /// Another node has already connected with this id, and the catalog does not know yet which one is right.
+    /// Another node has already connected with this id, and the catalog does not know yet which one
+    /// is right.
     Twin(NodeId),
     /// No member with this id is known, perhaps because it has just joined.
     NotAMember(NodeId),
@@ -102,7 +109,8 @@ pub(crate) enum Rejection {
     Removed(NodeId),
     /// The sender's data directory is an old copy, which lacks the run with this number.
     Stale { node: NodeId, lost_run: u64 },
-    /// The receiver's data directory is an old copy, and the receiver is stopping or repairing its log.
+    /// The receiver's data directory is an old copy, and the receiver is stopping or repairing its
+    /// log.
     Recovering,
     /// The call is for another node, or for another data directory with this node's id.
     OtherNode { meant: NodeId, own: NodeId },
@@ -170,8 +178,8 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// Whether two lists of founders match. A list of exactly `STORED_FOUNDERS` addresses may be truncated, so it also
-/// matches a longer list that starts with it.
+/// Whether two lists of founders match. A list of exactly `STORED_FOUNDERS` addresses may be
+/// truncated, so it also matches a longer list that starts with it.
 pub(crate) fn same_founders(one: &str, other: &str) -> bool {
     let count = |list: &str| list.split(',').count();
     let first =

@@ -1,7 +1,8 @@
 //! A lane: a plain TCP connection that carries Raft messages to another node. See [`PEER_HELLO`].
 //!
-//! A host writes its messages itself if the connection accepts them at once, because waking a task costs more than the
-//! write. After a partial write, the `Link` task writes the rest, and hosts do not write until it has finished.
+//! A host writes its messages itself if the connection accepts them at once, because waking a task
+//! costs more than the write. After a partial write, the `Link` task writes the rest, and hosts do
+//! not write until it has finished.
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +26,8 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    /// Opens a lane, presenting the ticket that the other node issued when it accepted the gRPC stream.
+    /// Opens a lane, presenting the ticket that the other node issued when it accepted the gRPC
+    /// stream.
     pub(super) async fn open(address: &str, ticket: u64) -> io::Result<Self> {
         let opening = async {
             let mut connection = TcpStream::connect_to(address).await?;
@@ -42,8 +44,9 @@ impl Lane {
         tokio::time::timeout(CONNECT_TIMEOUT, opening).await?
     }
 
-    /// Writes a batch, unless another thread is writing or an earlier batch is not complete. Returns false if the
-    /// connection did not accept everything, and [`Lane::write_all`] must continue.
+    /// Writes a batch, unless another thread is writing or an earlier batch is not complete.
+    /// Returns false if the connection did not accept everything, and [`Lane::write_all`] must
+    /// continue.
     pub(super) fn write_now(&self, next: impl FnOnce() -> Option<MessageBatch>) -> bool {
         let Ok(mut unsent) = self.unsent.try_lock() else { return false };
         if !unsent.is_empty() {
@@ -54,7 +57,8 @@ impl Lane {
         self.flush(&mut unsent).unwrap_or(false)
     }
 
-    /// Writes the rest of the last batch and all further batches, waiting for the connection when necessary.
+    /// Writes the rest of the last batch and all further batches, waiting for the connection when
+    /// necessary.
     pub(super) async fn write_all(
         &self,
         mut next: impl FnMut() -> Option<MessageBatch>,
@@ -74,7 +78,8 @@ impl Lane {
         }
     }
 
-    /// Writes as much of `unsent` as possible without blocking. Returns whether everything was written.
+    /// Writes as much of `unsent` as possible without blocking. Returns whether everything was
+    /// written.
     fn flush(&self, unsent: &mut BytesMut) -> io::Result<bool> {
         while !unsent.is_empty() {
             match self.connection.try_write(unsent) {

@@ -1,5 +1,5 @@
-//! The stream of messages to one node. It is opened again whenever it breaks. If the node supports lanes, the messages
-//! use a [`lane`](super::lane) instead, and the stream stays open beside it.
+//! The stream of messages to one node. It is opened again whenever it breaks. If the node supports
+//! lanes, the messages use a [`lane`](super::lane) instead, and the stream stays open beside it.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -23,14 +23,16 @@ pub(crate) const PEER_FORMAT: u32 = 1;
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between attempts to connect.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How long the node may take to accept the stream. A proxy can accept the connection of a node that is down.
+/// How long the node may take to accept the stream. A proxy can accept the connection of a node
+/// that is down.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often an idle connection sends a ping and checks whether it is still needed.
 const PING_EVERY: Duration = Duration::from_secs(1);
 /// The maximum number of frames queued for the gRPC stream.
 const FRAMES_MAX: usize = 4;
 
-/// The task that keeps a stream to a node open. It ends when `peers` is dropped, or the node is removed.
+/// The task that keeps a stream to a node open. It ends when `peers` is dropped, or the node is
+/// removed.
 pub(crate) struct Link {
     pub(crate) node: NodeId,
     pub(crate) peers: Weak<Peers>,
@@ -70,7 +72,8 @@ impl Link {
         Some((peers.client_on(self.node, channel), hello(&peers)))
     }
 
-    /// Connects, and sends messages until the stream breaks. Returns whether the node had accepted it.
+    /// Connects, and sends messages until the stream breaks. Returns whether the node had accepted
+    /// it.
     async fn stream(&self, address: &str) -> bool {
         let Ok(channel) = connect(address).await else {
             if let Some(peers) = self.peers.upgrade() {
@@ -135,7 +138,8 @@ impl Link {
                         let peers = self.peers.upgrade()?;
                         self.peer.next(&peers)
                     };
-                    // When the stream ends, the lane ends too, even if batches are still to be written.
+                    // When the stream ends, the lane ends too, even if batches are still to be
+                    // written.
                     let sent = tokio::select! {
                         biased;
                         sent = sink.send(next) => sent,
@@ -147,7 +151,8 @@ impl Link {
                 }
                 // The other node has closed the stream, or the connection has failed.
                 () = incoming.end() => return true,
-                // Check regularly whether this link is still needed, and show that this node is alive.
+                // Check regularly whether this link is still needed, and show that this node is
+                // alive.
                 () = tokio::time::sleep(PING_EVERY) => queue.ping(),
             }
             if self.peers.upgrade().is_none_or(|peers| peers.is_removed(self.node)) {
@@ -200,7 +205,8 @@ pub(crate) fn hello(peers: &Peers) -> wire::PeerFrame {
     }
 }
 
-/// Builds a batch of messages. It also carries this node's wall clock and run, and whether its disk or log is full.
+/// Builds a batch of messages. It also carries this node's wall clock and run, and whether its disk
+/// or log is full.
 pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageBatch {
     let full = peers.disk_space.full();
     let messages = messages.into_iter().map(|message| wire::GroupMessage {

@@ -1,8 +1,9 @@
 //! The other nodes: their addresses, identities and connections.
 //!
-//! Raft messages to each node use one stream ([`link`]) with a bounded queue. Messages that do not fit are dropped and
-//! reported (R9). Requests for single items are forwarded on a lane (`forward_lane`). All other traffic uses gRPC calls ([`calls`]), which name their sender and receiver
-//! ([`introduction`]).
+//! Raft messages to each node use one stream ([`link`]) with a bounded queue. Messages that do not
+//! fit are dropped and reported (R9). Requests for single items are forwarded on a lane
+//! (`forward_lane`). All other traffic uses gRPC calls ([`calls`]), which name their sender and
+//! receiver ([`introduction`]).
 
 mod calls;
 #[cfg(feature = "grpc")]
@@ -69,21 +70,25 @@ pub(crate) struct Peers {
     queues: Arc<Pool>,
     /// The incarnations of the nodes' data directories, from the catalog or from `node.toml`.
     expected: RwLock<BTreeMap<NodeId, u64>>,
-    /// The incarnation that each founding node has presented, used until `expected` has one. A new value replaces the
-    /// old one until `founders_fixed` is set.
+    /// The incarnation that each founding node has presented, used until `expected` has one. A new
+    /// value replaces the old one until `founders_fixed` is set.
     founders_seen: Mutex<BTreeMap<NodeId, u64>>,
-    /// Set once this node may have counted a Raft vote. After that, a founding node is rejected if its data directory changes (R8).
+    /// Set once this node may have counted a Raft vote. After that, a founding node is rejected if
+    /// its data directory changes (R8).
     founders_fixed: AtomicBool,
     /// The connected nodes that accept this node's identity.
     connected: Mutex<BTreeSet<NodeId>>,
-    /// Nodes that reject this node's identity, or whose addresses belong to another server, with the last error of
-    /// each.
+    /// Nodes that reject this node's identity, or whose addresses belong to another server, with
+    /// the last error of each.
     identity_errors: Mutex<BTreeMap<NodeId, String>>,
-    /// Whether another node has rejected this one because this node's id belongs to a different data directory.
+    /// Whether another node has rejected this one because this node's id belongs to a different
+    /// data directory.
     id_taken: AtomicBool,
-    /// The nodes that were removed from the cluster. It includes this one once another node has rejected it for that.
+    /// The nodes that were removed from the cluster. It includes this one once another node has
+    /// rejected it for that.
     removed: RwLock<BTreeSet<NodeId>>,
-    /// Notified when an unknown node calls, so that the list of nodes is read from the catalog again.
+    /// Notified when an unknown node calls, so that the list of nodes is read from the catalog
+    /// again.
     pub(crate) unknown_callers: Notify,
     /// Reports to the hosts that the connection to a node has failed.
     unreachable: Box<dyn Fn(NodeId) + Send + Sync>,
@@ -92,7 +97,8 @@ pub(crate) struct Peers {
     pub(crate) tickets: Tickets,
     /// Queues requests for the task that sends snapshots.
     snapshots: Orders,
-    /// Whether this node's disk or log is full. Each batch of messages reports this to its receiver.
+    /// Whether this node's disk or log is full. Each batch of messages reports this to its
+    /// receiver.
     disk_space: Arc<DiskSpace>,
     /// The nodes that have no space for entries.
     pub(crate) full: FullNodes,
@@ -181,7 +187,8 @@ impl Peers {
         *self.cluster_id.write().unwrap_or_else(PoisonError::into_inner) = Some(id.to_owned());
     }
 
-    /// Lets this node serve, unless it was refused. Announces its run at once, also to nodes that no replica has a message for (R34).
+    /// Lets this node serve, unless it was refused. Announces its run at once, also to nodes that
+    /// no replica has a message for (R34).
     pub(crate) fn begin_serving(&self) {
         self.runs.enter(Phase::Serving);
         self.nodes().into_iter().for_each(|other| self.ping(other));
@@ -197,7 +204,8 @@ impl Peers {
         self.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&node)
     }
 
-    /// Returns a client for calls to a node. If the connection leads to another node, that node rejects them.
+    /// Returns a client for calls to a node. If the connection leads to another node, that node
+    /// rejects them.
     pub(crate) fn client_on(&self, node: NodeId, channel: Channel) -> Client {
         let credentials = self.credentials.read().unwrap_or_else(PoisonError::into_inner).clone();
         Client::new(channel, credentials.to(node, self.expected(node)))

@@ -1,4 +1,5 @@
-//! Replaces `grpc` in builds without gRPC. They cannot connect to other nodes, so `Channel` and `Client` are uninhabited types.
+//! Replaces `grpc` in builds without gRPC. They cannot connect to other nodes, so `Channel` and
+//! `Client` are uninhabited types.
 
 use stator_consensus::NodeId;
 use stator_proto::peer::v1 as wire;

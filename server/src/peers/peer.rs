@@ -34,7 +34,8 @@ impl Peer {
         self.queue.take().map(|messages| link::batch(messages, peers))
     }
 
-    /// Sends the waiting messages: at once if there is a lane that accepts them, otherwise by the link's task.
+    /// Sends the waiting messages: at once if there is a lane that accepts them, otherwise by the
+    /// link's task.
     pub(super) fn flush_messages(&self, peers: &Peers) {
         if !self.queue.take_needs_send() {
             return;

@@ -8,7 +8,8 @@ use super::introduction::{OTHER_CLUSTER, OwnIdentity};
 
 /// Whether the node at `address` belongs to this cluster. `None` if that is unknown.
 ///
-/// Each node checks the cluster of a caller, so the answer needs no quorum and waits for no third node.
+/// Each node checks the cluster of a caller, so the answer needs no quorum and waits for no third
+/// node.
 pub(crate) async fn is_same_cluster(
     address: &str,
     own: &OwnIdentity,

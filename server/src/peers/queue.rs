@@ -55,7 +55,8 @@ struct Waiting {
 }
 
 impl Queue {
-    /// Creates a queue. It can always hold `FRAME_BYTES` of entries, and up to half of the shared pool while the pool has space.
+    /// Creates a queue. It can always hold `FRAME_BYTES` of entries, and up to half of the shared
+    /// pool while the pool has space.
     pub(crate) fn new(pool: &Arc<Pool>) -> Self {
         Self { waiting: Mutex::default(), wakeup: Notify::new(), pool: pool.clone() }
     }
@@ -65,7 +66,8 @@ impl Queue {
         entry_bytes < FRAME_BYTES || (held < max && entry_bytes < max / 2)
     }
 
-    /// Queues a message if the connection is open and there is space. This does not start sending: see [`Queue::take_needs_send`].
+    /// Queues a message if the connection is open and there is space. This does not start sending:
+    /// see [`Queue::take_needs_send`].
     pub(crate) fn push(&self, message: PeerMessage) -> Pushed {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if !waiting.open {
@@ -86,7 +88,8 @@ impl Queue {
         Pushed::Queued
     }
 
-    /// Called after all messages of a turn were added. Returns whether the caller must start sending them.
+    /// Called after all messages of a turn were added. Returns whether the caller must start
+    /// sending them.
     pub(crate) fn take_needs_send(&self) -> bool {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut waiting.needs_send)
@@ -126,8 +129,8 @@ impl Queue {
         !dropped.control.is_empty() || !dropped.entries.is_empty()
     }
 
-    /// Takes the next batch: first heartbeats and votes, then one frame of entries, so that later heartbeats do not
-    /// wait long. An empty batch is a ping.
+    /// Takes the next batch: first heartbeats and votes, then one frame of entries, so that later
+    /// heartbeats do not wait long. An empty batch is a ping.
     pub(crate) fn take(&self) -> Option<Vec<PeerMessage>> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let mut messages = std::mem::take(&mut waiting.control);

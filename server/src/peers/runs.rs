@@ -1,10 +1,13 @@
-//! Finds nodes that have started from an old copy of their data directory, and so have forgotten votes and acknowledged writes (R34).
+//! Finds nodes that have started from an old copy of their data directory, and so have forgotten
+//! votes and acknowledged writes (R34).
 //!
-//! Each batch of messages names the sender's [`Run`], and the receiver remembers it. When a stream opens, both nodes are checked: the receiver refuses
-//! a sender that lacks the remembered run, and refuses itself if it lacks the run that the sender remembers.
+//! Each batch of messages names the sender's [`Run`], and the receiver remembers it. When a stream
+//! opens, both nodes are checked: the receiver refuses a sender that lacks the remembered run, and
+//! refuses itself if it lacks the run that the sender remembers.
 //!
 //! # Invariants
-//! - A node reports a run only after it has stored it, and a position only after it has synced it. So a crash never causes a refusal.
+//! - A node reports a run only after it has stored it, and a position only after it has synced it.
+//!   So a crash never causes a refusal.
 //! - A node processes Raft messages and requests only in [`Phase::Serving`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +27,8 @@ use crate::dir::runs::{History, PeerRun, PeerRuns, Run};
 /// How far the check of this node's data directory is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// The operator has accepted a loss of data, and the node is preparing its log. It opens and accepts no streams.
+    /// The operator has accepted a loss of data, and the node is preparing its log. It opens and
+    /// accepts no streams.
     Recovering,
     /// The node is starting. These nodes have accepted it, or could not be reached.
     Asking(BTreeSet<NodeId>),
@@ -53,7 +57,8 @@ pub(crate) struct Runs {
     /// The content of `peer-runs.toml`. Locked while the file is written.
     stored: Mutex<PeerRuns>,
     phase: Mutex<Phase>,
-    /// Not a `watch` channel, which wakes its tasks in random order, so that a simulation could not be replayed.
+    /// Not a `watch` channel, which wakes its tasks in random order, so that a simulation could not
+    /// be replayed.
     phase_changed: Notify,
     /// Whether `phase` is `Serving`. Every request checks this flag, which needs no lock.
     is_serving: AtomicBool,
@@ -84,14 +89,16 @@ impl Runs {
             Some(_) => Ok(()),
             None => {
                 let history = self.history();
-                // The first run gets the lowest number, because runs before the oldest one count as forgotten.
+                // The first run gets the lowest number, because runs before the oldest one count as
+                // forgotten.
                 let after = if history.runs.is_empty() { 0 } else { stator_machine::wall_ms() };
                 self.begin_in(dir, history, after)
             }
         }
     }
 
-    /// Stores that the current run has reached a quorum of the catalog, unless that is stored. Blocks on the disk.
+    /// Stores that the current run has reached a quorum of the catalog, unless that is stored.
+    /// Blocks on the disk.
     pub(crate) fn store_serving(&self, dir: &Path) -> Result<(), DirError> {
         let Some(run) = self.current.get().filter(|_| !self.is_serving_stored()) else {
             return Ok(());
@@ -108,12 +115,14 @@ impl Runs {
         self.current.get().is_some_and(|run| run.number == lock(&self.history).last_served)
     }
 
-    /// Whether a run that began after the lost run of `refusal` has served. Such a run used the old copy.
+    /// Whether a run that began after the lost run of `refusal` has served. Such a run used the old
+    /// copy.
     pub(crate) fn has_served_after(&self, refusal: Refusal) -> bool {
         refusal.lost_run.is_some_and(|lost| lock(&self.history).last_served > lost)
     }
 
-    /// Begins a run that replaces the whole history. The other nodes accept it if they know no run with a number above `after`. Blocks on the disk.
+    /// Begins a run that replaces the whole history. The other nodes accept it if they know no run
+    /// with a number above `after`. Blocks on the disk.
     pub(crate) fn start_over(
         &self,
         dir: &Path,
@@ -139,13 +148,15 @@ impl Runs {
         lock(&self.history).clone()
     }
 
-    /// The current run with its synced position. `None` while it cannot be stored, as on a full disk.
+    /// The current run with its synced position. `None` while it cannot be stored, as on a full
+    /// disk.
     pub(crate) fn current(&self) -> Option<Run> {
         self.current.get().map(|run| Run { synced: self.synced.get(), ..*run })
     }
 
-    /// The run that other nodes should remember. `None` until this node serves: if they remembered the run of an old copy that is
-    /// refused a moment later, they would refuse the current directory.
+    /// The run that other nodes should remember. `None` until this node serves: if they remembered
+    /// the run of an old copy that is refused a moment later, they would refuse the current
+    /// directory.
     pub(super) fn announced(&self) -> Option<Run> {
         self.current().filter(|_| self.is_serving())
     }
@@ -165,7 +176,8 @@ impl Runs {
         lock(&self.others).get(&node).copied()
     }
 
-    /// Checks the runs of a node that opens a stream. A node of an older version sends none, and is accepted.
+    /// Checks the runs of a node that opens a stream. A node of an older version sends none, and is
+    /// accepted.
     ///
     /// # Errors
     /// The node's data directory is an old copy.
@@ -182,7 +194,8 @@ impl Runs {
         }
     }
 
-    /// Remembers the run of an admitted node, unless a later one is known: an old connection can deliver batches late.
+    /// Remembers the run of an admitted node, unless a later one is known: an old connection can
+    /// deliver batches late.
     pub(crate) fn record(&self, node: NodeId, incarnation: u64, run: Run) {
         let new = PeerRun { node_id: node.0, incarnation, run };
         let mut others = lock(&self.others);

@@ -170,7 +170,8 @@ async fn a_failed_connection_does_not_drop_a_newer_one() {
     peers.disconnect(node, &first);
     let second = channel();
     assert!(!second.ptr_eq(&first));
-    // Another call notices the failure of the first connection only now, while the second one is being opened.
+    // Another call notices the failure of the first connection only now, while the second one is
+    // being opened.
     peers.disconnect(node, &first);
     assert!(channel().ptr_eq(&second));
     peers.set_address(node, "192.0.2.1:1");
@@ -210,8 +211,8 @@ async fn a_message_to_an_unknown_node_is_refused() {
     assert!(!peers().send(NodeId(7), message(7)));
 }
 
-/// Acts as `node`: accepts one message stream and keeps it open until `end` fires. Returns the node id and incarnation
-/// that the stream was addressed to.
+/// Acts as `node`: accepts one message stream and keeps it open until `end` fires. Returns the node
+/// id and incarnation that the stream was addressed to.
 async fn one_stream(
     node: u64,
     listener: TcpListener,

@@ -1,5 +1,5 @@
-//! Tickets for lanes between nodes: a node issues one when it accepts a gRPC message stream, and the sender presents it
-//! to open a lane. See [`stator_proto::lane::PEER_HELLO`].
+//! Tickets for lanes between nodes: a node issues one when it accepts a gRPC message stream, and
+//! the sender presents it to open a lane. See [`stator_proto::lane::PEER_HELLO`].
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,8 @@
 //! Rebuilds the engine after damaged data was found in it.
 //!
-//! If a read finds damage, its replica stops, and the others serve. If a merge of files finds damage, the merge fails. The node continues with the rest until the other
-//! nodes have all of its data. Then it stops, and its next start rebuilds the engine.
+//! If a read finds damage, its replica stops, and the others serve. If a merge of files finds
+//! damage, the merge fails. The node continues with the rest until the other nodes have all of its
+//! data. Then it stops, and its next start rebuilds the engine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +22,12 @@ use crate::state::NodeState;
 
 /// How often to ask the other nodes whether they have the data for a rebuild.
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
-/// The length of the wall-clock time slot ("turn") in which a node may stop for a rebuild. Turns keep several damaged
-/// nodes from stopping at once, for example after a power cut.
+/// The length of the wall-clock time slot ("turn") in which a node may stop for a rebuild. Turns
+/// keep several damaged nodes from stopping at once, for example after a power cut.
 const TURN_MS: u64 = 4_000;
 const TURNS: u64 = 5;
-/// How long a node waits for the others to agree to its rebuild. It is shorter than `TURN_MS`, so that the node stops
-/// within its own time slot.
+/// How long a node waits for the others to agree to its rebuild. It is shorter than `TURN_MS`, so
+/// that the node stops within its own time slot.
 const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
 
 /// Stops the node for a rebuild when its engine is damaged.
@@ -40,7 +41,8 @@ pub(crate) struct DamageWatch {
 }
 
 impl DamageWatch {
-    /// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its data.
+    /// Waits for reports of damage, and stops the node for a rebuild once the other nodes have its
+    /// data.
     pub(crate) async fn run(self) {
         loop {
             self.damage_found.notified().await;
@@ -71,7 +73,8 @@ impl DamageWatch {
         run_on_storage(&self.resources, move |_| inspector.find()).await.ok().flatten()
     }
 
-    /// Checks that the other nodes have this node's data, waits for this node's time slot, and checks again.
+    /// Checks that the other nodes have this node's data, waits for this node's time slot, and
+    /// checks again.
     async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
         rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT).await?;
         tokio::time::sleep(until_turn(
@@ -79,7 +82,8 @@ impl DamageWatch {
             self.resources.runtime.clock.wall_ms(),
         ))
         .await;
-        // Give up before this node's time slot ends. Otherwise several nodes could stop at the same time.
+        // Give up before this node's time slot ends. Otherwise several nodes could stop at the same
+        // time.
         let agreed = rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT);
         let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
         agreed.unwrap_or_else(|_| {

@@ -1,16 +1,20 @@
-//! Starts a node from an old copy of its data directory, after the operator has accepted the loss of data (R35).
+//! Starts a node from an old copy of its data directory, after the operator has accepted the loss
+//! of data (R35).
 //!
-//! The node has forgotten votes and entries that it acknowledged. Before its replicas start, it asks all other nodes how far their groups have
-//! committed, and repairs its log:
+//! The node has forgotten votes and entries that it acknowledged. Before its replicas start, it
+//! asks all other nodes how far their groups have committed, and repairs its log:
 //!
-//! - Each shared replica moves to a term that no node has reached. So it never votes twice in a term, and a leader that counts on the forgotten entries steps down.
-//! - A replica that lacks the newest committed entry continues after it, without data. It waits for a snapshot, and votes only for candidates with that entry.
-//!   So the newest copy of each partition wins, even if all nodes were restored from backups of different moments.
+//! - Each shared replica moves to a term that no node has reached. So it never votes twice in a
+//!   term, and a leader that counts on the forgotten entries steps down.
+//! - A replica that lacks the newest committed entry continues after it, without data. It waits for
+//!   a snapshot, and votes only for candidates with that entry. So the newest copy of each
+//!   partition wins, even if all nodes were restored from backups of different moments.
 //!
-//! Before that, each group that may have lost committed entries [`skips`] their indexes, because streams and feeds may have seen them.
-//! Each other group first decides on its last entries without this node, which may have helped to commit them and would vote against them.
-//! If a group has [`replaced`] its replica on this node, the old one is deleted, and the log of the new one is repaired.
-//! All steps can be repeated until the marker of the refusal is deleted.
+//! Before that, each group that may have lost committed entries [`skips`] their indexes, because
+//! streams and feeds may have seen them. Each other group first decides on its last entries without
+//! this node, which may have helped to commit them and would vote against them. If a group has
+//! [`replaced`] its replica on this node, the old one is deleted, and the log of the new one is
+//! repaired. All steps can be repeated until the marker of the refusal is deleted.
 
 pub(crate) mod logs;
 mod replaced;
@@ -37,7 +41,8 @@ use crate::runtime::run_on_storage;
 
 /// How long another node may take to apply the rest of a replica's log.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a group may take to decide on its last entries, in multiples of the setting `request_timeout`.
+/// How long a group may take to decide on its last entries, in multiples of the setting
+/// `request_timeout`.
 const DECISION_TIMEOUTS: u32 = 6;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How often to log why the node waits.
@@ -48,10 +53,12 @@ const RECORDS_AT_ONCE: usize = 1024;
 /// The logs of the other nodes.
 type LogsByGroup = BTreeMap<GroupId, Vec<wire::GroupLog>>;
 
-/// Repairs the log, makes the other nodes accept this one, and returns the replicas to start. Waits until all other nodes answer.
+/// Repairs the log, makes the other nodes accept this one, and returns the replicas to start. Waits
+/// until all other nodes answer.
 ///
 /// # Errors
-/// This node was removed, its log conflicts with that of another node, a group does not decide on its last entries, or the disk failed.
+/// This node was removed, its log conflicts with that of another node, a group does not decide on
+/// its last entries, or the disk failed.
 pub(crate) async fn accept(
     node: &NodeRecovery,
     marker: &StaleMarker,
@@ -60,7 +67,8 @@ pub(crate) async fn accept(
 ) -> Result<Inventory, String> {
     let peers = node.peers.clone().ok_or("this node has no peers")?;
     let mut answers = skip_lost_writes(node, &peers, NodeId(marker.refused_by)).await?;
-    // The repairs and the snapshots that follow may need the newer format, and the copy may be older than that format (R36).
+    // The repairs and the snapshots that follow may need the newer format, and the copy may be
+    // older than that format (R36).
     if skips::old_version(&answers).is_none() {
         node.raise_format()?;
     }
@@ -88,7 +96,8 @@ pub(crate) async fn accept(
     Ok(inventory)
 }
 
-/// Waits until all groups that may have lost writes have skipped their indexes. Returns the logs of all nodes after that.
+/// Waits until all groups that may have lost writes have skipped their indexes. Returns the logs of
+/// all nodes after that.
 async fn skip_lost_writes(
     node: &NodeRecovery,
     peers: &Peers,
@@ -109,7 +118,8 @@ async fn skip_lost_writes(
                 check_history(node, peers, witness, &answers)?;
                 let plan = skips::plan(node.id(), &answers);
                 let newest = first_newest.get_or_insert_with(|| skips::newest_entries(&answers));
-                // The nodes answer at different moments. Only a second round shows that none of them has started its replicas in between.
+                // The nodes answer at different moments. Only a second round shows that none of
+                // them has started its replicas in between.
                 if last_plan.take_if(|last| *last == plan).is_none() {
                     last_plan = Some(plan);
                     Ok(())
@@ -147,7 +157,8 @@ fn describe_undecided(group: u64, timeout: Duration) -> String {
     )
 }
 
-/// Checks that this node's data directory is an earlier state of the cluster that the other nodes describe.
+/// Checks that this node's data directory is an earlier state of the cluster that the other nodes
+/// describe.
 fn check_history(
     node: &NodeRecovery,
     peers: &Peers,
@@ -172,7 +183,8 @@ fn check_history(
     })
 }
 
-/// Carries out the skips in their order, except those that are `done` and those of other recovering nodes.
+/// Carries out the skips in their order, except those that are `done` and those of other recovering
+/// nodes.
 async fn carry_out(
     node: &NodeRecovery,
     peers: &Peers,
@@ -206,7 +218,8 @@ async fn carry_out(
     Ok(())
 }
 
-/// Closes the serving nodes' directories to older programs, which cannot read the snapshot of a replica that has skipped (R36).
+/// Closes the serving nodes' directories to older programs, which cannot read the snapshot of a
+/// replica that has skipped (R36).
 async fn raise_formats(peers: &Peers, answers: &ClusterLogs) -> Result<(), String> {
     for &other in answers.keys().filter(|node| skips::is_serving(**node, answers)) {
         // A node raises its format before each skip, and the index 0 skips nothing.
@@ -267,7 +280,8 @@ fn plan(node: &NodeRecovery, recovery: &mut Recovery, logs: LogsByGroup) -> Repa
     repairs
 }
 
-/// Whether a log that is committed up to `commit`, and has the terms `term_of`, contradicts the committed entry of another replica.
+/// Whether a log that is committed up to `commit`, and has the terms `term_of`, contradicts the
+/// committed entry of another replica.
 fn conflicts(commit: u64, term_of: impl Fn(u64) -> Option<u64>, other: &wire::GroupLog) -> bool {
     match other.commit_index <= commit {
         true => term_of(other.commit_index).is_some_and(|term| term != other.commit_term),

@@ -1,7 +1,9 @@
-//! Removes nodes that are lost together with the quorums of partitions: `stator node remove --lost` (R33).
+//! Removes nodes that are lost together with the quorums of partitions: `stator node remove --lost`
+//! (R33).
 //!
-//! The catalog may be one of these partitions, so it is restored first. Each partition continues on its best surviving replica
-//! ([`stator_replicas::lifecycle::lost_quorum`]), and the controller then adds its other copies. Every step can be repeated.
+//! The catalog may be one of these partitions, so it is restored first. Each partition continues on
+//! its best surviving replica ([`stator_replicas::lifecycle::lost_quorum`]), and the controller
+//! then adds its other copies. Every step can be repeated.
 
 mod plan;
 
@@ -41,7 +43,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(crate) struct LostPartition {
     pub(crate) table_name: String,
     pub(crate) group: u64,
-    /// The node whose replica remains, and may lack the latest writes. `None` if all items are lost.
+    /// The node whose replica remains, and may lack the latest writes. `None` if all items are
+    /// lost.
     pub(crate) survivor: Option<NodeId>,
 }
 
@@ -76,10 +79,12 @@ impl NodeRecovery {
         Ok(v1::RemoveLostNodesResponse { partitions: partitions.collect() })
     }
 
-    /// Returns the partitions that have no quorum without `nodes`. With `accepted` losses, removes these nodes and restores the partitions.
+    /// Returns the partitions that have no quorum without `nodes`. With `accepted` losses, removes
+    /// these nodes and restores the partitions.
     ///
     /// # Errors
-    /// One of `nodes` is unknown or answers, another node does not answer, no replica of the catalog is left, or more would be lost than is accepted.
+    /// One of `nodes` is unknown or answers, another node does not answer, no replica of the
+    /// catalog is left, or more would be lost than is accepted.
     async fn remove_lost(
         &self,
         nodes: &[NodeId],
@@ -141,7 +146,8 @@ impl NodeRecovery {
         self.lifecycle.restore_quorums(replicas, settings).await
     }
 
-    /// Raises the format of the data directory before a replica skips indexes. A cluster without a quorum may not have raised it (R36).
+    /// Raises the format of the data directory before a replica skips indexes. A cluster without a
+    /// quorum may not have raised it (R36).
     pub(crate) fn raise_format(&self) -> Result<(), String> {
         let Some(dir) = &self.dir else { return Ok(()) };
         dir.remember(|identity| identity.format = FORMAT).map_err(|error| error.to_string())
@@ -159,7 +165,8 @@ struct LostNodes<'a> {
 }
 
 impl LostNodes<'_> {
-    /// Asks all remaining nodes for their replicas. A silent node may have a better replica, or a quorum with the others.
+    /// Asks all remaining nodes for their replicas. A silent node may have a better replica, or a
+    /// quorum with the others.
     async fn reports(&self) -> Result<Vec<wire::ReplicaStatusResponse>> {
         let status = &self.node.status;
         let reports = self.others.iter().map(|node| async move {
@@ -194,7 +201,8 @@ impl LostNodes<'_> {
         Ok(restorations.iter().map(Restoration::loss).collect())
     }
 
-    /// Restores all partitions without a quorum. `confirmed` are the losses that the operator has accepted.
+    /// Restores all partitions without a quorum. `confirmed` are the losses that the operator has
+    /// accepted.
     async fn restore_all(&self, confirmed: &[LostPartition]) -> Result<()> {
         let (service, reports) = (&self.node.service, self.reports().await?);
         self.restore_table(&service.catalog_table().record, &reports, confirmed).await?;
@@ -263,7 +271,8 @@ impl LostNodes<'_> {
         Ok(())
     }
 
-    /// Makes the controller apply a table's settings again, in case a node crashes while it creates an empty partition.
+    /// Makes the controller apply a table's settings again, in case a node crashes while it creates
+    /// an empty partition.
     async fn apply_settings_again(&self, table: &TableRecord) -> Result<()> {
         let service = &self.node.service;
         let mut pending = table.clone();

@@ -1,7 +1,9 @@
 //! Decides whether a node may rebuild its engine with the data of other nodes (R16).
 //!
-//! The operator orders this, or the engine has recorded that a file is damaged; see `docs/decisions/005`. The node asks the others whether they
-//! have its data, moves its engine aside, and starts an empty one. [`stator_replicas::lifecycle::rebuild`] then restores the replicas.
+//! The operator orders this, or the engine has recorded that a file is damaged; see
+//! `docs/decisions/005`. The node asks the others whether they have its data, moves its engine
+//! aside, and starts an empty one. [`stator_replicas::lifecycle::rebuild`] then restores the
+//! replicas.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,17 +30,18 @@ pub(crate) const NO_OTHER_NODE: &str =
     "rebuild_engine = true is not allowed: no other node has the data of this single node";
 /// How long to wait for the other nodes to confirm that they have this node's data.
 pub(crate) const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Replaces `AGREE_TIMEOUT` if the operator orders the rebuild while another node is still rebuilding its own engine.
+/// Replaces `AGREE_TIMEOUT` if the operator orders the rebuild while another node is still
+/// rebuilding its own engine.
 const AGREE_TIMEOUT_REBUILDING: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Whether to rebuild the engine. An interrupted rebuild always continues. A new one needs the operator's order or a
-/// damaged file, and the other nodes must have the data.
+/// Whether to rebuild the engine. An interrupted rebuild always continues. A new one needs the
+/// operator's order or a damaged file, and the other nodes must have the data.
 ///
 /// # Errors
-/// The rebuild marker cannot be read, or the operator ordered a rebuild that the other nodes cannot supply. Nothing was
-/// changed.
+/// The rebuild marker cannot be read, or the operator ordered a rebuild that the other nodes cannot
+/// supply. Nothing was changed.
 pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool, StartError> {
     if dir.is_rebuilding().map_err(refused)? {
         return Ok(true);
@@ -60,11 +63,12 @@ pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool
     }
 }
 
-/// Asks the other nodes whether they have this node's data. `rebuilding_timeout` applies while one of them is fetching its own data.
+/// Asks the other nodes whether they have this node's data. `rebuilding_timeout` applies while one
+/// of them is fetching its own data.
 ///
 /// # Errors
-/// This node is new or alone, or the other nodes do not confirm in time that they have intact replicas of all its
-/// partitions.
+/// This node is new or alone, or the other nodes do not confirm in time that they have intact
+/// replicas of all its partitions.
 pub(crate) async fn others_agree(
     config: &NodeConfig,
     dir: &DataDir,
@@ -150,8 +154,8 @@ enum Objection {
 
 /// Checks in the state of the cluster whether the other nodes have the data of the node `own`.
 fn check(cluster: &v1::DescribeClusterResponse, own: u64) -> Result<(), Objection> {
-    // A node that cannot read the catalog reports empty node versions and no tables. Reject such an answer, because its
-    // list of partitions is incomplete.
+    // A node that cannot read the catalog reports empty node versions and no tables. Reject such an
+    // answer, because its list of partitions is incomplete.
     let is_known = cluster.nodes.iter().any(|node| node.node_id == own && !node.version.is_empty());
     if !is_known || cluster.catalog_leader_node_id.is_none() {
         let why = "it cannot reach the catalog, or does not find this node there";

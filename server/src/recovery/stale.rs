@@ -1,7 +1,9 @@
-//! Keeps a node from running on an old copy of its data directory (R34). [`crate::peers::runs`] compares the runs.
+//! Keeps a node from running on an old copy of its data directory (R34). [`crate::peers::runs`]
+//! compares the runs.
 //!
-//! A starting node processes no Raft message and no request until each other node has accepted it or could not be reached. Otherwise two old copies
-//! could form a quorum before the node that knows better has answered.
+//! A starting node processes no Raft message and no request until each other node has accepted it
+//! or could not be reached. Otherwise two old copies could form a quorum before the node that knows
+//! better has answered.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -61,7 +63,8 @@ fn describe(dir: &Path, marker: &StaleMarker) -> String {
     )
 }
 
-/// Stores the new run, before the node connects to others. A node that accepts a loss of data does this later.
+/// Stores the new run, before the node connects to others. A node that accepts a loss of data does
+/// this later.
 pub(crate) async fn begin_run(node: &NodeRecovery, accepts_loss: bool) {
     let Some(peers) = node.peers.clone() else { return };
     if accepts_loss {
@@ -73,7 +76,8 @@ pub(crate) async fn begin_run(node: &NodeRecovery, accepts_loss: bool) {
     }
 }
 
-/// Waits until the other nodes have accepted this one or could not be reached, and then lets it serve.
+/// Waits until the other nodes have accepted this one or could not be reached, and then lets it
+/// serve.
 ///
 /// # Errors
 /// The data directory is an old copy.
@@ -110,7 +114,8 @@ pub(crate) async fn watch(node: Arc<NodeRecovery>) {
     }
 }
 
-/// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node must run on a full disk.
+/// Stores this node's run and those of the other nodes. A failure is no reason to stop: the node
+/// must run on a full disk.
 pub(crate) async fn store_runs(node: &NodeRecovery) {
     let Some((peers, dir)) = node.peers.clone().zip(node.dir.as_ref()) else { return };
     if node.state.has_joined() {
@@ -126,7 +131,8 @@ pub(crate) async fn store_runs(node: &NodeRecovery) {
     }
 }
 
-/// Marks the data directory as refused, because the refusing node may be down at the next start. Returns the error message.
+/// Marks the data directory as refused, because the refusing node may be down at the next start.
+/// Returns the error message.
 async fn store_refusal(node: &NodeRecovery, refusal: Refusal) -> String {
     let code = format!("{:08x}", random() >> 32);
     let has_served = node.state.has_joined()

@@ -1,7 +1,8 @@
 //! Connections to other clusters.
 //!
-//! A cluster is known by the endpoints of some of its nodes. Each of them accepts every call and forwards it if another node has to serve
-//! it. The answer names the node that served it, which is tried first the next time.
+//! A cluster is known by the endpoints of some of its nodes. Each of them accepts every call and
+//! forwards it if another node has to serve it. The answer names the node that served it, which is
+//! tried first the next time.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -31,10 +32,11 @@ const AVOID_FOR: Duration = Duration::from_secs(30);
 /// Maximum cached connections. At the limit, all are dropped, and reopened when they are next used.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Maximum size of a message to another cluster. One delivery holds up to half a megabyte plus one item of changes, and
-/// the same amount of items for the initial sync.
+/// Maximum size of a message to another cluster. One delivery holds up to half a megabyte plus one
+/// item of changes, and the same amount of items for the initial sync.
 pub(crate) const REGION_MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// Deliveries of this size or more are compressed, because long-distance traffic is slow and is paid for.
+/// Deliveries of this size or more are compressed, because long-distance traffic is slow and is
+/// paid for.
 const COMPRESSED_FROM: usize = 4 << 10;
 
 #[derive(Default)]
@@ -120,7 +122,8 @@ impl RemoteNode {
 }
 
 impl Links {
-    /// Sends a request to the first of these nodes that can be reached. The timeout is for each node.
+    /// Sends a request to the first of these nodes that can be reached. The timeout is for each
+    /// node.
     ///
     /// # Errors
     /// The error that the node returns; `UnavailableException` if none can be reached.
@@ -175,7 +178,8 @@ impl Links {
         unreachable.insert(endpoint.to_owned(), Instant::now());
     }
 
-    /// Returns the connection to an endpoint. It connects when it is used, and again after a failure.
+    /// Returns the connection to an endpoint. It connects when it is used, and again after a
+    /// failure.
     fn channel(&self, endpoint: &str) -> Result<Channel> {
         let mut channels = lock(&self.channels);
         if let Some(channel) = channels.get(endpoint) {

@@ -1,8 +1,8 @@
 //! Connects clusters as regions, and disconnects them.
 //!
 //! A region is a cluster that shares tables with this one. [`updates`] adds regions to tables and
-//! removes them, and [`links`] has the connections to other clusters. Clients never wait for another
-//! region: they read and write a table as if it were in this region only.
+//! removes them, and [`links`] has the connections to other clusters. Clients never wait for
+//! another region: they read and write a table as if it were in this region only.
 
 pub(crate) mod links;
 pub(crate) mod updates;
@@ -77,7 +77,8 @@ fn is_endpoint(endpoint: &str) -> bool {
 }
 
 impl Regions {
-    /// Lists the regions in the catalog. This cluster's own region is included only after another region has been added.
+    /// Lists the regions in the catalog. This cluster's own region is included only after another
+    /// region has been added.
     pub(crate) async fn region_records(&self, cx: &CallContext) -> Result<Vec<RegionRecord>> {
         let items = self.service.records(cx).list("region", None, None).await?;
         items.iter().map(RegionRecord::from_item).collect()
@@ -136,22 +137,24 @@ impl Regions {
         }
         let meet = v1::MeetRequest { region_name: name, from: Some(describe(&own)) };
         let reply = self.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
-        // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to repeat.
+        // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to
+        // repeat.
         let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
         let answer: v1::MeetResponse = reply.answer;
         let region = answer
             .region
             .ok_or_else(|| Error::internal("the other region did not identify itself"))?;
         let mut region = record_of(region)?;
-        // The other nodes' own addresses may not be reachable from here, so the given endpoints stay first.
+        // The other nodes' own addresses may not be reachable from here, so the given endpoints
+        // stay first.
         endpoints.retain(|endpoint| !region.endpoints.contains(endpoint));
         region.endpoints.splice(0..0, endpoints);
         self.store_region(&own, &region, cx).await?;
         Ok(v1::AddRegionResponse { region: Some(describe(&region)) })
     }
 
-    /// Serves the `Meet` call of another cluster: stores that cluster as a region, and answers with this cluster's
-    /// description.
+    /// Serves the `Meet` call of another cluster: stores that cluster as a region, and answers with
+    /// this cluster's description.
     pub(crate) async fn accept_region(
         &self,
         request: v1::MeetRequest,

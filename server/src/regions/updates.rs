@@ -55,8 +55,8 @@ impl Regions {
             }
         }
         ReplicaUpdate::Delete(_) if is_there => {
-            // Check deletion protection in the other region. Errors are ignored, because that region checks again when
-            // it receives the removal.
+            // Check deletion protection in the other region. Errors are ignored, because that
+            // region checks again when it receives the removal.
             let there = self.describe_table_in(&self.find_region(name).await?, &table.name).await;
             if there.is_ok_and(|there| there.is_some_and(|there| there.deletion_protection)) {
                 return Err(Error::validation(format!(
@@ -93,7 +93,8 @@ impl Regions {
         }
     }
 
-    /// Checks that `region` knows all `others`, because each region of a table replicates to each other one.
+    /// Checks that `region` knows all `others`, because each region of a table replicates to each
+    /// other one.
     ///
     /// # Errors
     /// `ValidationException` if `region` does not know one of them.

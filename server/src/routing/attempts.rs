@@ -1,4 +1,5 @@
-//! Tracks the attempts to serve one request: which node to try next, and how long to wait between attempts.
+//! Tracks the attempts to serve one request: which node to try next, and how long to wait between
+//! attempts.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use crate::context::CallContext;
 const PAUSE_MIN_MS: u32 = 2;
 /// The longest pause between two attempts.
 const PAUSE_MAX_MS: u32 = 50;
-/// If the caller retries by itself, routing gives up after more than this many attempts. That is enough to try each
-/// replica of a partition.
+/// If the caller retries by itself, routing gives up after more than this many attempts. That is
+/// enough to try each replica of a partition.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// Paces the attempts at a request.
@@ -80,8 +81,8 @@ impl<'a> Attempts<'a> {
         self.backoff.attempts as usize >= members
     }
 
-    /// Whether the answer to the first attempt named the leader. If so, the request is sent to that leader without a
-    /// pause.
+    /// Whether the answer to the first attempt named the leader. If so, the request is sent to that
+    /// leader without a pause.
     pub(super) const fn is_first_hint(&self) -> bool {
         self.candidates.named.is_some() && self.backoff.attempts <= 1
     }
@@ -91,11 +92,13 @@ impl<'a> Attempts<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Candidate {
     pub(super) node: NodeId,
-    /// Whether the node was picked round-robin from the partition's members, rather than as the known leader.
+    /// Whether the node was picked round-robin from the partition's members, rather than as the
+    /// known leader.
     pub(super) is_guess: bool,
 }
 
-/// Chooses the next node to try: the one that the last attempt named, then the known leader, then one member after another.
+/// Chooses the next node to try: the one that the last attempt named, then the known leader, then
+/// one member after another.
 ///
 /// No node is tried twice in a row, so that a wrong leader does not block a request.
 pub(super) struct Candidates {
@@ -112,8 +115,8 @@ impl Candidates {
         Self { named: None, last: None, silent: None, next_member: 0 }
     }
 
-    /// Records the leader that the last answer named. If this node cannot reach that leader, clears `silent`, so that
-    /// the leader can be retried through a relay node.
+    /// Records the leader that the last answer named. If this node cannot reach that leader, clears
+    /// `silent`, so that the leader can be retried through a relay node.
     pub(super) const fn set_named(&mut self, leader: Option<NodeId>, is_unreachable: bool) {
         self.named = leader;
         if is_unreachable {
@@ -143,8 +146,8 @@ impl Candidates {
             let mut in_turn = (0..count).map(|step| (self.next_member + step) % count);
             let index = in_turn
                 .find(|&at| answers(node_at(at)) && (Some(node_at(at)) != self.last || count == 1))
-                // If no other member is left, retry the previous node or, as a last resort, the one that did not
-                // answer.
+                // If no other member is left, retry the previous node or, as a last resort, the one
+                // that did not answer.
                 .or_else(|| (0..count).find(|&at| answers(node_at(at))))
                 .or_else(|| (0..count).find(|&at| can_serve(node_at(at))))?;
             self.next_member = index + 1;

@@ -1,13 +1,14 @@
 //! Sends a request to the node that leads its partition.
 //!
-//! A paused node accepts requests and does not answer. A read times out early and is retried on another node. A write
-//! cannot be retried, because the paused node may apply it later: the client gets an uncertain error once another node
-//! leads. So a write is sent only to a known leader. If none is known, this node first asks the other replicas. If they
-//! all time out, it reports that nothing was written.
+//! A paused node accepts requests and does not answer. A read times out early and is retried on
+//! another node. A write cannot be retried, because the paused node may apply it later: the client
+//! gets an uncertain error once another node leads. So a write is sent only to a known leader. If
+//! none is known, this node first asks the other replicas. If they all time out, it reports that
+//! nothing was written.
 //!
-//! A node that cannot reach the leader relays the request through a third node. It does so only if the request has
-//! certainly not been sent, so that no write is applied twice. Nodes of version 0.1.0 do not relay requests; if no node
-//! does, the leader is tried directly.
+//! A node that cannot reach the leader relays the request through a third node. It does so only if
+//! the request has certainly not been sent, so that no write is applied twice. Nodes of version
+//! 0.1.0 do not relay requests; if no node does, the leader is tried directly.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -35,7 +36,8 @@ const GET_TIMEOUT: Duration = Duration::from_secs(1);
 const PREFERRED_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the replicas may take to report their leader before a write is refused.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout of a forwarded read is its remaining time divided by this, which leaves time to try other nodes.
+/// The timeout of a forwarded read is its remaining time divided by this, which leaves time to try
+/// other nodes.
 const READ_PARTS: u32 = 3;
 /// How often to check for a new leader while a forwarded write waits for its answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -44,13 +46,15 @@ const LATE_ANSWER: Duration = Duration::from_millis(250);
 /// Subtracted from the deadline of a forwarded request, so that the answer has time to travel back.
 const TRAVEL_TIME: Duration = Duration::from_millis(20);
 
-/// Returns the timeout to send with a forwarded request: the time `left`, minus a margin for the answer to travel back.
+/// Returns the timeout to send with a forwarded request: the time `left`, minus a margin for the
+/// answer to travel back.
 fn deadline_ms(left: Duration) -> u32 {
     let given = left - TRAVEL_TIME.min(left / 10);
     u32::try_from(given.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// Whether a node that was asked to relay a request to `leader` neither relayed nor served it, as version 0.1.0 does.
+/// Whether a node that was asked to relay a request to `leader` neither relayed nor served it, as
+/// version 0.1.0 does.
 fn has_ignored(response: &wire::ForwardResponse, leader: NodeId) -> bool {
     use wire::forward_response::Result as Received;
     let Some(Received::NotHere(not_here)) = &response.result else { return false };
@@ -61,7 +65,8 @@ impl Router {
     /// Sends a request to another node that may lead its partition. With `is_brief`, that node gets
     /// one short attempt, because another replica can serve the read, too.
     ///
-    /// The future is large. It is boxed here, so that requests served on this node do not pay for it.
+    /// The future is large. It is boxed here, so that requests served on this node do not pay for
+    /// it.
     #[inline(never)]
     pub(super) fn forward<'a>(
         &'a self,
@@ -98,8 +103,8 @@ impl Router {
         };
         let mut left = cx.left(self.clock.monotonic_ns());
         if effect == Effect::Read {
-            // Use only part of the remaining time, so that the read can be retried on a new leader if this target is
-            // paused.
+            // Use only part of the remaining time, so that the read can be retried on a new leader
+            // if this target is paused.
             left /= READ_PARTS;
         }
         if matches!(request, Request::GetItem(_)) {
@@ -171,7 +176,8 @@ impl Router {
         }
     }
 
-    /// Sends a request to a partition's leader, or through another node if this one cannot reach the leader.
+    /// Sends a request to a partition's leader, or through another node if this one cannot reach
+    /// the leader.
     async fn send_to_leader(
         &self,
         peers: &Peers,
@@ -203,7 +209,8 @@ impl Router {
         let others = peers.nodes().into_iter();
         let others = others.filter(|node| *node != leader && !self.is_unreachable(*node));
         let mut others: Vec<NodeId> = others.collect();
-        // Rotate the first relay node between requests, because some nodes may not reach the leader either.
+        // Rotate the first relay node between requests, because some nodes may not reach the leader
+        // either.
         let first = self.state.next_relay.fetch_add(1, Ordering::Relaxed) % others.len().max(1);
         others.rotate_left(first);
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -222,8 +229,8 @@ impl Router {
                 sent => return sent,
             }
         }
-        // No node relayed the request, so try the silent leader directly. The link may be broken in one direction only,
-        // for example after this node's address changed.
+        // No node relayed the request, so try the silent leader directly. The link may be broken in
+        // one direction only, for example after this node's address changed.
         if self.is_unreachable(leader) && !left().is_zero() {
             let message = wire::ForwardRequest { deadline_ms: deadline_ms(left()), ..message };
             peers.forward(leader, &message, left()).await
@@ -232,8 +239,8 @@ impl Router {
         }
     }
 
-    /// Relays a request to the leader named in `message`, for a node that cannot reach that leader. `None` if the
-    /// leader did not answer and the request is safe to retry.
+    /// Relays a request to the leader named in `message`, for a node that cannot reach that leader.
+    /// `None` if the leader did not answer and the request is safe to retry.
     ///
     /// # Errors
     /// The request is a write that may have been applied.
@@ -257,7 +264,8 @@ impl Router {
     /// Asks the other replicas which of them leads a partition.
     ///
     /// # Errors
-    /// No replica answered as the leader. The error is the `Attempt` for the caller to return; nothing was written.
+    /// No replica answered as the leader. The error is the `Attempt` for the caller to return;
+    /// nothing was written.
     async fn find_leader(
         &self,
         peers: &Peers,
@@ -277,8 +285,8 @@ impl Router {
         while let Some((node, answer)) = calls.next().await {
             match answer.as_ref().map(|answer| &answer.groups[..]) {
                 Ok([own]) if own.role() == wire::ReplicaRole::Leader => return Ok(node),
-                // A follower answered. Keep waiting for the leader's own answer, unless the follower names a leader
-                // that this node cannot reach.
+                // A follower answered. Keep waiting for the leader's own answer, unless the
+                // follower names a leader that this node cannot reach.
                 Ok([own]) => match self.unreachable_leader(partition, own) {
                     Some(leader) => return Err(Attempt::NotHere(Some(leader))),
                     None => has_answer = true,
@@ -287,8 +295,8 @@ impl Router {
                 Err(_) => {}
             }
         }
-        // Retry if a replica answered or the calls failed fast: nodes that are down may restart soon. If the calls
-        // timed out, this node is probably cut off, so fail the request.
+        // Retry if a replica answered or the calls failed fast: nodes that are down may restart
+        // soon. If the calls timed out, this node is probably cut off, so fail the request.
         if has_answer || begun.elapsed() < timeout {
             return Err(Attempt::NotHere(None));
         }
@@ -297,7 +305,8 @@ impl Router {
         Err(Attempt::Done(Err(Error::new(ErrorKind::Unavailable, what).with_applied(Applied::No))))
     }
 
-    /// The leader that another replica names, if this node cannot reach it. The request can then be sent through another node.
+    /// The leader that another replica names, if this node cannot reach it. The request can then be
+    /// sent through another node.
     fn unreachable_leader(
         &self,
         partition: &PartitionRecord,
@@ -308,10 +317,11 @@ impl Router {
         (leader != self.own && self.is_unreachable(leader)).then_some(leader)
     }
 
-    /// Resolves a moment after another node has replaced the leader of a group. Never resolves if this node has no replica of the group.
+    /// Resolves a moment after another node has replaced the leader of a group. Never resolves if
+    /// this node has no replica of the group.
     async fn leader_replaced(&self, leader: NodeId, group: GroupId) {
-        // Remember the leader that the local replica knows now. It may be a predecessor of `leader`, and must not count
-        // as its replacement.
+        // Remember the leader that the local replica knows now. It may be a predecessor of
+        // `leader`, and must not count as its replacement.
         let former = self.replicas.get(group).and_then(|replica| replica.view.leader());
         let mut replaced_at = None;
         loop {

@@ -1,14 +1,17 @@
-//! Finds the node that serves a request for a partition, and repeats until a node has served it or the deadline has passed.
+//! Finds the node that serves a request for a partition, and repeats until a node has served it or
+//! the deadline has passed.
 //!
-//! Each operation describes how to find its partition, how a replica on this node serves it, and how another node is asked
-//! ([`PartitionCall`]). [`Router::route`] has the only loop that chooses a node, tries it and evaluates the result. Operations on several
-//! partitions call it for each of them, and start again if a table has changed meanwhile ([`Router::repeat`]).
+//! Each operation describes how to find its partition, how a replica on this node serves it, and
+//! how another node is asked ([`PartitionCall`]). [`Router::route`] has the only loop that chooses
+//! a node, tries it and evaluates the result. Operations on several partitions call it for each of
+//! them, and start again if a table has changed meanwhile ([`Router::repeat`]).
 //!
 //! # Invariants
-//! - A write that another node may have applied is not sent again. The client gets an uncertain error.
-//! - The node that receives a forwarded request serves or refuses it, and does not route it again. There is one
-//!   exception: a node that cannot reach the leader asks a third node to relay the request, which passes it on once, to
-//!   that leader only.
+//! - A write that another node may have applied is not sent again. The client gets an uncertain
+//!   error.
+//! - The node that receives a forwarded request serves or refuses it, and does not route it again.
+//!   There is one exception: a node that cannot reach the leader asks a third node to relay the
+//!   request, which passes it on once, to that leader only.
 
 mod attempts;
 mod forward;
@@ -99,13 +102,14 @@ pub(crate) struct PartitionCall<S, R, A, O> {
     pub(crate) request: R,
     /// Converts the answer of another node.
     pub(crate) answer: A,
-    /// The result if the table has changed since the partition was located. If this returns `None`, the partition is located again.
+    /// The result if the table has changed since the partition was located. If this returns `None`,
+    /// the partition is located again.
     pub(crate) if_outdated: O,
 }
 
 impl<S> PartitionCall<S, (), (), ()> {
-    /// Creates the call for an operation that a single partition serves. If the table changes, the partition is located
-    /// again.
+    /// Creates the call for an operation that a single partition serves. If the table changes, the
+    /// partition is located again.
     #[expect(clippy::type_complexity, reason = "the types of closures have no names")]
     pub(crate) fn of<O: Operation + Clone>(
         request: &O,
@@ -127,7 +131,8 @@ impl<S> PartitionCall<S, (), (), ()> {
         }
     }
 
-    /// The call for a part of an operation, which returns `None` if the table has changed meanwhile.
+    /// The call for a part of an operation, which returns `None` if the table has changed
+    /// meanwhile.
     #[expect(clippy::type_complexity, reason = "the types of closures have no names")]
     pub(crate) fn of_part<O: Operation + Clone>(
         request: &O,
@@ -155,13 +160,14 @@ pub(crate) fn answer_of<O: Operation>(answer: Answer) -> Result<O::Answer> {
     O::answer(answer).ok_or_else(other_answer)
 }
 
-/// The error for an answer whose type does not match the request. It is uncertain, because the request may have been
-/// applied.
+/// The error for an answer whose type does not match the request. It is uncertain, because the
+/// request may have been applied.
 pub(crate) fn other_answer() -> Error {
     Error::uncertain("the answer belongs to another operation")
 }
 
-/// The error of a node that does not serve the partition, for the node that has forwarded the request.
+/// The error of a node that does not serve the partition, for the node that has forwarded the
+/// request.
 pub(crate) fn not_here(leader: Option<NodeId>) -> Error {
     let what = match leader {
         Some(leader) => format!("the partition is led by node {leader}"),
@@ -174,7 +180,8 @@ pub(crate) fn not_here(leader: Option<NodeId>) -> Error {
 enum Destination {
     Here(Arc<Replica>),
     Other(Candidate),
-    /// There is no usable replica or node, because a cached record of the table does not match the existing replicas.
+    /// There is no usable replica or node, because a cached record of the table does not match the
+    /// existing replicas.
     Unknown,
 }
 
@@ -199,13 +206,15 @@ pub(crate) struct RoutingState {
 }
 
 impl Router {
-    /// Serves a request on the leader of its partition, or on any replica for an eventually consistent read. Retries
-    /// until the deadline.
+    /// Serves a request on the leader of its partition, or on any replica for an eventually
+    /// consistent read. Retries until the deadline.
     ///
-    /// `locate` finds the partition. It is called before each attempt, because the table can change.
+    /// `locate` finds the partition. It is called before each attempt, because the table can
+    /// change.
     ///
     /// # Errors
-    /// The errors of `locate` and of the request. `Unavailable` if no node has served it before the deadline.
+    /// The errors of `locate` and of the request. `Unavailable` if no node has served it before the
+    /// deadline.
     #[expect(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` has its arguments twice"
@@ -237,8 +246,8 @@ impl Router {
                     Some(node) => Destination::Other(Candidate { node, is_guess: false }),
                     None => self.choose(&mut attempts, partition, call.freshness),
                 };
-                // A stale route from another node may only mean that it lost its replica. Conclude that the table has
-                // changed only after trying all members.
+                // A stale route from another node may only mean that it lost its replica. Conclude
+                // that the table has changed only after trying all members.
                 let is_conclusive = !matches!(destination, Destination::Other(_))
                     || attempts.have_covered(partition.members.len());
                 let attempt = match destination {
@@ -270,7 +279,8 @@ impl Router {
         }
     }
 
-    /// Retries `operation` with backoff while it returns `None`, which means that a table changed while it ran.
+    /// Retries `operation` with backoff while it returns `None`, which means that a table changed
+    /// while it ran.
     ///
     /// # Errors
     /// The errors of the operation. `Unavailable` if the deadline has passed.
@@ -314,7 +324,8 @@ impl Router {
         freshness: Freshness,
     ) -> Destination {
         let here = self.replicas.get(partition.group);
-        // If the request was forwarded for another partition, one of the two nodes knows an older table of this name.
+        // If the request was forwarded for another partition, one of the two nodes knows an older
+        // table of this name.
         let is_for_another = attempts.cx().target.is_some_and(|it| it.group != partition.group);
         let has_data = |replica: &Arc<Replica>| {
             replica.data.note().is_some()
@@ -344,7 +355,8 @@ impl Router {
         }
     }
 
-    /// Records why an attempt has not served the request, for the next attempt and for other requests.
+    /// Records why an attempt has not served the request, for the next attempt and for other
+    /// requests.
     ///
     /// # Errors
     /// `Unavailable` if the request was forwarded to this node: the sender does the retries.
@@ -366,7 +378,8 @@ impl Router {
                 return Err(not_here(leader));
             }
             Miss::NotHere(_) => {
-                // If another node still reaches a leader that this one cannot reach, the request is sent through that node.
+                // If another node still reaches a leader that this one cannot reach, the request is
+                // sent through that node.
                 let is_unreachable = leader.is_some_and(|leader| self.is_unreachable(leader));
                 attempts.candidates.set_named(leader, is_unreachable);
             }

@@ -71,7 +71,8 @@ async fn reads_find_the_only_node_with_a_replica() {
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     };
-    // Stop the local replica and the one that is asked first, so that only the third node can serve.
+    // Stop the local replica and the one that is asked first, so that only the third node can
+    // serve.
     let PartitionRecord { group, members, .. } = &table.partitions()[0];
     let first =
         members.iter().find(|member| member.node != inner.resources.own).expect("another node");

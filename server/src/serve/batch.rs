@@ -1,4 +1,5 @@
-//! BatchGetItem and BatchWriteItem. Each partition gets its share of the batch as one request. The answer lists what was not done, and the client sends it again.
+//! BatchGetItem and BatchWriteItem. Each partition gets its share of the batch as one request. The
+//! answer lists what was not done, and the client sends it again.
 
 mod get;
 mod write;

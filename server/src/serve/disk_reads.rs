@@ -1,7 +1,8 @@
 //! Keeps reads that wait for the disk off the threads that other requests need.
 //!
 //! A cached item is read in microseconds, much less than it costs to wake a thread. An engine does
-//! not tell in advance whether it has an item in its cache, so the node times a sample of its reads:
+//! not tell in advance whether it has an item in its cache, so the node times a sample of its
+//! reads:
 //!
 //! - While few are slow, every read runs on the caller's task.
 //! - While many are slow, reads run on a pool of threads, many at a time. Only keys that were read

@@ -1,4 +1,5 @@
-//! Finds the table from which a Query or Scan reads: the table itself, or the entries of a global index.
+//! Finds the table from which a Query or Scan reads: the table itself, or the entries of a global
+//! index.
 
 use stator_catalog::indexes::{IndexRecord, entries_of};
 use stator_model::api::{Names, Query, Scan, Select, Values};
@@ -13,7 +14,8 @@ use crate::context::{CallContext, Freshness};
 use crate::serve::Service;
 
 impl Service {
-    /// Returns the table from which a read takes its items: the table that it names, or the entries of a global index.
+    /// Returns the table from which a read takes its items: the table that it names, or the entries
+    /// of a global index.
     ///
     /// # Errors
     /// `ValidationException` if the index does not support this read, or is not active yet.
@@ -40,8 +42,8 @@ impl Service {
             hidden: table.hidden(self.time.agreed_ms()),
         };
         let mut table = self.table(table_name, cx).await?;
-        // Skip the checks for a forwarded read of an index: the sender saw the index as active, and this node's cached
-        // record may be older.
+        // Skip the checks for a forwarded read of an index: the sender saw the index as active, and
+        // this node's cached record may be older.
         let forwarded_to = cx.target.and_then(|target| self.replicas.get(target.group));
         if forwarded_to.is_some_and(|replica| replica.spec.is_index()) {
             return Ok(entries(&table, false));
@@ -53,7 +55,8 @@ impl Service {
         if !is_readable {
             table = self.current_table(table, cx).await?;
         }
-        // A local index is read from its table. So is an unknown one: preparing the read then reports that it does not exist.
+        // A local index is read from its table. So is an unknown one: preparing the read then
+        // reports that it does not exist.
         let Some(index) = global_index(&table, index_name) else { return of_table() };
         if index.status != IndexStatus::Active {
             return Err(Error::validation(format!(
@@ -69,7 +72,8 @@ impl Service {
     }
 
     /// Turns the error of a read whose index has just been deleted into `None`, so that the read
-    /// starts again with the current record. The client must not conclude that its table is missing.
+    /// starts again with the current record. The client must not conclude that its table is
+    /// missing.
     pub(super) fn unless_index_deleted<T>(
         &self,
         (table_name, source): (&str, &ReadSource),
@@ -120,7 +124,8 @@ pub(crate) struct ReadSource {
     pub(crate) freshness: Freshness,
     /// Whether the followers of an index may still lack writes that this node has answered.
     pub(crate) prefers_leader: bool,
-    /// For a global index, the filter that hides expired items, from the base table's settings. `None` for other reads.
+    /// For a global index, the filter that hides expired items, from the base table's settings.
+    /// `None` for other reads.
     pub(crate) hidden: Option<Hidden>,
 }
 

@@ -19,8 +19,8 @@ use crate::serve::Service;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Records a write to the partition at `index`, if this node answers the client. Drop the result
-    /// when the write has ended.
+    /// Records a write to the partition at `index`, if this node answers the client. Drop the
+    /// result when the write has ended.
     pub(super) fn begin_write(
         &self,
         table: &Table,
@@ -54,8 +54,8 @@ impl Service {
         is_current
     }
 
-    /// Waits briefly until all indexes have the writes that this node has answered. A node does this
-    /// before it stops, because it does not remember the writes after a restart.
+    /// Waits briefly until all indexes have the writes that this node has answered. A node does
+    /// this before it stops, because it does not remember the writes after a restart.
     pub(crate) async fn await_all_indexes(&self) {
         let cx = &self.background_context(4 * WAIT_MAX);
         let names = self.recent_writes.table_names(self.clock.monotonic_ns());

@@ -23,12 +23,13 @@ use crate::routing::{Attempt, not_here};
 use crate::runtime::may_block;
 use crate::serve::Service;
 
-/// How long a read waits before it checks whether a full disk keeps the engine from applying entries. If so, the read
-/// fails.
+/// How long a read waits before it checks whether a full disk keeps the engine from applying
+/// entries. If so, the read fails.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Service {
-    /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for the outcome.
+    /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
+    /// the outcome.
     pub(crate) async fn write_here(
         &self,
         replica: &Replica,
@@ -48,13 +49,15 @@ impl Service {
         let written = match self.ask_host(replica, cx, event).await {
             HostReply::Answer(HostAnswer::Outcome(outcome)) => {
                 if group == CATALOG_GROUP {
-                    // Wake the catalog's controller. It runs on the catalog's leader, which is this node.
+                    // Wake the catalog's controller. It runs on the catalog's leader, which is this
+                    // node.
                     self.catalog.changed.notify_waiters();
                 }
                 Attempt::Done(Ok(outcome))
             }
             HostReply::Answer(HostAnswer::Refused(refusal)) => refused(&refusal),
-            // The host should answer only reads with `MayRead`, so treat the write's outcome as unknown.
+            // The host should answer only reads with `MayRead`, so treat the write's outcome as
+            // unknown.
             HostReply::Answer(HostAnswer::MayRead) => Attempt::Done(Err(Error::uncertain(
                 "The result of the write is unknown: read the item before you write it again",
             ))),
@@ -138,8 +141,8 @@ impl Service {
         })
     }
 
-    /// Resolves with an error message when a full disk keeps the engine from applying entries. Checks every
-    /// `APPLY_TIMEOUT`, so that waiting reads fail before their deadline.
+    /// Resolves with an error message when a full disk keeps the engine from applying entries.
+    /// Checks every `APPLY_TIMEOUT`, so that waiting reads fail before their deadline.
     async fn engine_full(&self) -> &'static str {
         loop {
             tokio::time::sleep(APPLY_TIMEOUT).await;
@@ -149,8 +152,8 @@ impl Service {
         }
     }
 
-    /// Runs a sleeping host on this thread. The thread also writes the log, if it may block or the log
-    /// is in memory.
+    /// Runs a sleeping host on this thread. The thread also writes the log, if it may block or the
+    /// log is in memory.
     async fn run_host(&self, replica: &Replica) {
         // Requests that have arrived together share a turn. The writes of the catalog follow each
         // other, and in memory they have no sync to share.
@@ -231,7 +234,8 @@ impl ReadRequest for LocalRead<'_> {
 #[derive(Debug)]
 enum HostReply {
     Answer(HostAnswer<PartitionOutcome>),
-    /// The host has stopped. `has_begun` tells whether it had started the request, which may then be applied.
+    /// The host has stopped. `has_begun` tells whether it had started the request, which may then
+    /// be applied.
     Dropped {
         has_begun: bool,
     },

@@ -1,5 +1,5 @@
-//! MergeItems: applies the item versions that a feed sends to one partition, from another region or from the base table
-//! of a global index.
+//! MergeItems: applies the item versions that a feed sends to one partition, from another region or
+//! from the base table of a global index.
 
 use std::sync::Arc;
 
@@ -47,8 +47,8 @@ impl Service {
             };
             self.write_here(&replica, merge, cx).await.then(|outcome| match outcome {
                 PartitionOutcome::Merged(merged) => {
-                    // Count conflicts and check the sender's clock only if the sender is a region that still shares the
-                    // table.
+                    // Count conflicts and check the sender's clock only if the sender is a region
+                    // that still shares the table.
                     if merged.source.is_some() && !replica.spec.is_index() {
                         let (table, region) = (&request.table_name, &request.region_name);
                         self.metrics.conflicts(table, region, merged.conflicts);

@@ -70,7 +70,8 @@ pub(crate) struct Service {
     damage_found: Arc<Notify>,
     /// How many requests this node has made itself.
     background_requests: AtomicU64,
-    /// Must be the last field, so that it is dropped after the engine: it keeps the data directory locked.
+    /// Must be the last field, so that it is dropped after the engine: it keeps the data directory
+    /// locked.
     lifecycle: Arc<Lifecycle>,
 }
 
@@ -148,7 +149,8 @@ impl Service {
         u64::try_from(self.config.stream_retention.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// How long disabled streams are kept, in milliseconds. Forever while the nodes' clocks do not agree.
+    /// How long disabled streams are kept, in milliseconds. Forever while the nodes' clocks do not
+    /// agree.
     pub(crate) fn ended_streams_kept_ms(&self) -> u64 {
         self.time.agreed_ms().map_or(u64::MAX, |_| self.stream_retention_ms())
     }

@@ -1,14 +1,17 @@
 //! Query and Scan: reads pages of items.
 //!
-//! A page of Query comes from one partition. A page of Scan comes from several partitions in the order of their hash ranges, until it is full. Each partition's part is read
-//! on a node with a replica, which gets the remaining size of the page.
+//! A page of Query comes from one partition. A page of Scan comes from several partitions in the
+//! order of their hash ranges, until it is full. Each partition's part is read on a node with a
+//! replica, which gets the remaining size of the page.
 //!
-//! The memory for pages is limited. A page that is being read holds one of the few permits for long reads until the
-//! caller takes it. Scan reserves memory for the items that it holds while it reads the next partition, and ends the
-//! page if none is free. A page from another node counts against that node's limit for answers.
+//! The memory for pages is limited. A page that is being read holds one of the few permits for long
+//! reads until the caller takes it. Scan reserves memory for the items that it holds while it reads
+//! the next partition, and ends the page if none is free. A page from another node counts against
+//! that node's limit for answers.
 //!
-//! Once half of its time has passed, a Scan page ends at the next item. In an empty partition, it ends at a made-up key
-//! instead, because one request cannot visit a thousand nearly empty partitions in time.
+//! Once half of its time has passed, a Scan page ends at the next item. In an empty partition, it
+//! ends at a made-up key instead, because one request cannot visit a thousand nearly empty
+//! partitions in time.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -61,8 +64,8 @@ impl Service {
         let locate = || async move {
             let prepare = |schema: &KeySchema| request.prepare(schema);
             let (table, prepared) = self.prepare_for_schema(&source.name, cx, prepare).await?;
-            // Check the selected attributes after the key condition, so that errors come in the same order as in
-            // DynamoDB.
+            // Check the selected attributes after the key condition, so that errors come in the
+            // same order as in DynamoDB.
             self.check_selection(&request.into(), cx).await?;
             let hidden = source.hidden.clone();
             let hidden = hidden.or_else(|| table.hidden(self.time.agreed_ms()));
@@ -110,7 +113,8 @@ impl Service {
         self.router.repeat(cx, || self.scan_partitions(request, cx, self.expiry(cx))).await
     }
 
-    /// Reads a page from one partition after another, until it is full or `expired`. `None` if the table has changed meanwhile.
+    /// Reads a page from one partition after another, until it is full or `expired`. `None` if the
+    /// table has changed meanwhile.
     async fn scan_partitions(
         &self,
         request: &Scan,
@@ -157,7 +161,8 @@ impl Service {
                 part.limit = Some(part.limit.map_or(1, |limit| limit.min(1)));
             }
             let mut page = loop {
-                // Give each attempt a new read budget, so that a discarded attempt does not shrink the page.
+                // Give each attempt a new read budget, so that a discarded attempt does not shrink
+                // the page.
                 let part_cx = cx.with_page_budget(left.max(1));
                 let page = self.scan_partition(&table, first + place, &part, from, &part_cx);
                 let page = page.await?;
@@ -168,7 +173,8 @@ impl Service {
                     cx.include(&part_cx);
                     break page;
                 }
-                // There is no space to keep these items while the next partition is read. Read them again with a limit, so that the page ends here.
+                // There is no space to keep these items while the next partition is read. Read them
+                // again with a limit, so that the page ends here.
                 part.limit = Some(page.scanned_count);
             };
             answer.count += page.count;
@@ -196,7 +202,8 @@ impl Service {
         Ok(Some(answer))
     }
 
-    /// Reads a page of the part of a scan that is in one partition. `None` if the table has changed meanwhile.
+    /// Reads a page of the part of a scan that is in one partition. `None` if the table has changed
+    /// meanwhile.
     async fn scan_partition(
         &self,
         table: &Arc<Table>,
@@ -251,7 +258,8 @@ impl Service {
         self.read_here(replica, freshness, cx, read).await
     }
 
-    /// Returns a function that tells whether half of the remaining time has passed. The page ends then.
+    /// Returns a function that tells whether half of the remaining time has passed. The page ends
+    /// then.
     pub(crate) fn expiry(&self, cx: &CallContext) -> impl FnMut() -> bool + Send + 'static {
         let clock = self.clock.clone();
         let now_ns = clock.monotonic_ns();
@@ -268,8 +276,8 @@ impl Service {
     ) -> Result<T, ReadError> {
         let (admission, left) = (self.admission.clone(), cx.left(self.clock.monotonic_ns()));
         let failed = || ReadError::Refused(Error::internal("a read failed unexpectedly"));
-        // The permit belongs to a task of its own. An embedding program may stop polling this future, as a paused stream does, and must
-        // not block other reads by that.
+        // The permit belongs to a task of its own. An embedding program may stop polling this
+        // future, as a paused stream does, and must not block other reads by that.
         let mut task = JoinSet::new();
         let is_quick = self.is_in_memory && is_small(self.engine.as_ref());
         task.spawn(async move {
@@ -277,7 +285,8 @@ impl Service {
             if is_quick {
                 return read();
             }
-            // Hold the permit until this task has taken the result, so that finished pages cannot pile up in memory.
+            // Hold the permit until this task has taken the result, so that finished pages cannot
+            // pile up in memory.
             let (result, _permit) =
                 run_blocking(move || (read(), permit)).await.map_err(|_| failed())?;
             result
@@ -306,11 +315,12 @@ pub(super) fn bytes_of(items: &[EncodedItem]) -> usize {
     items.iter().map(|item| item.as_bytes().len() + 5).sum()
 }
 
-/// Maximum keys that `key_within` tries. That is enough to hit the hash range of the smallest partition.
+/// Maximum keys that `key_within` tries. That is enough to hit the hash range of the smallest
+/// partition.
 const KEYS_TRIED: u64 = 1 << 16;
 
-/// Makes up a key whose hash is in `hashes`, by trial. A Scan page returns it as the position to resume from in an
-/// empty partition.
+/// Makes up a key whose hash is in `hashes`, by trial. A Scan page returns it as the position to
+/// resume from in an empty partition.
 fn key_within(
     schema: &KeySchema,
     index_name: Option<&str>,

@@ -8,7 +8,8 @@ use stator_model::api::MergeItems;
 use crate::clock::Clock;
 use crate::metrics::Metrics;
 
-/// If another region's clock is ahead by more than this, a warning is logged: its writes win over later writes from here.
+/// If another region's clock is ahead by more than this, a warning is logged: its writes win over
+/// later writes from here.
 const CLOCK_AHEAD_MAX_MS: u64 = 1000;
 const WARN_INTERVAL_MS: u64 = 60_000;
 
@@ -20,8 +21,8 @@ pub(super) struct RemoteClocks {
 }
 
 impl RemoteClocks {
-    /// Records how far another region's clock is ahead, and warns if it is too far. It uses the sender's wall clock,
-    /// because item stamps can carry times adopted from other regions.
+    /// Records how far another region's clock is ahead, and warns if it is too far. It uses the
+    /// sender's wall clock, because item stamps can carry times adopted from other regions.
     pub(super) fn check(&self, clock: &dyn Clock, metrics: &Metrics, request: &MergeItems) {
         if request.wall_ms == 0 {
             return;

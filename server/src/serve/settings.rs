@@ -13,7 +13,8 @@ use crate::serve::Service;
 const PARTITIONS_AT_ONCE: usize = 32;
 
 impl Service {
-    /// Applies the settings of a table to those of its partitions that this node leads. Returns the groups that have applied them.
+    /// Applies the settings of a table to those of its partitions that this node leads. Returns the
+    /// groups that have applied them.
     pub(crate) async fn apply_settings(
         &self,
         groups: &[u64],

@@ -1,7 +1,8 @@
 //! ListStreams, DescribeStream, GetShardIterator and GetRecords.
 //!
-//! A stream consists of the changes between two entries of each partition's change log, with one shard for each partition. The catalog knows the streams, and the
-//! partitions know where they begin and end. Only leaders answer, so that a reader never waits for a replica that lags.
+//! A stream consists of the changes between two entries of each partition's change log, with one
+//! shard for each partition. The catalog knows the streams, and the partitions know where they
+//! begin and end. Only leaders answer, so that a reader never waits for a replica that lags.
 
 use std::sync::Arc;
 
@@ -32,7 +33,8 @@ use crate::context::{CallContext, Freshness};
 use crate::routing::{Located, PartitionCall};
 use crate::serve::Service;
 
-/// How far the requested start time of an iterator may be in the future, to tolerate a client's clock that is ahead.
+/// How far the requested start time of an iterator may be in the future, to tolerate a client's
+/// clock that is ahead.
 const AHEAD_MAX_MS: u64 = 1000;
 
 impl Service {
@@ -159,7 +161,8 @@ impl Service {
         answer.map_err(|error| if since.is_some() { retryable(error) } else { error })
     }
 
-    /// Returns which images the records of a stream contain. `None` if the table or its stream does not exist.
+    /// Returns which images the records of a stream contain. `None` if the table or its stream does
+    /// not exist.
     pub(crate) async fn view_of_stream(
         &self,
         shard_iterator: &str,
@@ -208,8 +211,8 @@ impl Service {
         let (from, shard, given_ms) = (position(place.next), place.shard, place.given_ms);
         let own = Region::new(&self.config.region);
         let read = move |stream: &StreamArn, spec: &PartitionSpec, of: &StreamShard<'_>| {
-            // Check the iterator's expiry here on the leader, because the leader's clock gave the iterator its
-            // timestamp.
+            // Check the iterator's expiry here on the leader, because the leader's clock gave the
+            // iterator its timestamp.
             if now_ms >= given_ms.saturating_add(SHARD_ITERATOR_MS) {
                 let what = "Shard iterator has expired";
                 return Err(Error::new(ErrorKind::ExpiredIterator, what).into());
@@ -261,8 +264,8 @@ impl Service {
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (stream, read) = (stream.clone(), read.clone());
-                // Read the applied index before taking the engine's snapshot, and read only up to it: later entries may
-                // be only partly visible.
+                // Read the applied index before taking the engine's snapshot, and read only up to
+                // it: later entries may be only partly visible.
                 let through = replica.view.applied();
                 self.pooled(cx, move || {
                     let view = engine.snapshot();
@@ -282,8 +285,8 @@ impl Service {
 
 /// The time at which an iterator starts, if the request has one in the place of a sequence number.
 ///
-/// `now_ms` is `None` for a forwarded request, which skips the check for a future time: the sender has done it, and
-/// this node's clock may be behind.
+/// `now_ms` is `None` for a forwarded request, which skips the check for a future time: the sender
+/// has done it, and this node's clock may be behind.
 fn start_time(request: &GetShardIterator, now_ms: Option<u64>) -> Result<Option<u64>> {
     let is_at = request.shard_iterator_type == ShardIteratorType::AtSequenceNumber;
     let given = request.sequence_number.as_deref().filter(|_| is_at);
@@ -294,8 +297,8 @@ fn start_time(request: &GetShardIterator, now_ms: Option<u64>) -> Result<Option<
     Ok(Some(ms))
 }
 
-/// Turns a validation error for an `AT_TIMESTAMP` iterator into a retryable one. A leader of version 0.1.0 rejects the
-/// time as an invalid sequence number until it is upgraded.
+/// Turns a validation error for an `AT_TIMESTAMP` iterator into a retryable one. A leader of
+/// version 0.1.0 rejects the time as an invalid sequence number until it is upgraded.
 fn retryable(error: Error) -> Error {
     if error.kind() != ErrorKind::Validation {
         return error;
@@ -312,7 +315,8 @@ fn number(position: ChangePosition) -> SequenceNumber {
     SequenceNumber { index: position.index, ordinal: position.ordinal }
 }
 
-/// Describes a shard. Only the partition knows where it begins and ends, so the sequence numbers are the widest bounds.
+/// Describes a shard. Only the partition knows where it begins and ends, so the sequence numbers
+/// are the widest bounds.
 fn shard(group: u64, stream: &StreamRecord) -> Shard {
     let last = SequenceNumber { index: u64::MAX, ordinal: u32::MAX };
     Shard {
@@ -337,13 +341,14 @@ fn record(
     };
     let key = primary_key(&spec.key_schema, &change.key).ok_or_else(|| corrupt("it has no key"))?;
     let keys = EncodedItem::encode(&key.to_attributes(&spec.key_schema));
-    // Find the region whose write lost a conflict. A conflict record carries the loser's stamp. If `change.beats` is
-    // set, a remote write won and this region lost.
+    // Find the region whose write lost a conflict. A conflict record carries the loser's stamp. If
+    // `change.beats` is set, a remote write won and this region lost.
     let view = of.stream().view;
     let lost_region = match (change.is_conflict, view) {
         (true, _) => Some(change.stamp.region),
         (false, StreamView::ImagesAndConflicts) if change.beats => {
-            // Fall back to the configured region name, in case the table has stopped being replicated to other regions.
+            // Fall back to the configured region name, in case the table has stopped being
+            // replicated to other regions.
             of.own_region().or(own_region)
         }
         _ => None,

@@ -1,7 +1,8 @@
 //! Watch: reads the items of a table, and then their changes.
 //!
-//! It first notes the end of each shard of the stream. Then it reads the items page by page, and then the changes from the noted positions on. Each answer contains the position, and
-//! the next request sends it back. So the node keeps no state, and any node can continue.
+//! It first notes the end of each shard of the stream. Then it reads the items page by page, and
+//! then the changes from the noted positions on. Each answer contains the position, and the next
+//! request sends it back. So the node keeps no state, and any node can continue.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ use crate::serve::Service;
 
 /// How often to check whether all partitions have started the stream.
 const START_PAUSE: Duration = Duration::from_millis(20);
-/// The timeout for reading one shard. It is short, so that an unavailable shard does not hold up the others.
+/// The timeout for reading one shard. It is short, so that an unavailable shard does not hold up
+/// the others.
 const SHARD_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Service {
@@ -134,8 +136,9 @@ impl Service {
         })
     }
 
-    /// Reads the next changes of each shard until a page is full. The next request starts with the remaining shards. Shards that no node serves now come last, so that the others
-    /// do not wait for them.
+    /// Reads the next changes of each shard until a page is full. The next request starts with the
+    /// remaining shards. Shards that no node serves now come last, so that the others do not wait
+    /// for them.
     async fn watch_changes(&self, place: WatchPlace, cx: &CallContext) -> Result<WatchAnswer> {
         let WatchPlace { stream, copying, shards } = place;
         let mut answer =

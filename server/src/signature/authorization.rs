@@ -1,4 +1,5 @@
-//! Reads the signature of a request from the header `Authorization` or from the parameters of a presigned URL.
+//! Reads the signature of a request from the header `Authorization` or from the parameters of a
+//! presigned URL.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,5 @@
-//! The canonical request: the text of a request that is the same for client and server, whatever proxies do to the order and the spacing of its parts.
+//! The canonical request: the text of a request that is the same for client and server, whatever
+//! proxies do to the order and the spacing of its parts.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
@@ -14,8 +15,8 @@ pub(super) enum Host {
     WithoutPort,
 }
 
-/// Builds the canonical request. Returns `None` unless the signed header names are strictly ascending, which keeps
-/// repeated names from inflating the result.
+/// Builds the canonical request. Returns `None` unless the signed header names are strictly
+/// ascending, which keeps repeated names from inflating the result.
 pub(super) fn request(
     head: &RequestHead<'_>,
     signed_headers: &str,
@@ -64,7 +65,8 @@ fn push_trimmed(text: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// Returns the canonical query string: the parameters sorted and uniformly percent-encoded, without `X-Amz-Signature` itself.
+/// Returns the canonical query string: the parameters sorted and uniformly percent-encoded, without
+/// `X-Amz-Signature` itself.
 fn query(query: &str) -> String {
     let encode = |text: &str| {
         let bytes: Vec<u8> = percent_decode_str(text).collect();

@@ -7,7 +7,8 @@
 //! x-amz-trailer-signature:d81f82fc…⏎
 //! ⏎
 //! ```
-//! The signatures, and the trailer behind the last chunk, may be missing. Checksums in the trailer are not compared.
+//! The signatures, and the trailer behind the last chunk, may be missing. Checksums in the trailer
+//! are not compared.
 
 use bytes::Bytes;
 use hmac::Mac as _;

@@ -15,7 +15,8 @@ pub(super) const KEYS: &str = "aws_access_key_id = AKIDEXAMPLE\n\
 /// The current time in tests: 2026-12-22T18:00:00Z.
 pub(super) const NOW_MS: u64 = 1_797_962_400_000;
 
-/// Verifies a request, once with an access key and once without keys. The data is a request of HTTP/1.1. Invalid headers are ignored.
+/// Verifies a request, once with an access key and once without keys. The data is a request of
+/// HTTP/1.1. Invalid headers are ignored.
 ///
 /// # Panics
 /// If a request passes verification, but yields a different body without access keys.

@@ -1,18 +1,19 @@
 //! Verifies requests that are signed with Signature Version 4, as AWS SDKs sign them.
 //!
-//! A client proves that it has the secret of an access key: it sends an HMAC over the *canonical request* (module `canonical`) and the hash of
-//! the body, and the server computes the same. Errors come in the order and in the words of DynamoDB.
+//! A client proves that it has the secret of an access key: it sends an HMAC over the *canonical
+//! request* (module `canonical`) and the hash of the body, and the server computes the same. Errors
+//! come in the order and in the words of DynamoDB.
 //!
-//! SDKs may also leave the body out of the signature, or send it in chunks, each with a signature or without (module `chunks`). The header
-//! `x-amz-content-sha256` says which; it is signed itself.
+//! SDKs may also leave the body out of the signature, or send it in chunks, each with a signature
+//! or without (module `chunks`). The header `x-amz-content-sha256` says which; it is signed itself.
 //!
 //! The signature is in the header `Authorization` or, with a presigned URL, in the query string.
 //!
 //! # Caveats
 //! - A node has no AWS region, so it accepts signatures for any region.
 //! - Some clients sign `Host` without its port, which is implied on AWS. A node accepts that too.
-//! - As with DynamoDB, a captured request can be replayed for 15 minutes, or until its presigned URL expires. Only
-//!   encryption prevents that.
+//! - As with DynamoDB, a captured request can be replayed for 15 minutes, or until its presigned
+//!   URL expires. Only encryption prevents that.
 
 mod authorization;
 mod canonical;
@@ -128,7 +129,8 @@ pub(crate) struct Opened {
 /// signature that has all its fields.
 ///
 /// # Errors
-/// The signature is missing, incomplete, expired or wrong, the access key is unknown, or the chunks are malformed.
+/// The signature is missing, incomplete, expired or wrong, the access key is unknown, or the chunks
+/// are malformed.
 pub(crate) fn open(
     keys: &AccessKeys,
     head: &RequestHead<'_>,
@@ -199,7 +201,8 @@ fn verify(
         let request = canonical::request(head, &authorization.signed_headers, &hash, host);
         request.is_some_and(|request| {
             let signed = credential.to_sign(time, &request);
-            // The comparison takes constant time, so that the response time does not help to guess a signature.
+            // The comparison takes constant time, so that the response time does not help to guess
+            // a signature.
             mac(&signing_key, signed.as_bytes()).verify_slice(&signature).is_ok()
         })
     };
@@ -279,7 +282,8 @@ impl<'a> Credential<'a> {
         Ok(Self { id, date, region, service, terminator, scope })
     }
 
-    /// Checks the credential's region, service and terminator, and that its date matches the request's `time`.
+    /// Checks the credential's region, service and terminator, and that its date matches the
+    /// request's `time`.
     fn check(&self, time: &str) -> Result<(), Denial> {
         let mut wrong = Vec::new();
         if self.region.is_empty() {

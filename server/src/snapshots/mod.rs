@@ -1,6 +1,7 @@
 //! Sends copies of whole partitions to replicas on other nodes (R9, R14, R18).
 //!
-//! A follower that lacks entries which the leader's log has deleted gets a snapshot of the partition. Raft decides when:
+//! A follower that lacks entries which the leader's log has deleted gets a snapshot of the
+//! partition. Raft decides when:
 //!
 //! ```text
 //!  leader's node                                         follower's node
@@ -10,18 +11,21 @@
 //!                                                            the file is deleted
 //! ```
 //!
-//! - [`send`]: streams the frames by gRPC, a few snapshots at a time. `turns`: limits how many. `pace`: limits
-//!   the rate.
+//! - [`send`]: streams the frames by gRPC, a few snapshots at a time. `turns`: limits how many.
+//!   `pace`: limits the rate.
 //! - [`receive`]: receives the frames. [`stator_replicas::snapshots`] stores and installs them.
 //!
 //! # Invariants
 //! - Every prepared transfer is reported to its host as sent or failed (R9).
-//! - A receipt counts only data that is synced. The host gets the Raft message after the whole snapshot is synced.
-//! - A file is kept until the engine has flushed the installed data. After a crash, or when the engine is reopened, it is installed again.
+//! - A receipt counts only data that is synced. The host gets the Raft message after the whole
+//!   snapshot is synced.
+//! - A file is kept until the engine has flushed the installed data. After a crash, or when the
+//!   engine is reopened, it is installed again.
 //! - Everything that arrives is checked against the local replica before it is written.
 //!
 //! # Caveats
-//! - A resumed transfer reads from a newer view of the engine, because old views use disk space. Its items are then from different entries, and the replica serves no reads until it has
+//! - A resumed transfer reads from a newer view of the engine, because old views use disk space.
+//!   Its items are then from different entries, and the replica serves no reads until it has
 //!   applied all of them (R18).
 //! - The receiver's disk needs space for the snapshot and the old data together.
 

@@ -47,7 +47,8 @@ mod tests {
         for _ in 0..frames {
             pace.take(bytes).await;
         }
-        // A frame is sent at the start of its time slot, and the next frame waits for the end of that slot.
+        // A frame is sent at the start of its time slot, and the next frame waits for the end of
+        // that slot.
         pace.take(0).await;
         begun.elapsed()
     }

@@ -5,7 +5,8 @@
 //!    └─ without frames: returns how many frames the file has
 //! ```
 //!
-//! If a snapshot is refused, the sender gets the reason and decides what to do. The replica is not affected.
+//! If a snapshot is refused, the sender gets the reason and decides what to do. The replica is not
+//! affected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,8 @@ impl ReceivedSnapshots {
     /// Receives a snapshot for a replica on this node.
     ///
     /// # Errors
-    /// This node is busy or has no matching replica, a frame is invalid or late, or the file cannot be written.
+    /// This node is busy or has no matching replica, a frame is invalid or late, or the file cannot
+    /// be written.
     pub(crate) async fn receive(
         &self,
         frames: impl Stream<Item = Result<wire::SnapshotFrame, Status>> + Unpin,

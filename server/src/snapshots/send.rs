@@ -1,4 +1,5 @@
-//! Streams snapshots to other nodes by gRPC. [`stator_replicas::snapshots::outgoing`] starts and ends the transfers.
+//! Streams snapshots to other nodes by gRPC. [`stator_replicas::snapshots::outgoing`] starts and
+//! ends the transfers.
 //!
 //! Every wait has a timeout. A broken stream is resumed after the last frame that the receiver has.
 //!
@@ -28,10 +29,11 @@ use crate::peers::{Failed, Peers};
 const TRANSFERS_MAX: usize = 2;
 /// How long a new transfer waits for its turn, which is one of the `TRANSFERS_MAX` permits to send.
 const TURN_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long a slow transfer that has yielded to others waits to continue. The host's timeout for the transfer is a
-/// little longer.
+/// How long a slow transfer that has yielded to others waits to continue. The host's timeout for
+/// the transfer is a little longer.
 const NEXT_TURN_TIMEOUT: Duration = Duration::from_secs(480);
-/// A transfer gives up its turn after it has waited this long for its receiver, if other transfers wait.
+/// A transfer gives up its turn after it has waited this long for its receiver, if other transfers
+/// wait.
 const SLOW_TURN_MAX: Duration = Duration::from_secs(60);
 /// How long the receiver may take to accept a frame.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,7 +1,8 @@
 //! Limits how many snapshots a node sends at the same time.
 //!
-//! A transfer needs a permit, called a turn. A slow receiver could block others for hours, so a slow transfer gives up
-//! its turn and queues again if others are waiting. Fast transfers keep their turn to the end.
+//! A transfer needs a permit, called a turn. A slow receiver could block others for hours, so a
+//! slow transfer gives up its turn and queues again if others are waiting. Fast transfers keep
+//! their turn to the end.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -31,7 +32,8 @@ impl Turns {
     }
 }
 
-/// A transfer's permit to send, if it holds one, and how fast its receiver has been since it got the permit.
+/// A transfer's permit to send, if it holds one, and how fast its receiver has been since it got
+/// the permit.
 pub(super) struct Turn<'a> {
     turns: &'a Turns,
     pub(super) held: Option<SemaphorePermit<'a>>,

@@ -15,7 +15,8 @@ use super::state::ClusterState;
 #[cfg(test)]
 mod tests;
 
-/// A replica that lags by this many entries does not count as a copy: the partition could not commit with it at once.
+/// A replica that lags by this many entries does not count as a copy: the partition could not
+/// commit with it at once.
 const LAG_MAX: u64 = 1000;
 
 /// Counts the copies of the catalog and of all tables.
@@ -116,8 +117,8 @@ fn cause_of_loss<'a>(
     Some(match status.map(wire::GroupStatus::role) {
         _ if cluster.state_of(member.node) == NodeState::Removed => &mut table.removed_node_ids,
         _ if !cluster.answers(member.node) => &mut table.silent_node_ids,
-        // Missing and empty replicas count as lacking, not damaged, even if they are suspects: their node
-        // creates or rebuilds them by itself.
+        // Missing and empty replicas count as lacking, not damaged, even if they are suspects:
+        // their node creates or rebuilds them by itself.
         None | Some(wire::ReplicaRole::Lacking) => &mut table.lacking_node_ids,
         Some(wire::ReplicaRole::Stopped) => &mut table.damaged_node_ids,
         Some(_) if replica.suspect => &mut table.damaged_node_ids,

@@ -1,7 +1,8 @@
 //! Reports the state of replicas, tables and the cluster.
 //!
-//! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes, and [`partitions`] combines their answers.
-//! [`copies`] counts the copies of each table, and [`moves`] finds out why replicas cannot move.
+//! Each node reports its own replicas ([`StatusReader::statuses_here`]). [`state`] asks all nodes,
+//! and [`partitions`] combines their answers. [`copies`] counts the copies of each table, and
+//! [`moves`] finds out why replicas cannot move.
 
 pub(crate) mod copies;
 pub(crate) mod moves;
@@ -34,7 +35,8 @@ use crate::runtime::run_on_storage;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A status request for at most this many groups is cheap, and bypasses the limit on concurrent status reads.
+/// A status request for at most this many groups is cheap, and bypasses the limit on concurrent
+/// status reads.
 const FEW_GROUPS: usize = 16;
 
 /// The states of the replicas on the nodes that answered.
@@ -54,7 +56,8 @@ pub(crate) struct StatusReader {
 }
 
 impl StatusReader {
-    /// Returns the states of the replicas on this node: of these groups, or of all if the list is empty.
+    /// Returns the states of the replicas on this node: of these groups, or of all if the list is
+    /// empty.
     pub(crate) async fn statuses_here(&self, wanted: &[u64]) -> Vec<wire::GroupStatus> {
         let wanted: BTreeSet<u64> = wanted.iter().copied().collect();
         let is_wanted = |group: u64| wanted.is_empty() || wanted.contains(&group);
@@ -75,8 +78,8 @@ impl StatusReader {
                 role: wire::ReplicaRole::Stopped.into(),
                 ..wire::GroupStatus::default()
             });
-        // Also report replicas that are in the log but missing from the engine. They cannot be recreated until the node
-        // has read the catalog.
+        // Also report replicas that are in the log but missing from the engine. They cannot be
+        // recreated until the node has read the catalog.
         let lost = self.lifecycle.lost_replicas().into_iter().map(|group| wire::GroupStatus {
             group: group.0,
             role: wire::ReplicaRole::Lacking.into(),
@@ -86,7 +89,8 @@ impl StatusReader {
         statuses
     }
 
-    /// Returns the states of replicas like [`StatusReader::statuses_here`], with what the controller needs to know about this node.
+    /// Returns the states of replicas like [`StatusReader::statuses_here`], with what the
+    /// controller needs to know about this node.
     pub(crate) async fn report_here(&self, wanted: &[u64]) -> wire::ReplicaStatusResponse {
         let groups = self.statuses_here(wanted).await;
         let now_ns = self.resources.runtime.clock.monotonic_ns();
@@ -187,7 +191,8 @@ impl StatusReader {
         of_regions.collect()
     }
 
-    /// Returns the states of the replicas on any node: of these groups, or of all if the list is empty.
+    /// Returns the states of the replicas on any node: of these groups, or of all if the list is
+    /// empty.
     pub(crate) async fn replica_statuses(
         &self,
         at: NodeId,
@@ -269,7 +274,8 @@ impl StatusReader {
         self.statuses_on(nodes, &[CATALOG_GROUP.0]).await.into_keys().collect()
     }
 
-    /// Returns the number of items in a table and their size, without partitions whose nodes do not answer.
+    /// Returns the number of items in a table and their size, without partitions whose nodes do not
+    /// answer.
     pub(crate) async fn count_items(&self, table: &TableRecord) -> (u64, u64) {
         let statuses = self.statuses_of(table).await;
         let mut best: BTreeMap<u64, &wire::GroupStatus> = BTreeMap::new();

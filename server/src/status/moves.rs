@@ -1,4 +1,5 @@
-//! Finds the replicas that still have to leave a node, and the obstacles that keep the controller from moving replicas.
+//! Finds the replicas that still have to leave a node, and the obstacles that keep the controller
+//! from moving replicas.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ mod tests;
 const NAMED_TABLES_MAX: usize = 5;
 
 impl PartitionState<'_> {
-    /// Why the members of this partition cannot become `wanted` voters on active nodes, if there is a reason.
+    /// Why the members of this partition cannot become `wanted` voters on active nodes, if there is
+    /// a reason.
     pub(super) fn obstacle(&self, wanted: usize) -> Option<Obstacle> {
         let cluster = self.cluster;
         if !self.has_quorum(None) {
@@ -46,7 +48,8 @@ impl PartitionState<'_> {
         if targets.peek().is_none() {
             return Some(Obstacle::NoTarget);
         }
-        // A node needs space for the snapshot and the installed data together. A learner has taken its part already.
+        // A node needs space for the snapshot and the installed data together. A learner has taken
+        // its part already.
         let needed = if self.learners().next().is_some() { 0 } else { 2 * leader.size_bytes };
         let has_space = targets
             .any(|it| !it.refuses_entries && it.free_bytes.is_none_or(|free| free >= needed));
@@ -54,7 +57,8 @@ impl PartitionState<'_> {
     }
 
     /// Whether the partition can commit nothing, because it needs a voter whose disk is too full
-    /// for the entries that it lacks. Voters that have all entries accept a change of members (R32).
+    /// for the entries that it lacks. Voters that have all entries accept a change of members
+    /// (R32).
     fn is_stalled_by_disks(&self, leader: &GroupStatus) -> bool {
         let is_stuck = |voter: Member, status: &GroupStatus| {
             self.cluster.has_full_disk(voter.node) && status.last_index < leader.last_index
@@ -65,7 +69,8 @@ impl PartitionState<'_> {
     }
 }
 
-/// Describes the replicas that are left on each draining or removed node. Nodes without replicas are omitted.
+/// Describes the replicas that are left on each draining or removed node. Nodes without replicas
+/// are omitted.
 pub(crate) fn evacuations(cluster: &ClusterState) -> BTreeMap<NodeId, v1::Evacuation> {
     let mut evacuations: BTreeMap<NodeId, v1::Evacuation> = BTreeMap::new();
     for partition in cluster.partitions() {

@@ -1,4 +1,5 @@
-//! Combines the reports of all nodes about a partition: its members, its leader, and how far each replica lags.
+//! Combines the reports of all nodes about a partition: its members, its leader, and how far each
+//! replica lags.
 
 use stator_catalog::nodes::copies_wanted;
 use stator_catalog::records::{PartitionRecord, TableRecord};
@@ -42,7 +43,8 @@ impl ClusterState {
         })
     }
 
-    /// Replicas report committed configurations, so the one with the highest index is the newest. The record may lag (R26).
+    /// Replicas report committed configurations, so the one with the highest index is the newest.
+    /// The record may lag (R26).
     fn newest_members(&self, record: &PartitionRecord) -> Configuration {
         let statuses = record.replicas().filter_map(|it| self.status_of(record.group.0, it.node));
         let reported = statuses.filter_map(|status| Configuration::decode(&status.configuration));
@@ -89,7 +91,8 @@ impl PartitionState<'_> {
         self.members.with_role(Role::is_new_voter).count()
     }
 
-    /// The number of copies that the partition should have. Without the catalog, it is the number of voters.
+    /// The number of copies that the partition should have. Without the catalog, it is the number
+    /// of voters.
     pub(super) fn copies_wanted(&self) -> usize {
         let (active, voters) = (self.cluster.active_nodes().count(), self.voter_count());
         let setting = self.cluster.copies_setting(self.table);
@@ -117,8 +120,8 @@ impl PartitionState<'_> {
     pub(super) fn describe(&self) -> v1::PartitionDescription {
         let leader = self.leader();
         let running = || self.members.voters().filter_map(|member| self.running(member));
-        // Take the commit index from the leader, or else the highest of any replica. The applied index counts too, because
-        // the reported commit index can lag behind it.
+        // Take the commit index from the leader, or else the highest of any replica. The applied
+        // index counts too, because the reported commit index can lag behind it.
         let known = |own: &wire::GroupStatus| own.commit_index.max(own.applied_index);
         let committed =
             leader.map_or_else(|| running().map(known).max().unwrap_or(0), |(_, own)| known(own));
@@ -143,7 +146,8 @@ impl PartitionState<'_> {
     }
 }
 
-/// Whether a comparison found that a replica differs from the majority. Nodes of older versions name suspects by rank.
+/// Whether a comparison found that a replica differs from the majority. Nodes of older versions
+/// name suspects by rank.
 fn is_suspect(compared: &wire::GroupStatus, rank: u32, member: Member) -> bool {
     match compared.suspect_replicas.is_empty() {
         true => compared.suspects.checked_shr(rank).is_some_and(|bits| bits & 1 == 1),
@@ -156,7 +160,8 @@ pub(super) fn differs_without_majority(partition: &v1::PartitionDescription) -> 
     partition.differs_at > 0 && !partition.replicas.iter().any(|replica| replica.suspect)
 }
 
-/// Describes up to `PARTITIONS_MAX` partitions, preferring unhealthy ones. Also returns the total number of partitions.
+/// Describes up to `PARTITIONS_MAX` partitions, preferring unhealthy ones. Also returns the total
+/// number of partitions.
 pub(crate) fn describe_partitions(
     cluster: &ClusterState,
 ) -> (Vec<v1::PartitionDescription>, usize) {

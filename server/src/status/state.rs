@@ -1,4 +1,5 @@
-//! The state of the cluster at one moment: the catalog's records, and the reports of the nodes that answer.
+//! The state of the cluster at one moment: the catalog's records, and the reports of the nodes that
+//! answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,8 @@ use crate::serve::Service;
 /// How long to wait for a catalog whose quorum cannot be reached, before the cluster is described
 /// without it.
 const CATALOG_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A catalog that is only slow gets the request's time, apart from this much for the nodes' reports.
+/// A catalog that is only slow gets the request's time, apart from this much for the nodes'
+/// reports.
 const REPORTS_TIME: Duration = Duration::from_millis(3500);
 /// How often to check that the quorum of a slow catalog can still be reached.
 const QUORUM_INTERVAL: Duration = Duration::from_millis(100);
@@ -61,7 +63,8 @@ impl ClusterState {
             Ok((nodes, records)) => (nodes, Ok(records)),
             Err(error) => (known_nodes(), Err(error)),
         };
-        // Read the clock before calling the nodes, so that waiting for a slow node does not make the others seem silent.
+        // Read the clock before calling the nodes, so that waiting for a slow node does not make
+        // the others seem silent.
         let asked_ns = status.resources.runtime.clock.monotonic_ns();
         let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
         let members: Vec<NodeId> = members.map(|node| node.id).collect();
@@ -100,7 +103,8 @@ impl ClusterState {
         self.reports.get(&node).is_some_and(|report| report.free_bytes == Some(0))
     }
 
-    /// The number of copies that is set for a table, or for the table of a global index. `None` without the catalog.
+    /// The number of copies that is set for a table, or for the table of a global index. `None`
+    /// without the catalog.
     pub(crate) fn copies_setting(&self, table: &TableRecord) -> Option<u8> {
         let records = self.records.as_ref().ok()?;
         if table.id == CATALOG_TABLE {

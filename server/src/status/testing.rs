@@ -17,7 +17,8 @@ pub(crate) fn table(name: &str, group: u64, members: u64) -> TableRecord {
     table
 }
 
-/// A cluster of active nodes, with the catalog on up to three. Each node reports healthy replicas of the groups 0 to 3, and node 1 leads.
+/// A cluster of active nodes, with the catalog on up to three. Each node reports healthy replicas
+/// of the groups 0 to 3, and node 1 leads.
 pub(crate) fn cluster(nodes: u64, tables: &[TableRecord]) -> ClusterState {
     let record = |id| NodeRecord {
         id: NodeId(id),

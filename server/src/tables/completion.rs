@@ -33,7 +33,8 @@ impl TableOperations {
             && let Ok(Some(rival)) = self.service.table_record(table_name, cx).await
             && rival.describe().status == TableStatus::Creating
         {
-            // The record may be active already, while its indexes are not. Wait as its creator does.
+            // The record may be active already, while its indexes are not. Wait as its creator
+            // does.
             self.complete(&TableRecord { status: TableStatus::Creating, ..rival }, cx).await;
         }
         created

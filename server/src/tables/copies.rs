@@ -17,7 +17,8 @@ use super::{TableOperations, busy};
 use crate::context::CallContext;
 use crate::formats::WITH_MEMBER_CHANGES;
 
-/// How long a setting waits for the cluster's format. A new cluster raises it within about two seconds.
+/// How long a setting waits for the cluster's format. A new cluster raises it within about two
+/// seconds.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(8);
 const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -27,7 +28,8 @@ impl TableOperations {
         request: &CreateTableWithCopies,
         cx: &CallContext,
     ) -> Result<CreateTableAnswer> {
-        // An embedded database has one copy of everything, and its format has no place for the setting.
+        // An embedded database has one copy of everything, and its format has no place for the
+        // setting.
         let copies = match self.status.peers {
             Some(_) => Some(self.storable_copies(request.copies, cx).await?),
             None => None,

@@ -58,8 +58,8 @@ impl TableOperations {
                 )));
             }
             (GlobalIndexUpdate::Delete(_), Some(index)) => index.status = IndexStatus::Deleting,
-            // A rebuilt index is a new one with the same name. Its entries are created once the old entries are
-            // deleted.
+            // A rebuilt index is a new one with the same name. Its entries are created once the old
+            // entries are deleted.
             (GlobalIndexUpdate::Rebuild(_), Some(index)) => {
                 let begun_ms = self.clock.wall_ms().max(index.begun_ms + 1);
                 *index = IndexRecord::new(index.index.clone(), begun_ms);

@@ -37,7 +37,8 @@ use crate::status::StatusReader;
 
 /// How long to wait for the size of an index.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum attempts to update a table's record. An attempt fails if the record was changed concurrently.
+/// Maximum attempts to update a table's record. An attempt fails if the record was changed
+/// concurrently.
 const ATTEMPTS: usize = 5;
 
 /// Creates, describes, changes and deletes tables.
@@ -72,7 +73,8 @@ impl TableOperations {
         Ok(CreateTableAnswer { table: record.describe() })
     }
 
-    /// Creates a table. The `settings` callback can adjust the initial settings that are derived from the request.
+    /// Creates a table. The `settings` callback can adjust the initial settings that are derived
+    /// from the request.
     pub(crate) async fn create_table_with(
         &self,
         request: &CreateTable,
@@ -190,13 +192,13 @@ impl TableOperations {
         mut options: impl FnMut(&TableRecord) -> Result<Option<String>>,
         cx: &CallContext,
     ) -> Result<TableRecord> {
-        // Only these changes are refused while earlier settings are being applied. Deletion protection is exempt, so
-        // that a table with a stuck partition can still be deleted.
+        // Only these changes are refused while earlier settings are being applied. Deletion
+        // protection is exempt, so that a table with a stuck partition can still be deleted.
         let changes_settings = request.stream.is_some()
             || request.replica_update.is_some()
             || request.global_index_update.is_some();
-        // This retry loop cannot use `change_record`, whose callback is synchronous: a replica update calls other
-        // regions.
+        // This retry loop cannot use `change_record`, whose callback is synchronous: a replica
+        // update calls other regions.
         for _ in 0..ATTEMPTS {
             let record = self.existing_table(&request.table_name, cx).await?;
             let is_busy = changes_settings && record.settings.is_updating();
@@ -224,11 +226,12 @@ impl TableOperations {
         Err(busy(&self.existing_table(&request.table_name, cx).await?, "updated"))
     }
 
-    /// Changes a table's record, and returns the new one. `change` is called again if another node changes the record at the same time.
+    /// Changes a table's record, and returns the new one. `change` is called again if another node
+    /// changes the record at the same time.
     ///
     /// # Errors
-    /// The errors of `change`, or `ResourceInUse` if every attempt conflicts with a concurrent change. `done` names the
-    /// action in that error's message, such as "deleted".
+    /// The errors of `change`, or `ResourceInUse` if every attempt conflicts with a concurrent
+    /// change. `done` names the action in that error's message, such as "deleted".
     async fn change_record(
         &self,
         name: &str,
@@ -302,7 +305,8 @@ impl TableOperations {
         cx: &CallContext,
     ) -> Result<TableRecord> {
         let deleted = self.change_record(&request.table_name, "deleted", cx, once_deleted).await?;
-        // Only drop the cached record here. The catalog's leader removes the replicas in the background.
+        // Only drop the cached record here. The catalog's leader removes the replicas in the
+        // background.
         self.catalog.tables.remove(&deleted.name);
         Ok(deleted)
     }
@@ -353,7 +357,8 @@ fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
         Some(regions) if regions.status() == Some(ReplicaStatus::Creating) => {
             Err(busy(record, "created"))
         }
-        // Only mark this region as leaving. The table is deleted after the other regions have received its writes.
+        // Only mark this region as leaving. The table is deleted after the other regions have
+        // received its writes.
         Some(regions) => {
             let settings = record.settings.with_regions(regions.deleted());
             Ok(TableRecord { settings, ..record.clone() })
@@ -362,7 +367,8 @@ fn once_deleted(record: &TableRecord) -> Result<TableRecord> {
     }
 }
 
-/// The error for a table that cannot be changed now. `done` is what the client wanted, such as "deleted".
+/// The error for a table that cannot be changed now. `done` is what the client wanted, such as
+/// "deleted".
 pub(crate) fn busy(record: &TableRecord, done: &str) -> Error {
     let what = format!(
         "Attempt to change a resource which is still in use: Table is being {}: {}",

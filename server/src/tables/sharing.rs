@@ -16,7 +16,8 @@ use crate::regions::updates::exists;
 use crate::wire::{replicas_from_wire, replicas_to_wire};
 
 impl TableOperations {
-    /// Handles a list of a table's regions from another region. Returns the list as it is known here afterwards.
+    /// Handles a list of a table's regions from another region. Returns the list as it is known
+    /// here afterwards.
     pub(crate) async fn share_table(
         &self,
         request: v1::ShareTableRequest,
@@ -62,8 +63,8 @@ impl TableOperations {
                 self.create_shared_table(request, &received, cx).await?;
                 received
             }
-            // This region has deleted the shared table, so answer that it has left. A local table with the same name is
-            // unrelated.
+            // This region has deleted the shared table, so answer that it has left. A local table
+            // with the same name is unrelated.
             _ if received.here().is_some() => received.without(&own),
             _ => received,
         };

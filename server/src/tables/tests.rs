@@ -88,7 +88,8 @@ async fn there_are_2500_tables_and_no_more() {
 async fn a_table_waits_for_all_nodes_that_its_replicas_need() {
     let node = one_node().await;
     let cx = node.inner.service.background_context(PATIENCE);
-    // Delete the node's record until the request is refused: the node may rewrite the record in between.
+    // Delete the node's record until the request is refused: the node may rewrite the record in
+    // between.
     let refused = loop {
         let own = record_key("node", &node.id().to_string());
         node.inner.service.records(&cx).delete(own).await.expect("deleted");
@@ -156,8 +157,8 @@ async fn options_stay_when_a_node_without_them_changes_a_table() {
     node.shutdown().await;
 }
 
-/// The catalog's controller can change a table's record at any time, for example to mark a change of expiry as applied.
-/// UpdateTable must then retry.
+/// The catalog's controller can change a table's record at any time, for example to mark a change
+/// of expiry as applied. UpdateTable must then retry.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_table_is_changed_though_its_record_has_changed_meanwhile() {
     let node = one_node().await;

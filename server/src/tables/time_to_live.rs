@@ -70,7 +70,8 @@ impl TableOperations {
         let status = match (settings.expires_by.is_some(), !is_taken_up) {
             (true, true) => TimeToLiveStatus::Enabling,
             (true, false) => TimeToLiveStatus::Enabled,
-            // Report expiry as disabled at once, even if the partitions are still applying settings.
+            // Report expiry as disabled at once, even if the partitions are still applying
+            // settings.
             (false, _) => TimeToLiveStatus::Disabled,
         };
         Ok(DescribeTimeToLiveAnswer {

@@ -38,8 +38,8 @@ pub fn install(format: LogFormat, filter: &str) -> Result<(), ConfigError> {
     let subscriber = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
-        // Do not report failures to write the log: the subscriber would print them with a macro that panics, for
-        // example on a full disk.
+        // Do not report failures to write the log: the subscriber would print them with a macro
+        // that panics, for example on a full disk.
         .log_internal_errors(false)
         .with_writer(std::io::stderr);
     let installed = match format {
@@ -55,7 +55,8 @@ pub const REQUEST_ID_BYTES_MAX: usize = 64;
 /// The length of DynamoDB's request ids.
 const LONG_ID_BYTES: usize = 52;
 
-/// Generates ids for requests without one. They are short and unique on a node, with high probability also across restarts.
+/// Generates ids for requests without one. They are short and unique on a node, with high
+/// probability also across restarts.
 #[derive(Debug)]
 pub struct RequestIds {
     prefix: String,
@@ -65,8 +66,8 @@ pub struct RequestIds {
 }
 
 impl RequestIds {
-    /// Creates a generator. The ids contain some digits of `incarnation`, which differs between nodes, and of `start`, which differs between
-    /// starts of a node.
+    /// Creates a generator. The ids contain some digits of `incarnation`, which differs between
+    /// nodes, and of `start`, which differs between starts of a node.
     #[must_use]
     pub fn new(incarnation: u64, start: u64) -> Self {
         let prefix = format!("{:06x}-{:x}-", incarnation & 0xff_ffff, start & 0xff_ffff);
@@ -87,7 +88,8 @@ impl RequestIds {
         id.into()
     }
 
-    /// Generates a new id that looks like one of DynamoDB: 52 digits and capital letters, as in `03AC01Z2Z0…01F`.
+    /// Generates a new id that looks like one of DynamoDB: 52 digits and capital letters, as in
+    /// `03AC01Z2Z0…01F`.
     #[must_use]
     pub fn make_long(&self) -> Arc<str> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -98,7 +100,8 @@ impl RequestIds {
         std::str::from_utf8(&id).unwrap_or_default().into()
     }
 
-    /// Returns the client's id if it is valid, and else a new one. An id in a log must be short, and must not look like another line.
+    /// Returns the client's id if it is valid, and else a new one. An id in a log must be short,
+    /// and must not look like another line.
     #[must_use]
     pub fn given_or_made(&self, given: Option<&str>) -> Arc<str> {
         match given {
@@ -115,7 +118,8 @@ pub fn is_request_id(text: &str) -> bool {
     (1..=REQUEST_ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(plain)
 }
 
-/// The limit for lines about slow requests per second: on an overloaded node, all requests may be slow.
+/// The limit for lines about slow requests per second: on an overloaded node, all requests may be
+/// slow.
 const SLOW_LINES_PER_SECOND: u64 = 20;
 
 /// The log of slow requests.
@@ -201,9 +205,11 @@ struct Rate {
 }
 
 impl Rate {
-    /// Takes a permit for this second. Returns how many were refused since the last permit, or `None` if the limit is reached.
+    /// Takes a permit for this second. Returns how many were refused since the last permit, or
+    /// `None` if the limit is reached.
     fn take(&self, second: u64) -> Option<u64> {
-        // Threads that change the second at the same time may accept a few more, which does no harm in a log.
+        // Threads that change the second at the same time may accept a few more, which does no harm
+        // in a log.
         if self.second.swap(second, Ordering::Relaxed) != second {
             self.taken.store(0, Ordering::Relaxed);
         }

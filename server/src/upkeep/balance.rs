@@ -1,15 +1,21 @@
-//! Moves leaders to the first-ranked replica of their partition, so that they are distributed as the controller wants.
+//! Moves leaders to the first-ranked replica of their partition, so that they are distributed as
+//! the controller wants.
 //!
-//! While a node is down, other nodes lead its partitions. Each node regularly checks the partitions that it leads. If the first-ranked replica of one runs again
-//! and has nearly all entries, the node hands the leadership over. It moves one partition at a time, because writers wait for some milliseconds.
+//! While a node is down, other nodes lead its partitions. Each node regularly checks the partitions
+//! that it leads. If the first-ranked replica of one runs again and has nearly all entries, the
+//! node hands the leadership over. It moves one partition at a time, because writers wait for some
+//! milliseconds.
 //!
-//! A node hands over everything that it leads if its disk is full or slow (see [`disk_pace`](super::disk_pace)), and gets nothing back until that has ended. With a
-//! full disk, it cannot apply entries, so the new leader must have applied all of them. A node whose disk is nearly full
-//! refuses writes, so it hands its leaderships to nodes that have space.
+//! A node hands over everything that it leads if its disk is full or slow (see
+//! [`disk_pace`](super::disk_pace)), and gets nothing back until that has ended. With a full disk,
+//! it cannot apply entries, so the new leader must have applied all of them. A node whose disk is
+//! nearly full refuses writes, so it hands its leaderships to nodes that have space.
 //!
-//! A node that receives copies of other partitions gets no leadership back meanwhile, because installing them delays its writes.
+//! A node that receives copies of other partitions gets no leadership back meanwhile, because
+//! installing them delays its writes.
 //!
-//! A replica that differs from the majority never gets a leadership. A node that does not answer is not asked again in the same pass.
+//! A replica that differs from the majority never gets a leadership. A node that does not answer is
+//! not asked again in the same pass.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,14 +32,15 @@ use crate::status::StatusReader;
 
 /// How often to check whether leaderships should move.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How often to check for new configurations, which may have other first ranks, and for a full disk.
+/// How often to check for new configurations, which may have other first ranks, and for a full
+/// disk.
 const RANKS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long another node may take to report the state of its replica.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two hand-overs.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How many entries a follower may lag and still be chosen as the new leader. It receives them during the leadership
-/// transfer.
+/// How many entries a follower may lag and still be chosen as the new leader. It receives them
+/// during the leadership transfer.
 const LAG_MAX: u64 = 64;
 
 /// Hands over leaderships to the nodes that should have them.
@@ -44,7 +51,8 @@ pub(crate) struct Balancer {
 }
 
 impl Balancer {
-    /// Moves leaderships periodically, and at once when the disk becomes slow or ranks change, until it is cancelled.
+    /// Moves leaderships periodically, and at once when the disk becomes slow or ranks change,
+    /// until it is cancelled.
     pub(crate) async fn run(self) {
         let (mut configurations, mut was_full) = (0, false);
         loop {
@@ -69,7 +77,8 @@ impl Balancer {
         }
     }
 
-    /// Resolves when a partition of this node has a new configuration. `known` is the sum of their indexes.
+    /// Resolves when a partition of this node has a new configuration. `known` is the sum of their
+    /// indexes.
     async fn configurations_changed(&self, known: &mut u64) {
         loop {
             tokio::time::sleep(RANKS_INTERVAL).await;
@@ -119,7 +128,8 @@ impl Balancer {
         nodes
     }
 
-    /// Returns the first-ranked replica of a partition that this node leads, if it is on another node.
+    /// Returns the first-ranked replica of a partition that this node leads, if it is on another
+    /// node.
     fn first_ranked(&self, replica: &Replica) -> Option<(NodeId, ReplicaId)> {
         let configuration = replica.view.serves().then(|| replica.configuration())?;
         let first = configuration.voters().next().filter(|it| it.node != self.resources.own)?;
@@ -186,7 +196,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Hands over all partitions that this node leads. Stops early if its disk is neither full nor slow any more.
+    /// Hands over all partitions that this node leads. Stops early if its disk is neither full nor
+    /// slow any more.
     async fn hand_over_all(mut self) {
         for replica in self.balancer.resources.replicas.all() {
             let Some(why) = self.balancer.reason() else { return };
@@ -204,8 +215,8 @@ impl Pass<'_> {
                 *node != own && (why == Reason::Full || !self.balancer.has_full_disk(*node))
             };
             let candidates = healthy.filter(may_lead).collect();
-            // Read the commit index before polling the followers. Otherwise writes committed in between would always
-            // make them seem to lag.
+            // Read the commit index before polling the followers. Otherwise writes committed in
+            // between would always make them seem to lag.
             let committed =
                 self.balancer.resources.replicas.state(group).map_or(0, |state| state.committed);
             let needed = committed.max(replica.view.applied());
@@ -218,8 +229,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Asks `nodes` for the status of their replicas of `group`. Skips nodes that have already failed to answer in this
-    /// pass.
+    /// Asks `nodes` for the status of their replicas of `group`. Skips nodes that have already
+    /// failed to answer in this pass.
     async fn statuses(&mut self, mut nodes: Vec<NodeId>, group: u64) -> Vec<GroupStatus> {
         nodes.retain(|node| !self.silent.contains(node));
         let reports = join_all(nodes.iter().map(|node| (self.get_status)(*node, group))).await;
@@ -234,8 +245,9 @@ async fn hand_over(replica: &Replica, to: ReplicaId) {
     tokio::time::sleep(PAUSE).await;
 }
 
-/// Chooses the new leader for a node with a full or slow disk: a follower that can apply entries and has applied all committed ones, or nearly all. A node with a slow
-/// disk can replace only one with a full disk.
+/// Chooses the new leader for a node with a full or slow disk: a follower that can apply entries
+/// and has applied all committed ones, or nearly all. A node with a slow disk can replace only one
+/// with a full disk.
 fn best_successor(
     reports: &[GroupStatus],
     group: u64,

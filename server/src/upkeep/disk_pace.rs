@@ -1,7 +1,8 @@
-//! Detects a disk that is much slower than those of the other nodes. The node then hands over its leaderships.
+//! Detects a disk that is much slower than those of the other nodes. The node then hands over its
+//! leaderships.
 //!
-//! A leader can answer a write only after its own log is synced, however fast its followers are. So other nodes lead while this node's disk is slow (see
-//! [`balance`](super::balance)).
+//! A leader can answer a write only after its own log is synced, however fast its followers are. So
+//! other nodes lead while this node's disk is slow (see [`balance`](super::balance)).
 //!
 //! ```text
 //!  every half second: the mean of the syncs ──▶ the median of the last five ──▶ reported to other nodes
@@ -9,8 +10,10 @@
 //!  the medians of the nodes that share partitions ───────┴──▶ slow compared to most of them, several times in a row?
 //! ```
 //! - *One slow sync does not matter*: it affects one of five values, and several checks must agree.
-//! - *If most disks are slow, nothing moves*: the node compares itself to the median. With a single other node nothing would be gained, because both must sync each write.
-//! - *Leaders do not move back and forth*: a disk must become twice as fast as the limit, for longer than it was slow, and for twice as long after each relapse.
+//! - *If most disks are slow, nothing moves*: the node compares itself to the median. With a single
+//!   other node nothing would be gained, because both must sync each write.
+//! - *Leaders do not move back and forth*: a disk must become twice as fast as the limit, for
+//!   longer than it was slow, and for twice as long after each relapse.
 //! - *Without writes, the last result stays.*
 //!
 //! Only a node that suspects its own disk asks the others.
@@ -30,11 +33,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const VALUES: usize = 5;
 /// A disk can count as slow only if its syncs take at least this long.
 const SLOW: Duration = Duration::from_millis(25);
-/// A disk can count as slow only if its syncs take this many times the median of all compared nodes.
+/// A disk can count as slow only if its syncs take this many times the median of all compared
+/// nodes.
 const TIMES_SLOWER: u32 = 4;
 /// The number of consecutive slow checks after which a disk counts as slow.
 const SLOW_AFTER: u32 = 6;
-/// The number of consecutive normal checks after which a slow disk counts as recovered. It doubles with each relapse.
+/// The number of consecutive normal checks after which a slow disk counts as recovered. It doubles
+/// with each relapse.
 const RECOVERED_AFTER: u32 = 8;
 /// The upper limit on the checks needed to recover after relapses: five minutes.
 const RECOVERED_AFTER_MAX: u32 = 600;
@@ -79,13 +84,14 @@ impl Judge {
         median(self.recent.iter().copied().collect())
     }
 
-    /// Returns the thresholds for a slow disk: a sync time, and a multiple of the nodes' median. Both are halved while
-    /// the disk is slow, to prevent flapping.
+    /// Returns the thresholds for a slow disk: a sync time, and a multiple of the nodes' median.
+    /// Both are halved while the disk is slow, to prevent flapping.
     fn bounds(&self) -> (Duration, u32) {
         if self.is_slow { (SLOW / 2, TIMES_SLOWER / 2) } else { (SLOW, TIMES_SLOWER) }
     }
 
-    /// Whether the sync time `own` is high enough that it must be compared with those of other nodes.
+    /// Whether the sync time `own` is high enough that it must be compared with those of other
+    /// nodes.
     fn is_relative(&self, own: Duration) -> bool {
         own >= self.bounds().0
     }
@@ -131,7 +137,8 @@ pub(crate) struct DiskWatch {
 }
 
 impl DiskWatch {
-    /// Periodically checks the sync times and marks the disk as slow or recovered, until it is cancelled.
+    /// Periodically checks the sync times and marks the disk as slow or recovered, until it is
+    /// cancelled.
     pub(crate) async fn run(self) {
         let mut judge = Judge::new();
         loop {

@@ -1,4 +1,5 @@
-//! Background work of a node for its disk and its leaders. [`stator_replicas::upkeep`] deletes expired items and old changes.
+//! Background work of a node for its disk and its leaders. [`stator_replicas::upkeep`] deletes
+//! expired items and old changes.
 //!
 //! ```text
 //! balance     moves leaders to where they belong       reclaim     frees the disk space of deleted data

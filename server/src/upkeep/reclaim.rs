@@ -1,7 +1,7 @@
 //! Frees the disk space of deleted data, in the background.
 //!
-//! The engine decides whether there is enough to free, and works in small steps. After each step the node rests for as long as the step took, unless the disk is nearly
-//! full.
+//! The engine decides whether there is enough to free, and works in small steps. After each step
+//! the node rests for as long as the step took, unless the disk is nearly full.
 
 use std::fs;
 use std::path::Path;
@@ -20,10 +20,11 @@ use crate::runtime::run_on_storage;
 
 /// The pause after a step that left the engine with no more space to free.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Replaces `INTERVAL` when the disk may soon be too full to merge files. Each step also lets the engine delete files
-/// that merges have replaced.
+/// Replaces `INTERVAL` when the disk may soon be too full to merge files. Each step also lets the
+/// engine delete files that merges have replaced.
 const INTERVAL_TIGHT: Duration = Duration::from_millis(100);
-/// The shortest pause between two steps, so that other threads can take the locks that a step holds.
+/// The shortest pause between two steps, so that other threads can take the locks that a step
+/// holds.
 const REST_MIN: Duration = Duration::from_millis(20);
 
 /// Makes the engine free disk space.
@@ -41,11 +42,11 @@ impl Reclaimer {
         loop {
             let is_short = self.resources.disk_space.is_short();
             let begun = Instant::now();
-            // Look for old engines to delete at most once per `INTERVAL`, although steps may be only milliseconds
-            // apart.
+            // Look for old engines to delete at most once per `INTERVAL`, although steps may be
+            // only milliseconds apart.
             let is_due = checked.is_none_or(|checked| begun - checked >= INTERVAL);
-            // During a rebuild, delete old engines sooner, to make space for the incoming data. The other nodes have
-            // confirmed that they have all of it.
+            // During a rebuild, delete old engines sooner, to make space for the incoming data. The
+            // other nodes have confirmed that they have all of it.
             let is_needed = match self.lifecycle.is_rebuilding() {
                 true => !self.resources.disk_space.is_ample(),
                 false => is_short,

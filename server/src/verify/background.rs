@@ -1,8 +1,9 @@
 //! Background verification of the partitions that a node leads, one after another, and of its log.
 //!
-//! A partition is compared in pieces, each of about a second of reading. For each piece, all replicas open a snapshot of their
-//! engines after the same entry of the log. One long snapshot would keep old data on the disk. There is a pause between two
-//! partitions, so that only a few sleeping groups are woken at a time.
+//! A partition is compared in pieces, each of about a second of reading. For each piece, all
+//! replicas open a snapshot of their engines after the same entry of the log. One long snapshot
+//! would keep old data on the disk. There is a pause between two partitions, so that only a few
+//! sleeping groups are woken at a time.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -23,14 +24,14 @@ use crate::snapshots::pace::Pace;
 const START_DELAY: Duration = Duration::from_secs(5);
 /// The pause between two partitions.
 const PAUSE: Duration = Duration::from_secs(2);
-/// A partition is compared in pieces that take this many seconds to read at the rate limit. Reads for other leaders'
-/// comparisons share that limit.
+/// A partition is compared in pieces that take this many seconds to read at the rate limit. Reads
+/// for other leaders' comparisons share that limit.
 const SECONDS_PER_PIECE: u64 = 1;
 const PIECE_BYTES_MAX: u64 = 64 << 20;
 /// How long to wait when a node refuses a comparison.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
-/// The timeout for comparing one piece of a partition. A piece can be large, because items with the same partition key
-/// are never split.
+/// The timeout for comparing one piece of a partition. A piece can be large, because items with the
+/// same partition key are never split.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often to drop unused engine views, and to check whether a suspect replica leads.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,7 +45,8 @@ const LOG_STEP: u64 = 256 << 10;
 impl Verify {
     /// Verifies until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        // Skip verification for an in-memory database: it has no disk that can fail, and each view would copy its data.
+        // Skip verification for an in-memory database: it has no disk that can fail, and each view
+        // would copy its data.
         let has_disk = self.dir.is_some();
         let pace = self.pace.as_ref().filter(|_| has_disk);
         tokio::join!(
@@ -54,8 +56,8 @@ impl Verify {
         );
     }
 
-    /// Periodically drops unused engine views, makes suspect replicas hand over their leaderships, and resends known
-    /// differences.
+    /// Periodically drops unused engine views, makes suspect replicas hand over their leaderships,
+    /// and resends known differences.
     async fn check_views_and_suspects(&self) {
         for round in 1u32.. {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -76,8 +78,8 @@ impl Verify {
                     let group = replica.spec.group;
                     replica.host.push(Event::HandOver { group, to: None });
                 }
-                // Every replica resends the result, because any other replica, even the suspect or the leader, may have
-                // restarted and forgotten it.
+                // Every replica resends the result, because any other replica, even the suspect or
+                // the leader, may have restarted and forgotten it.
                 if round.is_multiple_of(RESEND_EVERY) {
                     self.send_comparison(&replica).await;
                 }
@@ -109,13 +111,15 @@ impl Verify {
         }
     }
 
-    /// Whether comparisons must not run at the moment. On a full disk, a view of the engine would keep files that merges have replaced.
+    /// Whether comparisons must not run at the moment. On a full disk, a view of the engine would
+    /// keep files that merges have replaced.
     fn must_pause(&self) -> bool {
         self.state.has_failed() || self.resources.disk_space.refusal().is_some()
     }
 
-    /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all pieces. It starts at a
-    /// varying piece, so that interrupted comparisons do not always cover the same ones.
+    /// Compares the replicas of a partition piece by piece. Returns whether they were equal in all
+    /// pieces. It starts at a varying piece, so that interrupted comparisons do not always cover
+    /// the same ones.
     async fn compare_in_pieces(&self, replica: &Replica, rate: u64) -> bool {
         let group = replica.spec.group;
         let record = run_on_storage(&self.resources, move |resources| {

@@ -43,8 +43,8 @@ pub(super) struct ComparedReplicas {
 }
 
 impl Verify {
-    /// Compares the replicas of a partition that this node leads. Covers only items whose partition key hash is in
-    /// `hashes`.
+    /// Compares the replicas of a partition that this node leads. Covers only items whose partition
+    /// key hash is in `hashes`.
     pub(super) async fn compare_replicas(
         &self,
         replica: &Replica,
@@ -61,8 +61,8 @@ impl Verify {
             slowly,
         };
         let sums = if members.len() == 1 {
-            // Several replicas need a log entry to compute their checksums at the same index. A single replica does
-            // not.
+            // Several replicas need a log entry to compute their checksums at the same index. A
+            // single replica does not.
             vec![self.checksum_now(replica, &request).await.unwrap_or_else(ChecksumResult::Unknown)]
         } else {
             request.index = match self.write_checksum_request(replica, cx).await {
@@ -126,7 +126,8 @@ impl Verify {
         }
     }
 
-    /// Resolves when a node has been silent for too long. A checksum may take minutes, so its timeout cannot detect that.
+    /// Resolves when a node has been silent for too long. A checksum may take minutes, so its
+    /// timeout cannot detect that.
     async fn until_unreachable(&self, node: NodeId) {
         let clock = &self.resources.runtime.clock;
         loop {
@@ -152,7 +153,8 @@ impl Verify {
         self.compute_checksum(replica, view, request).await
     }
 
-    /// Compares all items of a partition's replicas. `None` if this node does not lead the partition.
+    /// Compares all items of a partition's replicas. `None` if this node does not lead the
+    /// partition.
     pub(crate) async fn verify_here(
         &self,
         group: GroupId,
@@ -199,7 +201,8 @@ impl Verify {
     /// Makes the leader of a partition compare all items of its replicas.
     ///
     /// # Errors
-    /// The partition does not exist, no leader was found, or too many partitions are being compared.
+    /// The partition does not exist, no leader was found, or too many partitions are being
+    /// compared.
     pub(crate) async fn verify_partition(
         &self,
         group: GroupId,
@@ -252,8 +255,8 @@ impl Verify {
         Ok(leaders.max().map(|(_, node)| node))
     }
 
-    /// Records the result of a comparison on all nodes with a replica. There is no result if some replicas could not be
-    /// compared and the others are equal.
+    /// Records the result of a comparison on all nodes with a replica. There is no result if some
+    /// replicas could not be compared and the others are equal.
     pub(super) async fn record_result(&self, replica: &Replica, found: &ComparedReplicas) {
         let ComparedReplicas { index, members, verdict, .. } = found;
         if !verdict.differs && !found.is_equal() {
@@ -265,8 +268,8 @@ impl Verify {
         let comparison = Comparison { index: *index, differs: verdict.differs, suspects };
         self.metrics.compared(comparison.differs, self.resources.runtime.clock.wall_ms());
         self.record_comparison(replica, &comparison);
-        // Send the result even if all replicas are equal: another node may still record a difference that this node has
-        // forgotten.
+        // Send the result even if all replicas are equal: another node may still record a
+        // difference that this node has forgotten.
         self.send_comparison(replica).await;
     }
 

@@ -1,8 +1,8 @@
 //! Background verification: compares replicas while writes continue, and reads the log again.
 //!
-//! Replicas apply entries at different times, so they are compared at one place in the partition's log: an entry that
-//! requests checksums. The entry changes nothing. Each replica that applies it keeps a view of the partition at this
-//! entry.
+//! Replicas apply entries at different times, so they are compared at one place in the partition's
+//! log: an entry that requests checksums. The entry changes nothing. Each replica that applies it
+//! keeps a view of the partition at this entry.
 //!
 //! ```text
 //!  leader: compare ──▶ entry i, requests checksums ──▶ every replica applies it ──▶ `views`: at entry i, for a while
@@ -11,26 +11,30 @@
 //!             └─ differs ──▶ TellComparison to all replicas ──▶ log, metrics, `stator status`; a suspect stops serving
 //! ```
 //!
-//! - [`compare`]: a comparison, which the partition's leader makes. [`sum`]: the checksum of a replica.
+//! - [`compare`]: a comparison, which the partition's leader makes. [`sum`]: the checksum of a
+//!   replica.
 //! - [`background`]: compares all partitions piece by piece, and reads the log's full segments.
 //!   [`schedule`]: which partition is next.
 //!
-//! Computing a checksum also verifies the checksum of each item. A replica with a damaged or unreadable item becomes a
-//! suspect. It does not stop, as it would if a client read the item, because two replicas can be damaged in different
-//! places.
+//! Computing a checksum also verifies the checksum of each item. A replica with a damaged or
+//! unreadable item becomes a suspect. It does not stop, as it would if a client read the item,
+//! because two replicas can be damaged in different places.
 //!
 //! # Invariants
-//! - A replica is compared only if it is known to have all its data at the entry. Otherwise it is "not compared", which
-//!   is never an alarm (R18).
-//! - Fewer than half of the replicas are suspects, so that the others can continue without them. A suspect is cleared
-//!   only by a comparison in which it equals the majority. The difference also ends when the suspects have been replaced.
+//! - A replica is compared only if it is known to have all its data at the entry. Otherwise it is
+//!   "not compared", which is never an alarm (R18).
+//! - Fewer than half of the replicas are suspects, so that the others can continue without them. A
+//!   suspect is cleared only by a comparison in which it equals the majority. The difference also
+//!   ends when the suspects have been replaced.
 //!
 //! # Caveats
-//! - Results are kept in the memory of the running nodes. After all of them have restarted, a difference must be found
-//!   again.
-//! - The leader counts the items of a partition. If it had lost an item that was then written again, all replicas
-//!   record one item too many. They differ from their records whenever the whole partition is compared at once.
-//! - On an engine without snapshots, a partition can be compared only while nothing is written to it.
+//! - Results are kept in the memory of the running nodes. After all of them have restarted, a
+//!   difference must be found again.
+//! - The leader counts the items of a partition. If it had lost an item that was then written
+//!   again, all replicas record one item too many. They differ from their records whenever the
+//!   whole partition is compared at once.
+//! - On an engine without snapshots, a partition can be compared only while nothing is written to
+//!   it.
 
 mod background;
 mod compare;

@@ -1,7 +1,8 @@
 //! Decides which partition is compared next. Does no IO.
 //!
-//! A partition that was never compared is first. A partition is compared again after an hour if it has changed, after a
-//! day if not, to find disk damage, and after five minutes if the last comparison found a problem.
+//! A partition that was never compared is first. A partition is compared again after an hour if it
+//! has changed, after a day if not, to find disk damage, and after five minutes if the last
+//! comparison found a problem.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -46,8 +46,8 @@ impl Verify {
         let is_scarce = self.resources.disk_space.is_scarce();
         let patience = if is_scarce { SCARCE_PATIENCE } else { VIEW_LIFETIME };
         loop {
-            // Read the applied index before looking for the view. The view is stored before the index advances, so this
-            // order cannot miss it.
+            // Read the applied index before looking for the view. The view is stored before the
+            // index advances, so this order cannot miss it.
             let is_past = replica.view.applied() >= index;
             match self.views.take(replica.spec.group, index) {
                 Some(Some(view)) => return Ok(view),
@@ -65,11 +65,12 @@ impl Verify {
         }
     }
 
-    /// Computes the checksum of a view. If `slowly` is set, the rate limit of background verification applies.
+    /// Computes the checksum of a view. If `slowly` is set, the rate limit of background
+    /// verification applies.
     ///
     /// # Errors
-    /// The replica lacks data, its data changed while it was read, or background verification is off although `slowly`
-    /// is set.
+    /// The replica lacks data, its data changed while it was read, or background verification is
+    /// off although `slowly` is set.
     pub(super) async fn compute_checksum(
         &self,
         replica: &Replica,
@@ -112,8 +113,8 @@ impl Verify {
                             .to_owned()
                     });
                 }
-                // The data was not replaced meanwhile, so any error counts as damage, including disk read errors and
-                // unrecognized data.
+                // The data was not replaced meanwhile, so any error counts as damage, including
+                // disk read errors and unrecognized data.
                 Err(error) if replica.data.holds(data_version) => {
                     let group = replica.spec.group.0;
                     tracing::error!(group, %error, "a replica contains unreadable or unexpected data");

@@ -32,8 +32,8 @@ impl ChecksumResult {
 /// The result of comparing a partition's replicas. In the masks, bit 0 is the first replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
-    /// Whether any replica is damaged, differs from another one, or does not match its own recorded item count and
-    /// size.
+    /// Whether any replica is damaged, differs from another one, or does not match its own recorded
+    /// item count and size.
     pub(super) differs: bool,
     /// The replicas that are known to be wrong.
     pub(super) suspects: u64,
@@ -47,8 +47,9 @@ impl Verdict {
         !self.differs && replicas > 0 && self.intact.count_ones() as usize == replicas
     }
 
-    /// Returns the new mask of suspects, given the mask `before` this comparison. A suspect is cleared when it equals
-    /// the majority. The mask always has fewer than half of the replicas, so that the others keep a quorum.
+    /// Returns the new mask of suspects, given the mask `before` this comparison. A suspect is
+    /// cleared when it equals the majority. The mask always has fewer than half of the replicas, so
+    /// that the others keep a quorum.
     pub(super) fn suspects_after(self, replicas: usize, before: u64) -> u64 {
         let are_few = |suspects: &u64| 2 * (suspects.count_ones() as usize) < replicas;
         let still = before & !self.intact;
@@ -56,8 +57,8 @@ impl Verdict {
     }
 }
 
-/// Compares checksums, in the order of the members. `is_whole` means that they cover all items, so the count of items
-/// must match the replica's record.
+/// Compares checksums, in the order of the members. `is_whole` means that they cover all items, so
+/// the count of items must match the replica's record.
 pub(super) fn judge(sums: &[ChecksumResult], is_whole: bool) -> Verdict {
     let checksums = || sums.iter().filter_map(ChecksumResult::sum);
     let are_same = |one: &PartitionChecksum, other: &PartitionChecksum| {
@@ -73,7 +74,8 @@ pub(super) fn judge(sums: &[ChecksumResult], is_whole: bool) -> Verdict {
         summed.sum().is_some_and(|sum| 2 * same(sum) > sums.len())
     };
     let has_majority = sums.iter().any(is_in_majority);
-    // Faulty replicas become suspects only if an intact one remains. Otherwise no replica could serve.
+    // Faulty replicas become suspects only if an intact one remains. Otherwise no replica could
+    // serve.
     let has_intact_replica = sums.iter().any(|summed| summed.sum().is_some() && !is_wrong(summed));
     let is_suspect = |summed: &ChecksumResult| {
         is_wrong(summed) && has_intact_replica

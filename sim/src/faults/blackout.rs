@@ -16,7 +16,8 @@ const TRIGGER_COUNTERS: [(BlackoutTrigger, &str); 4] = [
 ];
 
 impl World {
-    /// Cuts the power of all nodes if `node` is in the state that a pending blackout waits for. Returns whether the power was cut.
+    /// Cuts the power of all nodes if `node` is in the state that a pending blackout waits for.
+    /// Returns whether the power was cut.
     pub(crate) fn black_out_if_triggered(&mut self, node: usize) -> bool {
         let is_triggered =
             self.blackout.is_some_and(|trigger| has_reached(&self.nodes[node], trigger));

@@ -1,5 +1,5 @@
-//! Loses a node for good. A spare node or a new one takes over, and the controller has to heal all groups (R32).
-//! Some losses meet a nearly full disk, or a node that is being rebuilt.
+//! Loses a node for good. A spare node or a new one takes over, and the controller has to heal all
+//! groups (R32). Some losses meet a nearly full disk, or a node that is being rebuilt.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -36,9 +36,11 @@ enum Complication {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeLoss {
     at: Ns,
-    /// If set, the last node starts only this long after the loss. Otherwise it is a spare from the start.
+    /// If set, the last node starts only this long after the loss. Otherwise it is a spare from the
+    /// start.
     pub(crate) joins_after: Option<Ns>,
-    /// If set, the operator removes the node this long after the loss. Otherwise the controller must replace it without a command.
+    /// If set, the operator removes the node this long after the loss. Otherwise the controller
+    /// must replace it without a command.
     removed_after: Option<Ns>,
     complication: Option<Complication>,
 }
@@ -89,7 +91,8 @@ impl World {
         Some(node)
     }
 
-    /// Whether a quorum of the group keeps its data without `node`, with the current members and with the proposed ones.
+    /// Whether a quorum of the group keeps its data without `node`, with the current members and
+    /// with the proposed ones.
     fn survives_loss(&self, group: GroupId, node: usize) -> bool {
         let configurations = &self.invariants.configurations;
         let latest = configurations.latest(group);

@@ -16,7 +16,8 @@ impl World {
             return;
         }
         if proposed.with_role(|role| role == Role::Retired).count() > 0 && self.rng.chance(120) {
-            // Only the retiring voters get the entry that retires them, so one of them is elected and inherits it.
+            // Only the retiring voters get the entry that retires them, so one of them is elected
+            // and inherits it.
             let others = proposed.voters().map(|voter| node_index(voter.node));
             let links = others.filter(|node| *node != leader).map(|node| (leader, node)).collect();
             let state = Link { cut: true, ..Link::NORMAL };
@@ -31,7 +32,8 @@ impl World {
         }
     }
 
-    /// Called when the last committed configuration of a group has taken effect on `leader`, as the first replica.
+    /// Called when the last committed configuration of a group has taken effect on `leader`, as the
+    /// first replica.
     pub(crate) fn disturb_change(&mut self, leader: usize, group: GroupId) {
         if !self.starts_moves() {
             return;
@@ -40,7 +42,8 @@ impl World {
         let latest = recent[0].clone();
         let was_alone = recent.iter().any(|it| it.voters().count() == 1);
         if was_alone && !latest.is_joint() && latest.all().count() > 1 && self.rng.chance(120) {
-            // The new voters can elect a leader without this one only after they have learned of the commit.
+            // The new voters can elect a leader without this one only after they have learned of
+            // the commit.
             let at = self.now + self.rng.between(0, 50 * MS);
             let pause = Fault::Pause { node: leader, for_ns: 1500 * MS };
             let fault =
@@ -84,7 +87,8 @@ impl World {
         })
     }
 
-    /// Whether a quorum of the group has its data, with the current members and with the proposed ones.
+    /// Whether a quorum of the group has its data, with the current members and with the proposed
+    /// ones.
     pub(crate) fn has_complete_quorum(&self, group: GroupId) -> bool {
         let configurations = &self.invariants.configurations;
         let latest = configurations.latest(group);
@@ -94,15 +98,17 @@ impl World {
         })
     }
 
-    /// Whether an injected fault has deleted a node's copy of the group, and the node has not received another one.
+    /// Whether an injected fault has deleted a node's copy of the group, and the node has not
+    /// received another one.
     pub(crate) fn has_lost_copy(&self, node: usize, group: GroupId) -> bool {
         let state = &self.nodes[node];
         state.presence == Presence::Lost
             || state.injected_losses.contains(&group) && !self.has_complete_copy(node, group)
     }
 
-    /// Whether injected faults have deleted the data of half of these voters. Their leader may not know of it yet. A group does not survive that
-    /// loss, whether it comes before, in or after the joint configuration: only `stator node remove --lost` helps then (R33).
+    /// Whether injected faults have deleted the data of half of these voters. Their leader may not
+    /// know of it yet. A group does not survive that loss, whether it comes before, in or after the
+    /// joint configuration: only `stator node remove --lost` helps then (R33).
     pub(crate) fn has_lost_half(&self, group: GroupId, voters: &[NodeId]) -> bool {
         let lost = voters.iter().filter(|node| self.has_lost_copy(node_index(**node), group));
         2 * lost.count() >= voters.len().max(1)

@@ -62,16 +62,19 @@ pub(crate) enum Fault {
         node: usize,
         for_ns: Ns,
     },
-    /// The engine's next write fails. If the cause is a full disk, it may fail again after each reopening.
+    /// The engine's next write fails. If the cause is a full disk, it may fail again after each
+    /// reopening.
     EngineFails {
         node: usize,
     },
-    /// The disk has no free space for a while, under a load that fills the log. The engine cannot be flushed until it is reopened.
+    /// The disk has no free space for a while, under a load that fills the log. The engine cannot
+    /// be flushed until it is reopened.
     DiskFull {
         node: usize,
         for_ns: Ns,
     },
-    /// The engine is slow for `for_ns`, so that the log fills with entries that cannot be truncated yet. Then the engine's files are lost.
+    /// The engine is slow for `for_ns`, so that the log fills with entries that cannot be truncated
+    /// yet. Then the engine's files are lost.
     EngineSlowThenLost {
         node: usize,
         for_ns: Ns,
@@ -260,8 +263,9 @@ impl World {
         }
     }
 
-    /// Schedules large writes over the next `for_ns`, totalling between `min` and 2 times the log's budget. Half the
-    /// time they all go to one group, so that only truncating that group frees space.
+    /// Schedules large writes over the next `for_ns`, totalling between `min` and 2 times the log's
+    /// budget. Half the time they all go to one group, so that only truncating that group frees
+    /// space.
     pub(crate) fn fill_logs(&mut self, for_ns: Ns, min: u64) {
         let fills_log = self.plan.log.budget_bytes / self.plan.fill_bytes() as u64;
         let only = self.rng.chance(500).then(|| self.rng.between(1, GROUPS));

@@ -68,7 +68,8 @@ impl World {
         }
         let full = Fault::DiskFull { node: rng.index(nodes), for_ns: rng.between(MS, 2 * SECOND) };
         if rng.chance(300) {
-            // Fill the disk near the end of the safety phase, so that no later restart hides a node that fails to recover by itself.
+            // Fill the disk near the end of the safety phase, so that no later restart hides a node
+            // that fails to recover by itself.
             self.queue.push(SAFETY_NS - 3 * SECOND, Action::Fault(full));
         } else {
             faults.push(full);

@@ -1,4 +1,5 @@
-//! Faults that target a group's current leader or followers. Independent random faults rarely produce these combinations.
+//! Faults that target a group's current leader or followers. Independent random faults rarely
+//! produce these combinations.
 
 use stator_consensus::{Event, GroupId, ReplicaId};
 
@@ -82,8 +83,8 @@ impl World {
         }
     }
 
-    /// Cuts one follower off from the leader, so that it campaigns. The other follower restarts, and must still not vote during the leader's
-    /// lease.
+    /// Cuts one follower off from the leader, so that it campaigns. The other follower restarts,
+    /// and must still not vote during the leader's lease.
     pub(crate) fn restart_during_lease(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
         let Some(other) = self.draw_voter(group, &[leader]) else { return };
@@ -101,8 +102,8 @@ impl World {
         }
     }
 
-    /// Transfers leadership to a node with a slow disk, and cuts its power once it is elected. This loses its vote if the vote is not
-    /// synced.
+    /// Transfers leadership to a node with a slow disk, and cuts its power once it is elected. This
+    /// loses its vote if the vote is not synced.
     pub(crate) fn crash_after_election(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
         let Some(target) = self.draw_voter(group, &[leader]) else { return };
@@ -112,8 +113,8 @@ impl World {
         self.send_to_host(leader, Event::HandOver { group, to });
     }
 
-    /// Injects a pending `IsolateAfterRenewal` fault if the node has just renewed its lease. This tests that even a
-    /// fresh lease expires before the other nodes elect a new leader.
+    /// Injects a pending `IsolateAfterRenewal` fault if the node has just renewed its lease. This
+    /// tests that even a fresh lease expires before the other nodes elect a new leader.
     pub(crate) fn isolate_after_renewal(&mut self, node: usize) {
         let state = &mut self.nodes[node];
         let Some(group) = state.isolate_after_renewal else { return };
@@ -127,7 +128,8 @@ impl World {
         self.inject(self.isolation(node, 2 * SECOND));
     }
 
-    /// Duplicates the followers' messages with a long delay, then isolates the leader. The duplicates arrive during the isolation.
+    /// Duplicates the followers' messages with a long delay, then isolates the leader. The
+    /// duplicates arrive during the isolation.
     pub(crate) fn delay_duplicates(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
         let others = self.node_range().filter(|node| *node != leader);
@@ -158,7 +160,8 @@ impl World {
         self.queue.push(self.now + for_ns + MS, Action::Fault(cut));
     }
 
-    /// Isolates a follower while the others truncate their logs, so that it needs a snapshot. It may also get a slow disk or a power cut.
+    /// Isolates a follower while the others truncate their logs, so that it needs a snapshot. It
+    /// may also get a slow disk or a power cut.
     pub(crate) fn make_follower_lag(&mut self, group: GroupId) {
         let Some(leader) = self.leader_of(group) else { return };
         let Some(other) = self.draw_voter(group, &[leader]) else { return };

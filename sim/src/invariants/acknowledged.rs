@@ -1,4 +1,5 @@
-//! An acknowledged write is committed exactly once. A write that was reported as having no effect is never committed.
+//! An acknowledged write is committed exactly once. A write that was reported as having no effect
+//! is never committed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! A group's apply backlog is bounded, however long the engine stalls (R11): the host dispatches no job while the backlog exceeds the limit.
+//! A group's apply backlog is bounded, however long the engine stalls (R11): the host dispatches no
+//! job while the backlog exceeds the limit.
 
 use std::collections::BTreeMap;
 

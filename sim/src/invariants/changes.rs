@@ -1,5 +1,5 @@
-//! Checks that a partition's change log records each item change exactly once, with the correct old and new images, and
-//! omits no-op writes. Also checks the change log's size counters.
+//! Checks that a partition's change log records each item change exactly once, with the correct old
+//! and new images, and omits no-op writes. Also checks the change log's size counters.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,8 @@ impl Changes {
             let message = format!("a conflict record changes {key:x} of group {}", group.0);
             return if is_kept { Ok(()) } else { Err(message) };
         }
-        // Skip writes merged from another region: they may leave the item unchanged, and need a change record only if there is a stream.
+        // Skip writes merged from another region: they may leave the item unchanged, and need a
+        // change record only if there is a stream.
         let is_single_region = model.settings.regions.is_none();
         let is_merged = match write {
             Write::Logged(_, note) => note.is_silent || !note.stamp.region.is_local(),

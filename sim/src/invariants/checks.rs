@@ -64,8 +64,8 @@ impl World {
                 let Some(status) = process.status(group) else { continue };
                 let now_ns = node.clock.monotonic_ns(self.now);
                 states[at].term = status.term;
-                // Count a group's only voter as leader only once it serves requests. Before that, its vote may be unsynced,
-                // so a crash can repeat the term.
+                // Count a group's only voter as leader only once it serves requests. Before that,
+                // its vote may be unsynced, so a crash can repeat the term.
                 let leads = status.leads && (status.serves || !self.is_sole_voter(at, group));
                 states[at].leads = leads.then_some(status.term);
                 states[at].leased = process
@@ -84,7 +84,8 @@ impl World {
         }
     }
 
-    /// If all present nodes are up, checks that each initial group's last committed entry is in a quorum of logs. A lost node may have had it.
+    /// If all present nodes are up, checks that each initial group's last committed entry is in a
+    /// quorum of logs. A lost node may have had it.
     pub(crate) fn check_committed(&mut self) {
         if self.present_nodes().any(|node| self.nodes[node].process.is_none()) {
             return;
@@ -98,7 +99,8 @@ impl World {
                         || log.mark(group).is_some_and(|mark| mark.index >= index)
                 })
             };
-            // The quorum of the previous configuration has committed the last one, and perhaps some entries after it.
+            // The quorum of the previous configuration has committed the last one, and perhaps some
+            // entries after it.
             let recent = self.invariants.configurations.history(group).take(2);
             if recent.filter(|it| it.has_quorum(holds)).count() == 0 {
                 let entry = format!("entry {index} of term {term} of group {}", group.0);

@@ -1,4 +1,5 @@
-//! A committed entry is permanent: no node applies a different entry at its index, and it survives crashes in a quorum of logs.
+//! A committed entry is permanent: no node applies a different entry at its index, and it survives
+//! crashes in a quorum of logs.
 
 use std::collections::BTreeMap;
 

@@ -20,7 +20,8 @@ pub(crate) struct Sample {
     size_result: CheckResult,
 }
 
-/// Computes a replica's checksum, and checks its expiry queue and change log size. Returns `None` if its data is incomplete.
+/// Computes a replica's checksum, and checks its expiry queue and change log size. Returns `None`
+/// if its data is incomplete.
 pub(crate) fn sample(
     engine: &dyn Engine,
     spec: &PartitionSpec,
@@ -38,7 +39,8 @@ pub(crate) fn sample(
 }
 
 impl World {
-    /// Computes the checksum that the entry at `entry_index` requested, and reports it to the observer.
+    /// Computes the checksum that the entry at `entry_index` requested, and reports it to the
+    /// observer.
     pub(crate) fn compute_checksum(&mut self, node: usize, group: GroupId, entry_index: u64) {
         let Some(process) = &self.nodes[node].process else { return };
         let Some(Some(view)) = process.endpoint.loops.views.take(group, entry_index) else {

@@ -1,7 +1,8 @@
 //! The members of a group change safely (R25 to R30):
 //!
 //! - All replicas have the same configuration at an index, in Raft and in their engines.
-//! - Each configuration leaves a joint one, or comes from a request that was meant for its predecessor.
+//! - Each configuration leaves a joint one, or comes from a request that was meant for its
+//!   predecessor.
 //! - A replica never uses a configuration that its log proves outdated.
 //! - A leader is a voter.
 //! - A node removes no replica that is still a member, unless its table is deleted.
@@ -46,7 +47,8 @@ impl Configurations {
         self.0.entry(group).or_default().requested.push((expected, change));
     }
 
-    /// Records a configuration entry in a log. Returns whether it is the newest one, and no log has had it before.
+    /// Records a configuration entry in a log. Returns whether it is the newest one, and no log has
+    /// had it before.
     pub(crate) fn logged(&mut self, group: GroupId, term: u64, entry: &Arc<Configuration>) -> bool {
         let proposed = &mut self.0.entry(group).or_default().proposed;
         let is_new = proposed.as_ref().is_none_or(|it| (it.0, it.1.index) < (term, entry.index));
@@ -79,7 +81,8 @@ impl Configurations {
     ) -> Result<bool, String> {
         let (latest, index) = (self.latest(group), configuration.index);
         if index <= latest.index {
-            // A replica that is created late assumes the members of its record until it has a configuration entry.
+            // A replica that is created late assumes the members of its record until it has a
+            // configuration entry.
             let is_known = index == 0 || self.history(group).any(|known| known == configuration);
             let message = || format!("group {} has never committed {configuration:?}", group.0);
             return if is_known { Ok(false) } else { Err(message()) };
@@ -104,7 +107,8 @@ impl Configurations {
         Ok(true)
     }
 
-    /// Records the nodes of the newest configuration. Returns whether it brings the group back to a node that it had left.
+    /// Records the nodes of the newest configuration. Returns whether it brings the group back to a
+    /// node that it had left.
     pub(crate) fn record_nodes(&mut self, group: GroupId) -> bool {
         let latest = self.latest(group);
         let added = latest.all().filter(|member| member.replica.added_at() == latest.index);
@@ -121,7 +125,8 @@ impl Configurations {
         Err(format!("an engine has {mark:?} of group {}, not {expected:?}", group.0))
     }
 
-    /// Checks that a tombstone for the replicas up to `added_at` on a node spares the current member.
+    /// Checks that a tombstone for the replicas up to `added_at` on a node spares the current
+    /// member.
     pub(crate) fn check_removal(&self, group: GroupId, node: usize, added_at: u64) -> CheckResult {
         match self.latest(group).on(node_id(node)) {
             Some((member, role)) if member.replica.added_at() <= added_at => {

@@ -1,4 +1,5 @@
-//! After a crash, the log contains exactly its completed writes, plus a prefix of the records staged after them.
+//! After a crash, the log contains exactly its completed writes, plus a prefix of the records
+//! staged after them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,8 +13,8 @@ type State = BTreeMap<GroupId, GroupRecovery>;
 /// A model of the states that a log may recover to.
 #[derive(Clone, Default)]
 pub(crate) struct LogModel {
-    /// The log's state before its last completed write. Recovery must detect corruption of this part, and not treat it
-    /// as a torn tail. `None` until a write completes after recovery.
+    /// The log's state before its last completed write. Recovery must detect corruption of this
+    /// part, and not treat it as a torn tail. `None` until a write completes after recovery.
     confirmed: Option<State>,
     /// The state after the last completed write.
     completed: State,
@@ -75,7 +76,8 @@ impl LogModel {
             .ok_or_else(|| describe_mismatch("completed", &self.completed, recovered))
     }
 
-    /// Checks the state recovered from a damaged log. Of the completed writes, only the last may be lost.
+    /// Checks the state recovered from a damaged log. Of the completed writes, only the last may be
+    /// lost.
     pub(crate) fn check_damaged(&self, recovered: &State) -> CheckResult {
         let Some(confirmed) = &self.confirmed else { return Ok(()) };
         let staged = self.staged.iter().map(|(_, record)| record);

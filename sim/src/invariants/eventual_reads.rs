@@ -1,6 +1,7 @@
 //! An eventually consistent read returns a committed version of its item.
 //!
-//! Reads of one partition from one process are also monotonic, across all items. This does not hold across restarts or nodes.
+//! Reads of one partition from one process are also monotonic, across all items. This does not hold
+//! across restarts or nodes.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,11 @@ use crate::world::layout::hash_bytes;
 /// The committed versions of items, and the progress of reads on each process.
 #[derive(Default)]
 pub(crate) struct EventualReads {
-    /// The versions of each engine key: entry index and item hash. The hash is `None` for a deletion.
+    /// The versions of each engine key: entry index and item hash. The hash is `None` for a
+    /// deletion.
     states: BTreeMap<Bytes, Vec<(u64, Option<u64>)>>,
-    /// For each node and group: the process incarnation, and the highest log index that its reads have observed.
+    /// For each node and group: the process incarnation, and the highest log index that its reads
+    /// have observed.
     newest: BTreeMap<(usize, GroupId), (u64, u64)>,
 }
 
@@ -24,7 +27,8 @@ impl EventualReads {
     /// Records a committed version of an item.
     pub(crate) fn committed(&mut self, index: u64, key: &Bytes, item: Option<&EncodedItem>) {
         let states = self.states.entry(key.clone()).or_default();
-        // If one log entry writes the item several times, keep only the last version: readers never see the others.
+        // If one log entry writes the item several times, keep only the last version: readers never
+        // see the others.
         states.pop_if(|(last, _)| *last == index);
         states.push((index, item.map(hash)));
     }

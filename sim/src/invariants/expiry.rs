@@ -1,5 +1,5 @@
-//! Checks that each expiring item is queued for deletion at or before its expiry time. An item written after its expiry
-//! time may be queued for the time of the write instead.
+//! Checks that each expiring item is queued for deletion at or before its expiry time. An item
+//! written after its expiry time may be queued for the time of the write instead.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,7 +28,8 @@ fn missing(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Bytes>> {
     let Some(Expiry { attribute, is_queued: true }) = settings.expiry else { return Ok(None) };
     let mut first: BTreeMap<Bytes, u64> = BTreeMap::new();
     for due in expiry::due(engine, spec.group, 0, u64::MAX, usize::MAX)? {
-        // Keep each item's earliest deletion time, which comes first because the queue is sorted by time.
+        // Keep each item's earliest deletion time, which comes first because the queue is sorted by
+        // time.
         first.entry(due.item_key(spec.table_id)).or_insert(due.at);
     }
     // Use the partition's highest stamp as an upper bound for the time of any write.

@@ -1,5 +1,5 @@
-//! A global index on one partition of the callers' table. A feed fills the index's single partition, and at the end of a run it must match
-//! the items.
+//! A global index on one partition of the callers' table. A feed fills the index's single
+//! partition, and at the end of a run it must match the items.
 
 use std::collections::BTreeMap;
 

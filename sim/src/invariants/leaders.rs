@@ -1,7 +1,7 @@
 //! At most one process leads a group in a term. A restarted node counts as a different process.
 //!
-//! A sole voter counts only once it serves. raft-rs lets it lead before its vote is synced, so it may harmlessly repeat a term after a
-//! crash.
+//! A sole voter counts only once it serves. raft-rs lets it lead before its vote is synced, so it
+//! may harmlessly repeat a term after a crash.
 
 use std::collections::BTreeMap;
 

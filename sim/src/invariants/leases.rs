@@ -1,4 +1,5 @@
-//! While a node has a lease on a group, no other node has one or leads a later term. Each lease is evaluated on its node's clock.
+//! While a node has a lease on a group, no other node has one or leads a later term. Each lease is
+//! evaluated on its node's clock.
 
 use stator_consensus::GroupId;
 

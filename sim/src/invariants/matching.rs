@@ -1,6 +1,8 @@
-//! Log Matching (section 5.3 of the Raft paper): entries with the same index and term are equal, and so are the terms of their predecessors.
+//! Log Matching (section 5.3 of the Raft paper): entries with the same index and term are equal,
+//! and so are the terms of their predecessors.
 //!
-//! Entries are checked when they are staged, so diverging logs are detected before they are applied.
+//! Entries are checked when they are staged, so diverging logs are detected before they are
+//! applied.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The invariants of a run, one per file. Most are called from `node/observed.rs`, `checks.rs` and `comparison.rs`.
+//! The invariants of a run, one per file. Most are called from `node/observed.rs`, `checks.rs` and
+//! `comparison.rs`.
 
 use std::fmt;
 
@@ -25,8 +26,8 @@ pub(crate) mod tables;
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's module, or `histories` (not linearizable), `liveness` (no recovery after the last fault) or `no_fault` (an error that
-    /// no injected fault explains).
+    /// The invariant's module, or `histories` (not linearizable), `liveness` (no recovery after the
+    /// last fault) or `no_fault` (an error that no injected fault explains).
     pub invariant: &'static str,
     /// The time of the violation, in milliseconds of virtual time.
     pub at_ms: u64,

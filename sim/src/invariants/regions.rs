@@ -1,7 +1,9 @@
-//! Two regions must converge. A partition of the callers' table replicates to and from a partition that represents a remote region.
+//! Two regions must converge. A partition of the callers' table replicates to and from a partition
+//! that represents a remote region.
 //!
-//! Both partitions run the production replication code, and deliveries may be late, duplicated or reordered. The remote
-//! region writes only separate, expiring items, so it does not affect the linearizability check.
+//! Both partitions run the production replication code, and deliveries may be late, duplicated or
+//! reordered. The remote region writes only separate, expiring items, so it does not affect the
+//! linearizability check.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -47,7 +49,8 @@ fn name(group: GroupId) -> Region {
     Region::new(name).expect("a name")
 }
 
-/// Returns the region settings of a group that receives a feed. An index treats its base table as another region.
+/// Returns the region settings of a group that receives a feed. An index treats its base table as
+/// another region.
 pub(crate) fn regions(group: GroupId) -> Option<Regions> {
     let other = OtherRegion { name: name(feed_source(group)?), epoch: 1, is_new: false };
     Some(Regions { own: name(group), is_new: false, others: vec![other] })

@@ -11,7 +11,8 @@ use super::CheckResult;
 #[derive(Default)]
 pub(crate) struct Replicas {
     summaries: BTreeMap<(GroupId, u64), ReplicaSummary>,
-    /// The checksum and counters computed at each log entry that requests a checksum, by group and index.
+    /// The checksum and counters computed at each log entry that requests a checksum, by group and
+    /// index.
     sums: BTreeMap<(GroupId, u64), (u64, Counters)>,
 }
 
@@ -25,8 +26,8 @@ struct ReplicaSummary {
 }
 
 impl Replicas {
-    /// Checks that a replica matches the state recorded earlier for the same applied index. Returns false if there is
-    /// nothing to compare with yet.
+    /// Checks that a replica matches the state recorded earlier for the same applied index. Returns
+    /// false if there is nothing to compare with yet.
     pub(crate) fn compare(
         &mut self,
         group: GroupId,
@@ -51,8 +52,8 @@ impl Replicas {
         }
     }
 
-    /// Checks that a replica's checksum matches the one recorded earlier for the same log entry. Returns false if there
-    /// is nothing to compare with yet.
+    /// Checks that a replica's checksum matches the one recorded earlier for the same log entry.
+    /// Returns false if there is nothing to compare with yet.
     pub(crate) fn compare_checksums(
         &mut self,
         group: GroupId,

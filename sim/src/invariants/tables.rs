@@ -1,5 +1,6 @@
-//! Replicas match their records. A removed replica is never recreated (R8, R30). At the end of a run, all tables are active, each partition has
-//! its number of voters and no other members, and each node stores exactly its assigned replicas and their keys.
+//! Replicas match their records. A removed replica is never recreated (R8, R30). At the end of a
+//! run, all tables are active, each partition has its number of voters and no other members, and
+//! each node stores exactly its assigned replicas and their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -103,7 +104,8 @@ fn check_keys(node: usize, stored: &[PartitionSpec], engine: &dyn Engine) -> Che
 }
 
 impl World {
-    /// Checks that the partitions have their copies, and that the replicas of each node match the records.
+    /// Checks that the partitions have their copies, and that the replicas of each node match the
+    /// records.
     pub(crate) fn check_tables(&self) -> CheckResult {
         let dropped = self.read_catalog("dropped")?.len();
         if dropped > 0 {
@@ -137,7 +139,8 @@ impl World {
         self.check_copies(record, self.plan.layout.members(group).len())
     }
 
-    /// Checks that a group has `copies` voters on present nodes and no other members, and that its record is up to date.
+    /// Checks that a group has `copies` voters on present nodes and no other members, and that its
+    /// record is up to date.
     fn check_copies(&self, record: &PartitionRecord, copies: usize) -> CheckResult {
         let latest = self.invariants.configurations.latest(record.group);
         let is_at_rest = !latest.is_joint() && latest.all().eq(record.members.iter().copied());

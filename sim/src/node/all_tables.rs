@@ -1,4 +1,5 @@
-//! Shows the controller the initial groups beside the tables of the catalog, so that it moves them, too.
+//! Shows the controller the initial groups beside the tables of the catalog, so that it moves them,
+//! too.
 
 use stator_catalog::nodes::NodeRecord;
 use stator_catalog::reconcile::{Cluster, Records};
@@ -14,7 +15,8 @@ use crate::world::tasks::WorldHandle;
 pub(crate) struct AllTables<'a>(pub(crate) &'a WorldHandle);
 
 impl World {
-    /// Replaces the partitions of an initial table, unless they have changed. Returns whether it did.
+    /// Replaces the partitions of an initial table, unless they have changed. Returns whether it
+    /// did.
     fn set_initial_partitions(
         &mut self,
         from: &[PartitionRecord],

@@ -1,4 +1,5 @@
-//! Starts a simulated node with the production code: recovers the log, connects the loops, and starts the replicas and the tasks.
+//! Starts a simulated node with the production code: recovers the log, connects the loops, and
+//! starts the replicas and the tasks.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -29,7 +30,8 @@ use crate::world::layout::{initial_groups, node_id, partition_spec};
 use crate::world::time::MS;
 use crate::world::{Action, Step, World};
 
-/// A directory that cannot exist, so that simulated nodes create no real file to reserve disk space.
+/// A directory that cannot exist, so that simulated nodes create no real file to reserve disk
+/// space.
 const NO_DIRECTORY: &str = "/dev/null/stator";
 const MIN_FREE_BYTES: u64 = 1 << 20;
 /// The size of the cache of written items. It is tiny, so that items collide in its slots.
@@ -169,8 +171,9 @@ impl World {
         Ok(())
     }
 
-    /// Deletes some received snapshots that were not installed before the crash. Their replicas have to request new ones.
-    /// Only one copy of a partition is lost at a time, because three replicas do not survive two losses.
+    /// Deletes some received snapshots that were not installed before the crash. Their replicas
+    /// have to request new ones. Only one copy of a partition is lost at a time, because three
+    /// replicas do not survive two losses.
     fn lose_snapshots(&mut self, node: usize, inventory: &Inventory, snapshots: &SnapshotFiles) {
         for replica in
             inventory.start.iter().filter(|it| it.recovered.applied.0 < it.recovered.mark.0)

@@ -26,7 +26,8 @@ use crate::world::tasks::WorldHandle;
 use crate::world::time::MS;
 
 impl Endpoint {
-    /// Runs a pass of the controller at random times, while this node believes that it leads the catalog.
+    /// Runs a pass of the controller at random times, while this node believes that it leads the
+    /// catalog.
     pub(crate) async fn control_catalog(self: Arc<Self>) {
         loop {
             self.world.delay_between(20 * MS, 500 * MS).await;

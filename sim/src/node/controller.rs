@@ -1,6 +1,7 @@
 //! Runs the controller that moves replicas (`stator_catalog::moves`) over simulated calls.
 //!
-//! It moves the tables of the catalog. In a run that loses a node, it also moves the initial groups and the catalog itself.
+//! It moves the tables of the catalog. In a run that loses a node, it also moves the initial groups
+//! and the catalog itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -56,7 +57,8 @@ impl Endpoint {
         }
     }
 
-    /// Returns the catalog's own table. First publishes its members, as a real node does in its roster.
+    /// Returns the catalog's own table. First publishes its members, as a real node does in its
+    /// roster.
     async fn catalog_table(&self) -> TableRecord {
         let members = self.replica(CATALOG_GROUP).ok().map(|replica| replica.configuration());
         let table = self.world.with(move |world| {

@@ -47,7 +47,8 @@ impl World {
         self.check("durable_log", result);
     }
 
-    /// Kills a node's process, discards non-durable data according to `kind`, and schedules the restart.
+    /// Kills a node's process, discards non-durable data according to `kind`, and schedules the
+    /// restart.
     pub(crate) fn crash(&mut self, node: usize, kind: CrashKind, downtime: Ns) {
         let crash = match kind {
             CrashKind::MidWrite => Crash::Prefix(self.rng.next()),
@@ -126,7 +127,8 @@ impl World {
         }
     }
 
-    /// Flips a bit in a copy of the crashed disk. Recovery must fail, or return everything before the last completed write.
+    /// Flips a bit in a copy of the crashed disk. Recovery must fail, or return everything before
+    /// the last completed write.
     fn check_damage(&mut self, node: usize) {
         let copy = self.nodes[node].disk.crash(Crash::KeepAll);
         let Some(name) = self.draw_segment(&copy) else { return };

@@ -1,7 +1,8 @@
-//! Runs the loops of the nodes. Each step is an event, so any other event can occur between two steps.
+//! Runs the loops of the nodes. Each step is an event, so any other event can occur between two
+//! steps.
 //!
-//! A loop runs shortly after its mailbox signals a wake-up, or at its own deadline. As on a real node, a message queued
-//! without a wake-up signal waits for the loop's next step.
+//! A loop runs shortly after its mailbox signals a wake-up, or at its own deadline. As on a real
+//! node, a message queued without a wake-up signal waits for the loop's next step.
 
 use std::time::Duration;
 
@@ -171,7 +172,8 @@ impl World {
         if self.nodes[node].process.as_ref().is_some_and(is_idle) {
             self.run_at(node, Loop::LogWriter, self.now + US);
         }
-        // Check leases only after an election, a lease renewal, a change of members or a timer tick. Other steps of the host do not change them.
+        // Check leases only after an election, a lease renewal, a change of members or a timer
+        // tick. Other steps of the host do not change them.
         let is_tick = last.has_turned && count == 0;
         if last.has_authority || is_tick {
             self.check_leases(node);
@@ -265,7 +267,8 @@ impl World {
         self.run_at(node, Loop::LogWriter, self.now + delay);
     }
 
-    /// Injects a pending torn write if the log is about to sync a long write. Returns whether the node crashed.
+    /// Injects a pending torn write if the log is about to sync a long write. Returns whether the
+    /// node crashed.
     fn tear_write_if_pending(&mut self, node: usize) -> bool {
         let state = &mut self.nodes[node];
         let writing = state.process.as_ref().and_then(|process| process.writer.writing());

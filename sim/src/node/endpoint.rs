@@ -79,7 +79,8 @@ pub(crate) struct ReadCall<'a> {
 }
 
 impl ReadCall<'_> {
-    /// Whether the read has relied only on the lease so far, without asking a majority to confirm leadership.
+    /// Whether the read has relied only on the lease so far, without asking a majority to confirm
+    /// leadership.
     pub(crate) fn is_leased(&self) -> bool {
         self.is_leased.load(Relaxed)
     }
@@ -130,7 +131,8 @@ impl WorldHandle {
         until(self.delay(|_| CALL_TIMEOUT), future).await
     }
 
-    /// Runs `serve` as a task of a node. Returns `None` if the node is down, or the request or the answer is lost.
+    /// Runs `serve` as a task of a node. Returns `None` if the node is down, or the request or the
+    /// answer is lost.
     pub(crate) async fn call<F>(
         &self,
         node: usize,

@@ -1,4 +1,5 @@
-//! An engine wrapper that occasionally invalidates the replicas' data during a read, as reopening the engine does.
+//! An engine wrapper that occasionally invalidates the replicas' data during a read, as reopening
+//! the engine does.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -23,7 +24,8 @@ impl InterruptedEngine {
         Self { engine, replicas, rng: Mutex::new(rng) }
     }
 
-    /// Once in 1000 calls, marks the replicas' data as replaced. This simulates another thread reopening the engine between two reads.
+    /// Once in 1000 calls, marks the replicas' data as replaced. This simulates another thread
+    /// reopening the engine between two reads.
     fn interrupt(&self) {
         if !self.rng.lock().unwrap_or_else(PoisonError::into_inner).chance(1) {
             return;

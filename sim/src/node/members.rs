@@ -12,7 +12,8 @@ use crate::world::World;
 use crate::world::time::{MS, SECOND};
 
 impl Endpoint {
-    /// At random intervals, makes this node's replicas match the catalog. A delay after listing the tables tests this with stale lists.
+    /// At random intervals, makes this node's replicas match the catalog. A delay after listing the
+    /// tables tests this with stale lists.
     pub(crate) async fn follow_catalog(self: Arc<Self>) {
         loop {
             self.world.delay_between(20 * MS, 2 * SECOND).await;
@@ -40,7 +41,8 @@ impl Endpoint {
         }
     }
 
-    /// Unlike a real node, this lists the tables only once: they come from the catalog, not from a copy.
+    /// Unlike a real node, this lists the tables only once: they come from the catalog, not from a
+    /// copy.
     async fn follow(&self, stored: Vec<ReplicaName>, tables: &[TableRecord], ids: TableIds) {
         let outdated = self.lifecycle.replicas_to_remove(stored, tables.iter(), ids);
         // The next round repeats a removal that fails.

@@ -1,4 +1,5 @@
-//! A simulated node: its durable state, its process, and the transports that connect it to the world.
+//! A simulated node: its durable state, its process, and the transports that connect it to the
+//! world.
 
 mod all_tables;
 mod boot;
@@ -76,7 +77,8 @@ pub(crate) struct Node {
     pub(crate) isolate_after_renewal: Option<GroupId>,
     /// The engine was lost, and is rebuilt from the other nodes.
     pub(crate) is_rebuilding: bool,
-    /// The groups whose snapshot or data an injected fault has deleted on this node. A lost snapshot of any other group fails the run.
+    /// The groups whose snapshot or data an injected fault has deleted on this node. A lost
+    /// snapshot of any other group fails the run.
     pub(crate) injected_losses: BTreeSet<GroupId>,
     /// How many more times the engine fails with a full disk after it is reopened.
     pub(crate) disk_full_repeats: u64,
@@ -148,7 +150,8 @@ pub(crate) struct Process {
     pub(crate) observer: Arc<Observer>,
     /// The fatal error that the process has reported, if any.
     pub(crate) fatal: Arc<OnceLock<String>>,
-    /// Strong reads that an injected engine failure holds until the engine is reopened. Dropping a sender resumes its read.
+    /// Strong reads that an injected engine failure holds until the engine is reopened. Dropping a
+    /// sender resumes its read.
     pub(crate) interrupted_reads: Vec<oneshot::Sender<()>>,
     /// Whether the engine is about to be reopened.
     pub(crate) is_suspended: bool,

@@ -41,7 +41,8 @@ pub(crate) enum Observed {
         has_authority: bool,
         is_bounded: CheckResult,
     },
-    /// The log has staged records for write number `write`. `terms` has the terms of the preceding entries.
+    /// The log has staged records for write number `write`. `terms` has the terms of the preceding
+    /// entries.
     Staged {
         write: u64,
         records: Vec<Record>,
@@ -49,7 +50,8 @@ pub(crate) enum Observed {
         /// Whether the log was stalled, with other records waiting to be accepted.
         is_stalled: bool,
     },
-    /// A replica has applied entries. `sample` holds its state if the last index is a multiple of `COMPARE_EVERY`.
+    /// A replica has applied entries. `sample` holds its state if the last index is a multiple of
+    /// `COMPARE_EVERY`.
     Applied {
         group: GroupId,
         entries: Vec<Committed>,
@@ -79,7 +81,8 @@ pub(crate) struct Observer {
     engine: Arc<MemoryEngine>,
     replicas: Arc<Replicas>,
     seen: Mutex<Vec<Observed>>,
-    /// The term of each new entry's predecessor, looked up before the batch is staged. The Log Matching check needs it.
+    /// The term of each new entry's predecessor, looked up before the batch is staged. The Log
+    /// Matching check needs it.
     terms: Mutex<Terms>,
     backlog: Mutex<Backlog>,
     backlog_bytes_max: usize,
@@ -269,7 +272,8 @@ impl World {
     }
 
     fn staged(&mut self, node: usize, write: u64, records: &[Record], terms: &Terms) {
-        // Skip sole voters: they may propose before their vote is synced, and so reuse a term after a crash.
+        // Skip sole voters: they may propose before their vote is synced, and so reuse a term after
+        // a crash.
         let shared: Vec<_> =
             records.iter().filter(|it| !self.is_sole_voter(node, it.group())).collect();
         let term = |group, index| terms.get(&(group, index)).copied().flatten();
@@ -306,7 +310,8 @@ impl World {
     }
 }
 
-/// Checks an applied entry, and records its writes if no replica has applied it before. The error names the violated invariant.
+/// Checks an applied entry, and records its writes if no replica has applied it before. The error
+/// names the violated invariant.
 fn record_committed(
     invariants: &mut Invariants,
     group: GroupId,
@@ -343,7 +348,8 @@ fn record_committed(
         if group == INDEX_GROUP {
             continue;
         }
-        // Skip conflict records, which rewrite the existing version with its old stamp and write id.
+        // Skip conflict records, which rewrite the existing version with its old stamp and write
+        // id.
         if matches!(write, Write::Logged(_, note) if note.is_conflict) {
             continue;
         }
@@ -351,7 +357,8 @@ fn record_committed(
             .stamps
             .check_stamp(group, stored.stamp.time)
             .map_err(|message| ("stamps", message))?;
-        // Do not record a write id for catalog items, which have none, or for silent writes, which change only an item's stamp.
+        // Do not record a write id for catalog items, which have none, or for silent writes, which
+        // change only an item's stamp.
         let is_silent = matches!(write, Write::Logged(_, note) if note.is_silent);
         if is_catalog || is_silent {
             continue;

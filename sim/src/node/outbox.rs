@@ -45,7 +45,8 @@ impl World {
         }
         let Some(first) = arrival.first else {
             self.coverage.increment("messages dropped");
-            // Report one in ten dropped messages to the sender, as a real transport does for a full queue or a broken connection.
+            // Report one in ten dropped messages to the sender, as a real transport does for a full
+            // queue or a broken connection.
             if self.rng.chance(100) {
                 let event = match message.class {
                     Class::Entries => Event::Dropped { group: message.group, to: message.to },

@@ -1,5 +1,5 @@
-//! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its acknowledgement may be
-//! lost (R9 and R18 in `docs/rules.md`).
+//! Carries snapshots over the simulated network, in place of gRPC streams. A snapshot or its
+//! acknowledgement may be lost (R9 and R18 in `docs/rules.md`).
 
 use std::sync::Arc;
 
@@ -39,7 +39,8 @@ impl SnapshotTransport for Endpoint {
                     Next::End(end_index) => break end_index,
                 }
                 transfer.frame_sent(number);
-                // Occasionally simulate a resumed transfer, which reads the remaining frames from a newer view of the engine.
+                // Occasionally simulate a resumed transfer, which reads the remaining frames from a
+                // newer view of the engine.
                 if self.world.with(|world| world.rng.chance(20)).await {
                     source.close_view();
                     self.world.count("snapshots resumed");
@@ -55,7 +56,8 @@ impl SnapshotTransport for Endpoint {
 }
 
 impl Endpoint {
-    /// Simulates the network delay of a snapshot or its acknowledgement. If the message is lost, fails after one second.
+    /// Simulates the network delay of a snapshot or its acknowledgement. If the message is lost,
+    /// fails after one second.
     async fn cross_link(&self, from: usize, to: usize) -> Result<(), String> {
         let length = self.world.with(move |world| {
             let arrival = world.network.draw_arrival(world.now, from, to).first?;

@@ -1,4 +1,5 @@
-//! Connects the background tasks of a process to the simulated world. Deliveries of feeds may arrive late, twice, or not at all.
+//! Connects the background tasks of a process to the simulated world. Deliveries of feeds may
+//! arrive late, twice, or not at all.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ impl UpkeepService for Endpoint {
         })
     }
 
-    /// Returns this node's wall clock instead of a time agreed between nodes, to test that partitions tolerate clock jumps.
+    /// Returns this node's wall clock instead of a time agreed between nodes, to test that
+    /// partitions tolerate clock jumps.
     fn agreed_ms(&self) -> Option<u64> {
         Some(self.resources.runtime.clock.wall_ms())
     }
@@ -89,7 +91,8 @@ impl FeedTransport for Endpoint {
                 return MS;
             }
             if world.rng.chance(200) {
-                // Deliver a late duplicate. Its task belongs to no node, so it survives a crash of the sender.
+                // Deliver a late duplicate. Its task belongs to no node, so it survives a crash of
+                // the sender.
                 let network = world.tasks.handle(None);
                 network.clone().start(async move {
                     network.delay_between(MS, 8 * SECOND).await;

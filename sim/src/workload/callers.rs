@@ -1,8 +1,10 @@
-//! Callers are simulated clients. Each has one call in flight, to a contended item or to a rarely shared one.
+//! Callers are simulated clients. Each has one call in flight, to a contended item or to a rarely
+//! shared one.
 //!
-//! A caller sends its call directly to the presumed leader, and retries after a refusal until it times out. A call that definitely had no
-//! effect is removed from the history. A write with an unknown result stays in it without a response. Items are replaced regularly, so that
-//! their histories stay short enough to check.
+//! A caller sends its call directly to the presumed leader, and retries after a refusal until it
+//! times out. A call that definitely had no effect is removed from the history. A write with an
+//! unknown result stays in it without a response. Items are replaced regularly, so that their
+//! histories stay short enough to check.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
@@ -19,10 +21,11 @@ use crate::world::layout::{ItemName, groups};
 use crate::world::plan::Plan;
 use crate::world::time::{MS, Ns};
 
-/// Clients switch to a new item after this many calls, so that each history stays short enough to check.
+/// Clients switch to a new item after this many calls, so that each history stays short enough to
+/// check.
 const CALLS_MAX: usize = 500;
-/// Clients switch to a new item after this many writes with an unknown result. Each such write can double the
-/// linearizability checker's search space.
+/// Clients switch to a new item after this many writes with an unknown result. Each such write can
+/// double the linearizability checker's search space.
 const UNCERTAIN_MAX: usize = 6;
 
 /// A node's response to a caller.
@@ -159,8 +162,8 @@ impl Callers {
         item
     }
 
-    /// Makes clients prefer the item of `attempt` until `until`. Does nothing and returns false unless the call's
-    /// deadline is more than 50 ms after `until`.
+    /// Makes clients prefer the item of `attempt` until `until`. Does nothing and returns false
+    /// unless the call's deadline is more than 50 ms after `until`.
     pub(crate) fn focus(&mut self, attempt: u64, until: Ns) -> bool {
         let call = self.attempts.get(&attempt).and_then(|call| self.calls.get(call));
         let Some(call) = call.filter(|call| call.until > until + 50 * MS) else { return false };

@@ -47,7 +47,8 @@ impl World {
         pending.attempt = attempt;
         let group = pending.group;
         self.callers.attempts.insert(attempt, call);
-        // Sometimes pick a random node, so that callers find a new leader while the old one still has requests.
+        // Sometimes pick a random node, so that callers find a new leader while the old one still
+        // has requests.
         let node = match self.callers.leaders.get(&group) {
             Some(node) if !self.callers.rng.chance(100) && self.is_present(*node) => *node,
             _ => self.draw_node(),
@@ -56,14 +57,16 @@ impl World {
         if let Some(at) = self.network.draw_rpc_arrival(self.now, perfect) {
             self.queue.push(at, Action::Request { node, attempt });
         }
-        // Forget the leader after sending a read, so that the next request to this group goes to a random node.
+        // Forget the leader after sending a read, so that the next request to this group goes to a
+        // random node.
         let is_read = self.callers.calls.get(&call).is_some_and(|call| call.request.is_none());
         if is_read {
             self.callers.leaders.remove(&group);
         }
     }
 
-    /// Draws a node to call. Callers do not know the nodes that have not joined, and forget those that are lost.
+    /// Draws a node to call. Callers do not know the nodes that have not joined, and forget those
+    /// that are lost.
     fn draw_node(&mut self) -> usize {
         let at = self.callers.rng.index(self.present_nodes().count());
         self.present_nodes().nth(at).expect("a node is present")

@@ -31,7 +31,8 @@ async fn run(world: WorldHandle, layout: Layout, present: usize, loses_node: boo
         world.delay_between(200 * MS, 4 * SECOND).await;
     }
     activate_nodes(&world, layout.nodes()).await;
-    // A voter stays until another node can take its place, and too few nodes remain for five copies.
+    // A voter stays until another node can take its place, and too few nodes remain for five
+    // copies.
     while loses_node && world.catalog().set_copies(COPIES_DEFAULT).await.is_err() {
         world.delay(|_| 50 * MS).await;
     }

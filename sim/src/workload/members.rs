@@ -1,7 +1,8 @@
 //! Operators that move the initial groups, the catalog's included, between the nodes.
 //!
-//! They take the steps of a controller, but less carefully: two of them compete, they abandon moves halfway, and their orders arrive
-//! late, twice or never. The catalog does not list the initial groups, so their records are in [`World::initial_tables`].
+//! They take the steps of a controller, but less carefully: two of them compete, they abandon moves
+//! halfway, and their orders arrive late, twice or never. The catalog does not list the initial
+//! groups, so their records are in [`World::initial_tables`].
 
 use std::sync::Arc;
 
@@ -38,12 +39,14 @@ impl World {
         }
     }
 
-    /// Whether moves still begin. They end with the scheduled faults, so that callers can catch up in an extended safety phase.
+    /// Whether moves still begin. They end with the scheduled faults, so that callers can catch up
+    /// in an extended safety phase.
     pub(crate) const fn starts_moves(&self) -> bool {
         self.now < SAFETY_NS
     }
 
-    /// Takes a step for each initial group that does not have its founding number of copies, or whose record is outdated.
+    /// Takes a step for each initial group that does not have its founding number of copies, or
+    /// whose record is outdated.
     pub(crate) fn finish_moves(&mut self) {
         self.queue.push(self.now + 200 * MS, Action::FinishMoves);
         for group in initial_groups().filter(|group| self.check_initial_copies(*group).is_err()) {
@@ -58,7 +61,8 @@ impl World {
         }
     }
 
-    /// Draws new voters for a group. The number changes often only in layouts that allow small groups.
+    /// Draws new voters for a group. The number changes often only in layouts that allow small
+    /// groups.
     fn draw_voters(&mut self) -> Vec<NodeId> {
         let mut nodes: Vec<usize> = self.node_range().collect();
         self.rng.shuffle(&mut nodes);
@@ -69,7 +73,8 @@ impl World {
         node_ids(&nodes)
     }
 
-    /// Copies a configuration into the group's record, and orders nodes to create and remove their replicas.
+    /// Copies a configuration into the group's record, and orders nodes to create and remove their
+    /// replicas.
     fn record_members(&mut self, group: GroupId, configuration: &Configuration) {
         let Some(table) = self.initial_tables.get_mut(&group) else { return };
         let former: Vec<Member> = table.partitions[0].replicas().copied().collect();
@@ -153,7 +158,8 @@ async fn operate(world: WorldHandle, mut rng: Rng) {
     }
 }
 
-/// Takes the next step towards the voters `target`. Returns whether the group has them, and no other members.
+/// Takes the next step towards the voters `target`. Returns whether the group has them, and no
+/// other members.
 async fn step(world: &WorldHandle, group: GroupId, target: &[NodeId]) -> bool {
     let read = |to: Arc<Endpoint>| async move { Ok((to.node, to.replica(group)?.configuration())) };
     let Ok((leader, configuration)) = world.call_leader(group, read).await else { return false };
@@ -169,7 +175,8 @@ async fn step(world: &WorldHandle, group: GroupId, target: &[NodeId]) -> bool {
     is_done
 }
 
-/// The change that leads towards the voters `target`. It does not wait for learners or for the end of a joint configuration: the leader has to.
+/// The change that leads towards the voters `target`. It does not wait for learners or for the end
+/// of a joint configuration: the leader has to.
 fn next_change(configuration: &Configuration, target: &[NodeId]) -> Option<Change> {
     let votes = |node: &NodeId| configuration.on(*node).is_some_and(|(_, role)| role.votes());
     if target.iter().any(|node| configuration.on(*node).is_none()) {

@@ -1,5 +1,5 @@
-//! Simulated reads of items. Each pauses before and after it reads the engine, so that faults can occur between the
-//! read and its validity checks (R23 in `docs/rules.md`).
+//! Simulated reads of items. Each pauses before and after it reads the engine, so that faults can
+//! occur between the read and its validity checks (R23 in `docs/rules.md`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -49,8 +49,8 @@ impl Endpoint {
             }
             let found = self.get(&replica, item);
             match replica.data.note() {
-                // The read saw incomplete data. Wait until the data is probably restored, so that only the check of the
-                // data generation can reject the read.
+                // The read saw incomplete data. Wait until the data is probably restored, so that
+                // only the check of the data generation can reject the read.
                 None => self.world.delay_between(20 * MS, 200 * MS).await,
                 Some(_) => self.world.delay(World::strong_read_delay).await,
             }
@@ -96,10 +96,11 @@ impl Endpoint {
 }
 
 impl World {
-    /// Injects any pending pause or engine failure into a read that has just checked its lease. For an engine failure,
-    /// returns a receiver that resolves after the engine is reopened.
+    /// Injects any pending pause or engine failure into a read that has just checked its lease. For
+    /// an engine failure, returns a receiver that resolves after the engine is reopened.
     fn inject_read_faults(&mut self, node: usize, attempt: u64) -> Option<oneshot::Receiver<()>> {
-        // Pause the node, and direct other clients to the same item, so that the paused read becomes stale.
+        // Pause the node, and direct other clients to the same item, so that the paused read
+        // becomes stale.
         if let Some(for_ns) = self.nodes[node].pauses_at_read
             && self.callers.focus(attempt, self.now + for_ns)
         {
@@ -125,7 +126,8 @@ impl World {
 
     fn eventual_read_delay(&mut self) -> Ns {
         match self.rng.below(100) {
-            // Sometimes wait long enough for a snapshot or an engine recovery to replace the data during the read.
+            // Sometimes wait long enough for a snapshot or an engine recovery to replace the data
+            // during the read.
             0..=14 => self.rng.between(MS, 200 * MS),
             _ => self.rng.between(US, 50 * US),
         }
@@ -138,7 +140,8 @@ impl World {
         }
         self.queue.push(self.now + self.rng.between(2 * MS, 40 * MS), Action::EventualRead);
         let (node, item) = match self.last_eventual_read {
-            // Half the time, read the same item from the same node again, to check that reads are monotonic.
+            // Half the time, read the same item from the same node again, to check that reads are
+            // monotonic.
             Some(last) if self.rng.chance(500) => last,
             _ => (self.rng.index(self.nodes.len()), self.callers.any_item(&mut self.rng)),
         };
@@ -146,7 +149,8 @@ impl World {
         self.start_eventual_read(node, item);
     }
 
-    /// Reads each contended item from a node, because its data is about to be replaced or was just replaced.
+    /// Reads each contended item from a node, because its data is about to be replaced or was just
+    /// replaced.
     pub(crate) fn read_contended_items(&self, node: usize) {
         for item in self.callers.contended_items() {
             self.start_eventual_read(node, item);

@@ -1,4 +1,5 @@
-//! Makes work for the background tasks of leaders: switches streams and expiry on and off, and writes items that expire.
+//! Makes work for the background tasks of leaders: switches streams and expiry on and off, and
+//! writes items that expire.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::world::{Phase, World};
 const EXPIRING_ITEMS: u64 = 10;
 /// The attribute that holds the id of an item's last write.
 const LAST: &str = "last";
-/// This workload's write ids start above this value, so that they do not collide with those of other clients.
+/// This workload's write ids start above this value, so that they do not collide with those of
+/// other clients.
 const WRITE_ID_BASE: u64 = 1 << 50;
 const EXPIRY_ATTRIBUTE: &str = "ends";
 
@@ -38,8 +40,8 @@ impl World {
             if group == CATALOG_GROUP {
                 continue;
             }
-            // In the liveness phase, stop changing configured groups that send or receive a feed, so that regions and
-            // the index can converge.
+            // In the liveness phase, stop changing configured groups that send or receive a feed,
+            // so that regions and the index can converge.
             let has_feed =
                 regions::counterpart(group).is_some() || [BASE_GROUP, INDEX_GROUP].contains(&group);
             let is_converging = self.phase == Phase::Liveness && has_feed;
@@ -115,14 +117,16 @@ impl World {
         self.start_on(node, |to| async move { drop(to.submit(group, request, SECOND).await) });
     }
 
-    /// Returns the next settings of a partition: disables its stream if it is enabled, and otherwise starts a new one.
+    /// Returns the next settings of a partition: disables its stream if it is enabled, and
+    /// otherwise starts a new one.
     fn next_settings(&mut self, group: GroupId) -> TableSettings {
         let view = StreamView::ALL[self.rng.index(StreamView::ALL.len())];
         let settings = self.settings_workload.settings.entry(group).or_default();
         settings.version += 1;
         settings.regions = regions::regions(group);
         settings.indexes = indexes::indexes(group);
-        // Expiry is off in every fourth version, including the first, so that existing items must be queued when it is enabled.
+        // Expiry is off in every fourth version, including the first, so that existing items must
+        // be queued when it is enabled.
         settings.expires_by = (settings.version % 4 != 1).then(|| EXPIRY_ATTRIBUTE.to_owned());
         match settings.streams.last_mut() {
             Some(last) if last.is_on => last.is_on = false,

@@ -1,4 +1,5 @@
-//! Clients that create tables, write to each partition, and delete the tables again. Two of them compete for the same name.
+//! Clients that create tables, write to each partition, and delete the tables again. Two of them
+//! compete for the same name.
 
 use stator_catalog::placement::{candidates, place};
 use stator_catalog::records::{TableRecord, record_key};

@@ -23,7 +23,8 @@ use crate::requests::{self, Write};
 use crate::rng::Rng;
 
 const TABLE: &str = "items";
-/// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a run.
+/// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a
+/// run.
 const TABLE_ID: u32 = 1_000_000;
 
 /// The number of nodes that have the initial groups at the start.
@@ -40,7 +41,8 @@ pub(crate) struct Layout {
     pub(crate) moves: bool,
     /// The number of nodes that start without replicas.
     pub(crate) spare_nodes: usize,
-    /// One group starts with a single replica, and another with two. Changes of members may shrink any group that far.
+    /// One group starts with a single replica, and another with two. Changes of members may shrink
+    /// any group that far.
     pub(crate) small: bool,
     /// One replica starts late and empty.
     pub(crate) late: bool,
@@ -54,8 +56,8 @@ impl Layout {
         FOUNDERS + self.spare_nodes
     }
 
-    /// Returns the nodes that hold a group's founding replicas. Their order is shuffled by seed and group, but is the same on
-    /// every call, because all nodes must agree on it.
+    /// Returns the nodes that hold a group's founding replicas. Their order is shuffled by seed and
+    /// group, but is the same on every call, because all nodes must agree on it.
     pub(crate) fn members(self, group: GroupId) -> Vec<usize> {
         let count = match (self.small, group.0) {
             (true, GROUPS) => 1,
@@ -80,7 +82,8 @@ pub(crate) fn groups() -> impl Iterator<Item = GroupId> {
     (1..=GROUPS).map(GroupId)
 }
 
-/// The initial groups: the catalog, the callers' table, the remote region's partition and the index.
+/// The initial groups: the catalog, the callers' table, the remote region's partition and the
+/// index.
 pub(crate) fn initial_groups() -> impl Iterator<Item = GroupId> {
     std::iter::once(CATALOG_GROUP).chain(groups()).chain([REMOTE_GROUP, INDEX_GROUP])
 }

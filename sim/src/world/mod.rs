@@ -216,7 +216,8 @@ impl World {
                     self.wake_loops();
                 }
                 Some((at, action)) => {
-                    // Put the event back. It moves behind other events with the same time, but the order stays deterministic.
+                    // Put the event back. It moves behind other events with the same time, but the
+                    // order stays deterministic.
                     self.queue.push(at, action);
                     self.now = end;
                     return;
@@ -322,7 +323,8 @@ impl World {
         }
     }
 
-    /// Returns the event if it can run. Drops events for a crashed process, and defers those for a paused one.
+    /// Returns the event if it can run. Drops events for a crashed process, and defers those for a
+    /// paused one.
     fn admit(&mut self, action: Action) -> Option<Action> {
         let (at, incarnation) = match &action {
             Action::Step { node, incarnation, .. } => (*node, Some(*incarnation)),

@@ -1,6 +1,8 @@
-//! The simulated network. It delays, drops, duplicates and reorders messages, and links can be cut in either direction.
+//! The simulated network. It delays, drops, duplicates and reorders messages, and links can be cut
+//! in either direction.
 //!
-//! A real stream delivers in order and once, but not across reconnects, so nodes must not rely on that.
+//! A real stream delivers in order and once, but not across reconnects, so nodes must not rely on
+//! that.
 
 use crate::rng::Rng;
 use crate::world::layout::NODES_MAX;

@@ -15,7 +15,8 @@ use crate::world::time::{MS, Ns, SECOND};
 
 /// The minimum length of the safety phase.
 pub(crate) const SAFETY_NS: Ns = 60 * SECOND;
-/// The safety phase continues until this many operations have finished, up to twice its minimum length.
+/// The safety phase continues until this many operations have finished, up to twice its minimum
+/// length.
 pub(crate) const OPERATIONS_MIN: u64 = 1000;
 /// The time limit, after the faults end, for writing to every partition and reading every item.
 pub(crate) const LIVENESS_NS: Ns = 20 * SECOND;
@@ -27,7 +28,8 @@ const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
 /// More than a padded item with its key.
 const LARGE_ITEM_BYTES_MAX: usize = 9_500;
 
-/// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug needs a lost node.
+/// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug
+/// needs a lost node.
 const FIRST_LOSS_SEED: u64 = 100;
 
 /// The parameters of a run.
@@ -51,18 +53,21 @@ pub(crate) struct Plan {
     /// The interval between engine flushes.
     pub(crate) flush_every: Ns,
     pub(crate) layout: Layout,
-    /// The loss of a node for good. In such a run, the controller moves all groups, and there are no operators.
+    /// The loss of a node for good. In such a run, the controller moves all groups, and there are
+    /// no operators.
     pub(crate) loss: Option<NodeLoss>,
     /// The node state that triggers a power cut of all nodes, if the run has that fault.
     pub(crate) blackout: BlackoutTrigger,
     /// When the empty replica joins its group, if `layout.late` is set.
     pub(crate) late_at: Ns,
-    /// If set, this node's clock runs at the minimum rate and the others at the maximum. Otherwise the rates are random.
+    /// If set, this node's clock runs at the minimum rate and the others at the maximum. Otherwise
+    /// the rates are random.
     pub(crate) slowest_clock: Option<usize>,
 }
 
 impl Plan {
-    /// Draws a plan. The layout and rare scenarios use `scenario_rng`, so that they do not shift the other draws.
+    /// Draws a plan. The layout and rare scenarios use `scenario_rng`, so that they do not shift
+    /// the other draws.
     pub(crate) fn draw(rng: &mut Rng, scenario_rng: &mut Rng) -> Self {
         let quiet = rng.chance(500).then(|| {
             let from = rng.between(10 * SECOND, 45 * SECOND);
@@ -117,7 +122,8 @@ impl Plan {
         }
     }
 
-    /// Adds the loss of a node to some of the plans whose groups can move and always have three voters.
+    /// Adds the loss of a node to some of the plans whose groups can move and always have three
+    /// voters.
     pub(crate) fn with_node_loss(mut self, seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x6c6f_7373);
         if seed >= FIRST_LOSS_SEED && self.layout.moves && !self.layout.small && rng.chance(600) {
@@ -127,7 +133,8 @@ impl Plan {
         self
     }
 
-    /// Makes the hosts of some plans count as busy and crowded under the simulator's light load, so that they put off entries and leave out heartbeats.
+    /// Makes the hosts of some plans count as busy and crowded under the simulator's light load, so
+    /// that they put off entries and leave out heartbeats.
     pub(crate) const fn with_busy_hosts(mut self, seed: u64) -> Self {
         if seed >= FIRST_LOSS_SEED && seed.is_multiple_of(3) {
             self.config.busy_entries = 1;
@@ -141,12 +148,14 @@ impl Plan {
         fill_bytes(&self.log)
     }
 
-    /// The bytes of old and new items that one request may add to a full entry, so that the entry fits into a record of the log.
+    /// The bytes of old and new items that one request may add to a full entry, so that the entry
+    /// fits into a record of the log.
     pub(crate) const fn image_bytes_max(&self) -> usize {
         record_bytes_max(&self.log) - self.config.entry_bytes_max - ENTRY_OVERHEAD_BYTES
     }
 
-    /// Whether the first write of a request always fits into its entry. Its budget counts the new item, the old one, and the old one's index keys.
+    /// Whether the first write of a request always fits into its entry. Its budget counts the new
+    /// item, the old one, and the old one's index keys.
     pub(crate) const fn fits_every_item(&self) -> bool {
         self.large_per_mille == 0 || self.image_bytes_max() >= 3 * LARGE_ITEM_BYTES_MAX
     }
@@ -175,10 +184,11 @@ fn config(rng: &mut Rng) -> Config {
     }
 }
 
-/// Scales the Raft size limits to the simulated log, in the proportions that `NodeConfig::consensus` uses for a real node's smallest log.
+/// Scales the Raft size limits to the simulated log, in the proportions that
+/// `NodeConfig::consensus` uses for a real node's smallest log.
 fn within_log(config: Config, log: &LogOptions) -> Config {
-    // An entry can exceed `entry_bytes_max`, because the size estimate of its last request omits old item images. Leave
-    // space for a few large items.
+    // An entry can exceed `entry_bytes_max`, because the size estimate of its last request omits
+    // old item images. Leave space for a few large items.
     let excess_bytes_max = 7 * fill_bytes(log);
     let record_bytes_max = record_bytes_max(log);
     let entry_bytes_max = config.entry_bytes_max.min(record_bytes_max - excess_bytes_max);
@@ -193,8 +203,8 @@ const fn fill_bytes(log: &LogOptions) -> usize {
     (log.segment_bytes / 64) as usize
 }
 
-/// Draws the log's sizes. Set `small` only if the run has no large items: a quarter of a segment must fit a full entry
-/// plus an item's old and new image.
+/// Draws the log's sizes. Set `small` only if the run has no large items: a quarter of a segment
+/// must fit a full entry plus an item's old and new image.
 fn log_options(rng: &mut Rng, small: bool) -> LogOptions {
     let sizes =
         if small { [64 << 10, 64 << 10, 128 << 10] } else { [144 << 10, 256 << 10, 512 << 10] };

@@ -1,6 +1,7 @@
 //! Runs async tasks in virtual time: those of `stator-replicas`, and the simulator's own.
 //!
-//! A task that belongs to a process waits while the process is paused, and is dropped when it crashes.
+//! A task that belongs to a process waits while the process is paused, and is dropped when it
+//! crashes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};

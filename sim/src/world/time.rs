@@ -23,7 +23,8 @@ const WALL_BEGIN_MS: u64 = 1_700_000_000_000;
 
 /// Events in time order. Events with equal times keep their insertion order.
 pub(crate) struct Queue<T> {
-    /// The time, sequence number and slot of each event, in one number: it is much faster to compare and to move than the event.
+    /// The time, sequence number and slot of each event, in one number: it is much faster to
+    /// compare and to move than the event.
     heap: BinaryHeap<Reverse<u128>>,
     slots: Vec<Option<T>>,
     free_slots: Vec<u32>,
@@ -54,7 +55,8 @@ impl<T> Queue<T> {
     }
 }
 
-/// A node's clocks. The monotonic clock has a random origin and drifts by up to 10%. The wall clock has a random offset.
+/// A node's clocks. The monotonic clock has a random origin and drifts by up to 10%. The wall clock
+/// has a random offset.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeClock {
     origin_ns: Ns,

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Each crate, and the workspace crates that it may use. Crates that are not listed are not checked.
+/// Each crate, and the workspace crates that it may use. Crates that are not listed are not
+/// checked.
 const ALLOWED: [(&str, &[&str]); 10] = [
     ("model", &[]),
     ("machine", &[]),
@@ -17,7 +18,8 @@ const ALLOWED: [(&str, &[&str]); 10] = [
     ("server", &["catalog", "replicas", "consensus", "storage", "proto", "machine", "model"]),
 ];
 
-/// External crates, and the only workspace crates that may use them. The root uses gRPC only for benchmark targets.
+/// External crates, and the only workspace crates that may use them. The root uses gRPC only for
+/// benchmark targets.
 const RESTRICTED: [(&[&str], &[&str]); 5] = [
     (&["fjall", "sled", "lsm-tree"], &["storage"]),
     (&["raft", "raft-proto", "protobuf", "slog"], &["consensus"]),

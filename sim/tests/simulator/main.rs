@@ -1,4 +1,5 @@
-//! The simulator's own tests: seeds that have to pass, a seed that has to replay, and bugs that have to be found.
+//! The simulator's own tests: seeds that have to pass, a seed that has to replay, and bugs that
+//! have to be found.
 
 #![allow(clippy::print_stdout, reason = "the tests print coverage and seeds")]
 

@@ -1,7 +1,9 @@
-//! Mutation tests: for each planted bug, some ordinary seed must fail. This shows that the simulator can detect such bugs.
+//! Mutation tests: for each planted bug, some ordinary seed must fail. This shows that the
+//! simulator can detect such bugs.
 //!
-//! `mutations.seeds` stores the seed that found each bug, and its test runs that one first. A change to the simulated code changes the run
-//! of a seed. The test then searches for another seed and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
+//! `mutations.seeds` stores the seed that found each bug, and its test runs that one first. A
+//! change to the simulated code changes the run of a seed. The test then searches for another seed
+//! and prints it. With `STATOR_SIM_STORE_SEEDS=1` it also stores it.
 
 use std::fs;
 use std::sync::Mutex;
@@ -34,7 +36,8 @@ fn store_seed(name: &str, seed: u64) {
     fs::write(FILE, lines.join("\n") + "\n").expect("the seeds are writable");
 }
 
-/// Runs a seed with a planted bug, and returns the violation. The bug is thread-local, so tests may run in parallel.
+/// Runs a seed with a planted bug, and returns the violation. The bug is thread-local, so tests may
+/// run in parallel.
 fn violation(mutation: Mutation, seed: u64) -> Option<Violation> {
     plant(Some(mutation));
     let failure = run(seed, None).failure;

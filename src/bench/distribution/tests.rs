@@ -28,7 +28,8 @@ fn latest_follows_a_zipf_distribution_by_age() {
     let records = 1000;
     let shares = shares(Distribution::Latest, records);
     let zeta: f64 = (1..=records).map(|i| (i as f64).powf(-0.99)).sum();
-    // Gray's Zipf generator is exact only for the first two ranks, so later ranks get a wider tolerance.
+    // Gray's Zipf generator is exact only for the first two ranks, so later ranks get a wider
+    // tolerance.
     for (rank, tolerance) in [(0, 0.03), (1, 0.05), (9, 0.3), (99, 0.5)] {
         let wanted = ((rank + 1) as f64).powf(-0.99) / zeta;
         let found = shares[records as usize - 1 - rank];

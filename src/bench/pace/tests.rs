@@ -41,7 +41,8 @@ fn late_clients_receive_the_due_times() {
     assert_eq!(open.release_due(&mut released, start), Some(Duration::from_millis(10)));
     assert_eq!(open.next().now_or_never(), Some(Some(start)));
     assert_eq!(open.next().now_or_never(), None, "nothing else is due");
-    // No client takes an operation for 65 ms. Operations that became due meanwhile must keep their original due times.
+    // No client takes an operation for 65 ms. Operations that became due meanwhile must keep their
+    // original due times.
     assert_eq!(open.release_due(&mut released, after(65)), Some(Duration::from_millis(5)));
     for number in 1..6 {
         assert_eq!(open.next().now_or_never(), Some(Some(after(10 * number))));

@@ -63,7 +63,8 @@ impl Span {
         Self { scale: Scale::Linear, low: 0.0, high: high.max(1e-9) }
     }
 
-    /// The position of a value on the axis, from 0 to 1. `None` if the scale does not contain the value.
+    /// The position of a value on the axis, from 0 to 1. `None` if the scale does not contain the
+    /// value.
     pub(super) fn at(&self, value: f64) -> Option<f64> {
         coordinate(self.scale, value)
             .map(|coordinate| (coordinate - self.low) / (self.high - self.low))
@@ -78,7 +79,8 @@ impl Span {
                 (0..=(self.high / step + 1e-9) as u32).map(|n| named(f64::from(n) * step)).collect()
             }
             Scale::Log => {
-                // Label fewer values per power of ten on a wider range, so that the labels do not overlap.
+                // Label fewer values per power of ten on a wider range, so that the labels do not
+                // overlap.
                 let of: &[f64] = match self.high - self.low {
                     long if long > 2.5 => &[1.0],
                     long if long > 1.2 => &[1.0, 3.0],

@@ -1,10 +1,11 @@
 //! Creates charts as self-contained SVG: line charts ([`Chart`]) and bar charts ([`Bars`]).
 //!
-//! The colours come from the CSS in [`STYLE`], which the enclosing HTML page or SVG file must include. They follow the
-//! reader's light or dark mode.
+//! The colours come from the CSS in [`STYLE`], which the enclosing HTML page or SVG file must
+//! include. They follow the reader's light or dark mode.
 //!
-//! `stator bench` uses this module for its pages, and the comparison in `benches/bars` for its plots. The comparison
-//! includes this directory as it is, so this module must not depend on other parts of the bench.
+//! `stator bench` uses this module for its pages, and the comparison in `benches/bars` for its
+//! plots. The comparison includes this directory as it is, so this module must not depend on other
+//! parts of the bench.
 
 mod axis;
 mod bars;
@@ -22,7 +23,8 @@ mod tests;
 /// The width of a chart. All lengths are in pixels at the natural size.
 const WIDTH: f64 = 760.0;
 
-/// The styles, for pages that contain charts. Most colour-blind readers can distinguish the colours of the lines.
+/// The styles, for pages that contain charts. Most colour-blind readers can distinguish the colours
+/// of the lines.
 pub(super) const STYLE: &str = "\
 :root{--ink:#1f2328;--soft:#636c76;--rule:#d8dee4;--paper:#ffffff;\
 --c0:#0969da;--c1:#bc4c00;--c2:#1a7f37;--c3:#8250df;--c4:#a40e26}\

@@ -1,4 +1,5 @@
-//! Any endpoint of DynamoDB's API, called as its SDKs do: over HTTP/1.1, with a connection for each client.
+//! Any endpoint of DynamoDB's API, called as its SDKs do: over HTTP/1.1, with a connection for each
+//! client.
 //!
 //! Requests carry a dummy signature, so the endpoint must accept any credentials.
 

@@ -1,7 +1,8 @@
 //! A bare gRPC server with Stator's messages, which shows the cost of gRPC alone.
 //!
-//! It runs in a process of its own with the HTTP/2 settings of a node, and the generated client calls it. Messages
-//! are decoded and encoded as usual, but items are not. The difference to a cluster is the cost of the database.
+//! It runs in a process of its own with the HTTP/2 settings of a node, and the generated client
+//! calls it. Messages are decoded and encoded as usual, but items are not. The difference to a
+//! cluster is the cost of the database.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};

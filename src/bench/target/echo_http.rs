@@ -1,7 +1,7 @@
 //! A bare HTTP/1.1 server, which shows the cost of HTTP alone.
 //!
-//! It runs in a process of its own, and the client for DynamoDB's API calls it. It reads the body of each request
-//! without parsing it, and always returns the same answer to GetItem.
+//! It runs in a process of its own, and the client for DynamoDB's API calls it. It reads the body
+//! of each request without parsing it, and always returns the same answer to GetItem.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};

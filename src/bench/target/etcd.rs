@@ -1,9 +1,10 @@
 //! etcd, for comparison. It stores the same records under the keys `TABLE/PARTITION_KEY` or
 //! `TABLE/PARTITION_KEY/POSITION`.
 //!
-//! A put is a Put, a strongly consistent read a linearizable Range of one key, an eventually consistent one is
-//! `serializable`, and a batch is one Txn. Clients are distributed over all members. etcd's members forward writes to
-//! their leader, while Stator's client sends them directly to the partition's leader.
+//! A put is a Put, a strongly consistent read a linearizable Range of one key, an eventually
+//! consistent one is `serializable`, and a batch is one Txn. Clients are distributed over all
+//! members. etcd's members forward writes to their leader, while Stator's client sends them
+//! directly to the partition's leader.
 
 mod messages;
 
@@ -115,7 +116,8 @@ impl EtcdCaller {
 
     async fn range(&mut self, record: u64, items: u32) -> Result<Success, OperationError> {
         let start = self.layout.key(record);
-        // `0` follows `/` in ASCII, so the range ends just after the last key that starts with `TABLE/PARTITION_KEY/`.
+        // `0` follows `/` in ASCII, so the range ends just after the last key that starts with
+        // `TABLE/PARTITION_KEY/`.
         let range_end = format!("{}{}0", self.prefix, start.partition).into();
         let key = self.key(&start);
         let limit = i64::from(items);

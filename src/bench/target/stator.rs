@@ -38,7 +38,8 @@ pub(in crate::bench) struct Stator {
     embedded: Option<Embedded>,
 }
 
-/// An embedded database and its temporary directory. The field order drops the database before the directory is deleted.
+/// An embedded database and its temporary directory. The field order drops the database before the
+/// directory is deleted.
 struct Embedded {
     database: Database,
     _scratch: Option<TempDir>,

@@ -1,4 +1,5 @@
-//! `stator cluster add-node` and `stator cluster remove-node`: change the nodes of a running local cluster.
+//! `stator cluster add-node` and `stator cluster remove-node`: change the nodes of a running local
+//! cluster.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum Change {
     /// Add a node to the running cluster
     ///
-    /// The node takes its share of the replicas in the background. Later runs of the cluster start it too.
+    /// The node takes its share of the replicas in the background. Later runs of the cluster start
+    /// it too.
     AddNode(Directory),
     /// Drain a node of the running cluster, remove it and stop it
     ///

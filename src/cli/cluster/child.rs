@@ -13,13 +13,16 @@ use super::plan::NodePlan;
 use super::scheduling::use_batch_policy;
 use crate::cli::serve::{ReadyLine, RemovedLine};
 
-/// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of `stator serve`.
+/// How long to wait for a node to stop before killing it. This exceeds the shutdown timeout of
+/// `stator serve`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
-/// Environment variables that nodes do not inherit, because one value cannot be valid for all nodes.
+/// Environment variables that nodes do not inherit, because one value cannot be valid for all
+/// nodes.
 const NOT_PASSED_ON: [&str; 4] =
     ["STATOR_CONFIG", "STATOR_ADVERTISE", "STATOR_JOIN", "STATOR_ZONE"];
 
-/// Environment variables that only the first node inherits, because two nodes cannot listen on the same address.
+/// Environment variables that only the first node inherits, because two nodes cannot listen on the
+/// same address.
 pub(super) const SINGLE_NODE_VARIABLES: [&str; 1] = ["STATOR_HTTP_LISTEN"];
 
 /// Removes variables from a command's environment. Ignores the case of names, as nodes do.
@@ -33,10 +36,11 @@ pub(super) fn remove_variables(command: &mut Command, names: &[&str]) {
     }
 }
 
-/// The environment setting that makes mimalloc keep freed memory until the system needs it. Otherwise, zeroing new
-/// pages accounts for a tenth of the cost of a write.
+/// The environment setting that makes mimalloc keep freed memory until the system needs it.
+/// Otherwise, zeroing new pages accounts for a tenth of the cost of a write.
 const KEEP_FREED: (&str, &str) = ("MIMALLOC_PURGE_DECOMMITS", "0");
-/// Nodes with a memory limit below this return freed memory to the system at once. Keeping it could push them over their limit.
+/// Nodes with a memory limit below this return freed memory to the system at once. Keeping it could
+/// push them over their limit.
 const KEEP_FREED_MIN: ByteSize = ByteSize::mib(512);
 const RETURN_FREED: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "0");
 
@@ -123,7 +127,8 @@ impl Child {
         }
     }
 
-    /// Whether the node ended because its cluster has removed it. Call this after the process has ended.
+    /// Whether the node ended because its cluster has removed it. Call this after the process has
+    /// ended.
     pub(super) async fn was_removed(&mut self) -> bool {
         // Reads the rest of its output.
         while self.ready().await {}
@@ -132,12 +137,13 @@ impl Child {
 
     /// Waits until the process ends.
     pub(super) async fn ended(&mut self) -> io::Result<ExitStatus> {
-        // Waiting does not stop the node: `wait` cannot close its standard input, because `start` moved that into `self.pipe`.
+        // Waiting does not stop the node: `wait` cannot close its standard input, because `start`
+        // moved that into `self.pipe`.
         self.process.wait().await
     }
 
-    /// Stops the node by closing its pipe, and kills it after `STOP_TIMEOUT`. Unlike a signal, this skips leadership
-    /// transfer, which is useless when all nodes stop.
+    /// Stops the node by closing its pipe, and kills it after `STOP_TIMEOUT`. Unlike a signal, this
+    /// skips leadership transfer, which is useless when all nodes stop.
     pub(super) async fn stop(mut self) -> io::Result<ExitStatus> {
         drop(self.pipe.take());
         match tokio::time::timeout(STOP_TIMEOUT, self.process.wait()).await {

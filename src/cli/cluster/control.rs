@@ -1,4 +1,5 @@
-//! The socket on which the supervisor receives the requests of `stator cluster add-node` and `remove-node`.
+//! The socket on which the supervisor receives the requests of `stator cluster add-node` and
+//! `remove-node`.
 //!
 //! A connection carries one request and one answer, each a line of JSON.
 
@@ -52,8 +53,9 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// Listens in the directory of a cluster, whose lock the caller holds. Without a socket, for example because the
-    /// path is too long for one, the cluster still runs, and [`send`] reports the cause.
+    /// Listens in the directory of a cluster, whose lock the caller holds. Without a socket, for
+    /// example because the path is too long for one, the cluster still runs, and [`send`] reports
+    /// the cause.
     pub(super) fn listen(dir: &Path) -> Self {
         let path = dir.join(SOCKET);
         // A supervisor that was killed leaves its socket behind.

@@ -22,8 +22,8 @@ pub(super) fn command(dir: &Path) -> String {
     format!("stator cluster --dir {dir}")
 }
 
-/// Refuses the top-level or a `node-N` directory of a local cluster as a data directory. Only warns if `data_dir` is
-/// the actual data directory of one of its nodes.
+/// Refuses the top-level or a `node-N` directory of a local cluster as a data directory. Only warns
+/// if `data_dir` is the actual data directory of one of its nodes.
 pub(crate) fn check_data_dir(data_dir: &Path) -> Result<(), Failure> {
     let is_node = |dir: &Path| {
         dir.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with("node-"))

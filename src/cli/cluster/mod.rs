@@ -7,17 +7,24 @@
 //! D/node-1/data/       the node's data directory
 //! D/node-1/node.log    the node's log
 //! ```
-//! Node *n* (from 0) has the port base + 10 n for clients and peers, and the next one for its admin port. The port after that is reserved.
+//! Node *n* (from 0) has the port base + 10 n for clients and peers, and the next one for its admin
+//! port. The port after that is reserved.
 //!
 //! # Invariants
-//! - Nodes do not outlive the supervisor, however it ends: each holds a pipe from it and ends with the pipe.
-//! - A new cluster starts with all of its nodes. An existing one starts with a majority: a node that cannot start is reported with its
-//!   reason, and the others serve.
-//! - After that, a node that dies or cannot start is started again, with growing pauses. Only a node with an invalid setting is not.
-//! - A node that was removed from the cluster is forgotten. Its directory stays, and its number is never used again.
-//! - A temporary directory is removed at the end: by the supervisor or, if that was killed, by the last of its nodes.
-//! - The engine and the ports of a directory never change, and its nodes only by command; options that differ are refused.
-//! - Nodes are in process groups of their own, so that Ctrl-C in a terminal reaches only the supervisor.
+//! - Nodes do not outlive the supervisor, however it ends: each holds a pipe from it and ends with
+//!   the pipe.
+//! - A new cluster starts with all of its nodes. An existing one starts with a majority: a node
+//!   that cannot start is reported with its reason, and the others serve.
+//! - After that, a node that dies or cannot start is started again, with growing pauses. Only a
+//!   node with an invalid setting is not.
+//! - A node that was removed from the cluster is forgotten. Its directory stays, and its number is
+//!   never used again.
+//! - A temporary directory is removed at the end: by the supervisor or, if that was killed, by the
+//!   last of its nodes.
+//! - The engine and the ports of a directory never change, and its nodes only by command; options
+//!   that differ are refused.
+//! - Nodes are in process groups of their own, so that Ctrl-C in a terminal reaches only the
+//!   supervisor.
 
 mod change;
 mod child;
@@ -50,10 +57,11 @@ use super::stop::Stop;
 
 /// Run a cluster of several nodes on this machine, until Ctrl-C
 ///
-/// Each node is a process of its own. A node that dies is started again. The data is kept in --dir, and the next run continues with it.
+/// Each node is a process of its own. A node that dies is started again. The data is kept in --dir,
+/// and the next run continues with it.
 ///
-/// The other settings of `stator serve` can be given as environment variables, as in STATOR_LOG_BUDGET=256MiB. The address in
-/// STATOR_HTTP_LISTEN is for the first node.
+/// The other settings of `stator serve` can be given as environment variables, as in
+/// STATOR_LOG_BUDGET=256MiB. The address in STATOR_HTTP_LISTEN is for the first node.
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Cluster {
@@ -64,7 +72,8 @@ pub(crate) struct Cluster {
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=plan::NODES_MAX))]
     nodes: Option<u16>,
 
-    /// Keep the data in this directory, which is created if it does not exist [default: ./stator-data]
+    /// Keep the data in this directory, which is created if it does not exist [default:
+    /// ./stator-data]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
@@ -74,8 +83,8 @@ pub(crate) struct Cluster {
 
     /// Use this port for the first node; 0 picks free ports [default: 7400]
     ///
-    /// Each further node has a port that is higher by 10. The admin port of a node is the port after its own. An existing cluster
-    /// keeps its ports.
+    /// Each further node has a port that is higher by 10. The admin port of a node is the port
+    /// after its own. An existing cluster keeps its ports.
     #[arg(long, value_name = "PORT", value_parser = number::from(0..=u16::MAX))]
     base_port: Option<u16>,
 
@@ -93,14 +102,15 @@ pub(crate) struct Cluster {
 
     /// Rebuild the engine of this node from the other nodes; NODE is its number, from 1
     ///
-    /// For a node that does not start because its engine is damaged, or that holds other data than the majority. The old engine is
-    /// kept beside the new one. With --regions, write REGION/NODE.
+    /// For a node that does not start because its engine is damaged, or that holds other data than
+    /// the majority. The old engine is kept beside the new one. With --regions, write REGION/NODE.
     #[arg(long, value_name = "NODE", value_parser = rebuild::target)]
     rebuild_engine: Option<RebuildTarget>,
 
     /// Run a cluster for each of these regions, and connect them
     ///
-    /// Each cluster has a directory of its own below --dir, and ports that are higher by 200 than those of the one before.
+    /// Each cluster has a directory of its own below --dir, and ports that are higher by 200 than
+    /// those of the one before.
     #[arg(
         long,
         value_name = "NAME,...",
@@ -136,7 +146,8 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
     if let Some(change) = cluster.change {
         return change.run().await;
     }
-    // Validate the environment variables once before creating anything, instead of letting each node fail on them.
+    // Validate the environment variables once before creating anything, instead of letting each
+    // node fail on them.
     PartialConfig::from_env(super::serve::variables()).map_err(Failure::usage)?;
     let stop = Stop::listen(cluster.parent_pipe).map_err(Failure::refused)?;
     let scratch = if cluster.temp {

@@ -10,8 +10,8 @@ use super::rebuild;
 /// How many bytes at the end of `node.log` are searched for the reason why the node exited.
 const LOG_END_BYTES: u64 = 8192;
 
-/// Appends to `why` the last line that the node logged after offset `log_start`. Also appends rebuild instructions if
-/// the log mentions `--rebuild-engine`.
+/// Appends to `why` the last line that the node logged after offset `log_start`. Also appends
+/// rebuild instructions if the log mentions `--rebuild-engine`.
 pub(super) fn with_last_line(why: String, node: &NodePlan, dir: &Path, log_start: u64) -> String {
     let Some(log) = log_end(&node.log_file, log_start) else { return why };
     // The last line most likely says why the node ended.

@@ -42,7 +42,8 @@ pub(super) struct NodePlan {
     pub(super) data_dir: PathBuf,
     pub(super) log_file: PathBuf,
     pub(super) port: u16,
-    /// The flag by which the node finds its cluster: `--initial-nodes` or `--join`. The only node needs none.
+    /// The flag by which the node finds its cluster: `--initial-nodes` or `--join`. The only node
+    /// needs none.
     pub(super) cluster_flag: Option<String>,
     pub(super) engine: EngineKind,
     pub(super) memory: Option<ByteSize>,
@@ -56,8 +57,8 @@ impl Plan {
     /// Builds the plan from the options and any existing cluster in `dir`, and locks the directory.
     ///
     /// # Errors
-    /// If the options are invalid or conflict with the existing cluster, a new cluster's port is taken, or `dir` is
-    /// locked or holds unrelated files.
+    /// If the options are invalid or conflict with the existing cluster, a new cluster's port is
+    /// taken, or `dir` is locked or holds unrelated files.
     pub(super) fn new(options: &Cluster, dir: PathBuf) -> Result<Self, Failure> {
         if let Some(memory) = options.memory {
             let config = NodeConfig { memory, ..NodeConfig::default() };
@@ -142,7 +143,8 @@ fn new_record(options: &Cluster) -> Result<Record, Failure> {
     };
     let ports = ports::from_base(base, nodes)
         .map_err(|why| Failure::usage(format!("invalid --base-port {base}: {why}")))?;
-    // Check that the ports are free before creating anything, because a cluster cannot change its ports later.
+    // Check that the ports are free before creating anything, because a cluster cannot change its
+    // ports later.
     if let Some((node, why)) = ports::taken(&ports) {
         return Err(Failure::refused(format!(
             "node {node} cannot listen on {why}\nGive another --base-port, or --base-port 0 for free ports. If a cluster is running \
@@ -218,7 +220,8 @@ fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Locks the directory for this process. The lock file is never removed, or two processes could lock different files with the same name.
+/// Locks the directory for this process. The lock file is never removed, or two processes could
+/// lock different files with the same name.
 fn lock(dir: &Path) -> Result<File, Failure> {
     let refused = |error: io::Error| Failure::refused(format!("{}: {error}", dir.display()));
     fs::create_dir_all(dir).map_err(refused)?;
@@ -237,10 +240,12 @@ fn lock(dir: &Path) -> Result<File, Failure> {
     Ok(lock)
 }
 
-/// Deletes the directory of a temporary cluster, if its supervisor and all of its nodes have ended. Each node calls this at its end, after it
-/// has released its lock, so that at least the last one finds no locks.
+/// Deletes the directory of a temporary cluster, if its supervisor and all of its nodes have ended.
+/// Each node calls this at its end, after it has released its lock, so that at least the last one
+/// finds no locks.
 pub(in crate::cli) fn remove_temporary(dir: &Path) {
-    // Probe with a shared lock, so that two nodes that probe at once do not mistake each other for the lock's owner.
+    // Probe with a shared lock, so that two nodes that probe at once do not mistake each other for
+    // the lock's owner.
     let is_held = |lock: &Path| {
         let opened = OpenOptions::new().write(true).open(lock);
         opened.is_ok_and(|open| flock(&open, FlockOperation::NonBlockingLockShared).is_err())

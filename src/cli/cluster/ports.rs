@@ -5,9 +5,11 @@ use std::net::{Ipv4Addr, TcpListener};
 
 /// The distance between the ports of two nodes.
 const STEP: u16 = 10;
-/// Each node gets three consecutive ports: one for clients and peers, the admin port, and a reserved one.
+/// Each node gets three consecutive ports: one for clients and peers, the admin port, and a
+/// reserved one.
 const PORTS_OF_A_NODE: u16 = 3;
-/// The range to search for free ports. It is below the ephemeral range, so that no outgoing connection takes the port of a restarting node.
+/// The range to search for free ports. It is below the ephemeral range, so that no outgoing
+/// connection takes the port of a restarting node.
 const FREE: std::ops::Range<u16> = 10_000..30_000;
 const ATTEMPTS: usize = 200;
 /// How many nodes fit between the base ports of two regions.
@@ -42,7 +44,8 @@ pub(super) fn free_base(nodes: u16) -> Result<u16, String> {
         .ok_or_else(|| format!("no free ports were found in {ATTEMPTS} attempts"))
 }
 
-/// Picks the port for the added node `number`: the one that follows from the base, or else the next free one.
+/// Picks the port for the added node `number`: the one that follows from the base, or else the next
+/// free one.
 pub(super) fn for_added(base: u16, number: usize, used: &[u16]) -> Option<u16> {
     let slots = (0..SLOTS).filter_map(|skipped| {
         u16::try_from((number.saturating_sub(1) % SLOTS + skipped) % SLOTS).ok()
@@ -54,7 +57,8 @@ pub(super) fn for_added(base: u16, number: usize, used: &[u16]) -> Option<u16> {
 /// Returns the first node (from 1) whose ports are taken, and why.
 pub(super) fn taken(ports: &[u16]) -> Option<(usize, String)> {
     (1..).zip(ports).find_map(|(node, first)| {
-        // Check only the client and admin ports, because the node does not bind its reserved third port.
+        // Check only the client and admin ports, because the node does not bind its reserved third
+        // port.
         let why = [*first, first + 1].into_iter().find_map(|port| {
             let address = (Ipv4Addr::LOCALHOST, port);
             TcpListener::bind(address).err().map(|error| format!("127.0.0.1:{port}: {error}"))

@@ -59,13 +59,14 @@ impl RebuildTarget {
     }
 }
 
-/// Returns the advice to rebuild the engine of a node, if its log asks for that. The log names the flag of `stator
-/// serve`, which users of `stator cluster` cannot use.
+/// Returns the advice to rebuild the engine of a node, if its log asks for that. The log names the
+/// flag of `stator serve`, which users of `stator cluster` cannot use.
 pub(super) fn advice(log: &str, dir: &Path, node: usize) -> Option<String> {
     if !log.contains(FLAG) {
         return None;
     }
-    // With `--regions`, the user must restart the parent command, not the supervisor of this region.
+    // With `--regions`, the user must restart the parent command, not the supervisor of this
+    // region.
     let region = std::env::var("STATOR_REGION").ok().filter(|region| dir.ends_with(region));
     let command = match (region, dir.parent()) {
         (Some(region), Some(all)) => format!("{} {FLAG} {region}/{node}", regions_command(all)),

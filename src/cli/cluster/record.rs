@@ -1,4 +1,5 @@
-//! `cluster.json`: the settings of a directory's cluster, and the addresses of its nodes. Programs may read it.
+//! `cluster.json`: the settings of a directory's cluster, and the addresses of its nodes. Programs
+//! may read it.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -14,7 +15,8 @@ const FORMAT: u32 = 1;
 /// The maximum size of `cluster.json`, far above that of any valid file.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The contents of `cluster.json`. Each list but `founders` has one element per node, in node order.
+/// The contents of `cluster.json`. Each list but `founders` has one element per node, in node
+/// order.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Record {
     /// The format of this file.
@@ -24,13 +26,15 @@ pub(crate) struct Record {
     pub(crate) engine: EngineKind,
     /// The first node's port.
     pub(crate) base_port: u16,
-    /// The numbers of the nodes, which name their directories. Files of older versions have none, and count from 1.
+    /// The numbers of the nodes, which name their directories. Files of older versions have none,
+    /// and count from 1.
     #[serde(default)]
     pub(crate) numbers: Vec<usize>,
     /// The highest number that a node has ever had.
     #[serde(default)]
     pub(crate) last_number: usize,
-    /// The endpoints of the nodes that founded the cluster, including removed ones. They have the first numbers.
+    /// The endpoints of the nodes that founded the cluster, including removed ones. They have the
+    /// first numbers.
     #[serde(default)]
     pub(crate) founders: Vec<String>,
     /// The addresses for clients.

@@ -1,7 +1,8 @@
 //! Several clusters at once, each a region: `stator cluster --regions us-east,eu-west`.
 //!
-//! Each region has a supervisor of its own, in a directory of its own, as if it had been started by hand. This process starts them, connects
-//! the regions and stops them. The supervisors hold a pipe from it, and end with the pipe.
+//! Each region has a supervisor of its own, in a directory of its own, as if it had been started by
+//! hand. This process starts them, connects the regions and stops them. The supervisors hold a pipe
+//! from it, and end with the pipe.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -24,7 +25,8 @@ use super::record::{Record, replace};
 use crate::cli::output::{Failure, print_error, print_status};
 use crate::cli::stop::Stop;
 
-/// The distance between the base ports of two regions. It fits the maximum of 15 nodes, whose ports are 10 apart.
+/// The distance between the base ports of two regions. It fits the maximum of 15 nodes, whose ports
+/// are 10 apart.
 const STEP: u16 = 200;
 /// How long a region may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(150);
@@ -36,7 +38,8 @@ struct Running {
     name: String,
     process: Child,
     pipe: Option<ChildStdin>,
-    /// The JSON line that the region's supervisor printed when it became ready. It contains the endpoints.
+    /// The JSON line that the region's supervisor printed when it became ready. It contains the
+    /// endpoints.
     ready: Value,
 }
 
@@ -150,8 +153,8 @@ pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result
 
 async fn start(dir: &Path, options: &Cluster, regions: &mut Vec<Running>) -> Result<(), Failure> {
     let mut connected = ConnectedPairs::read(dir)?;
-    // Forget the saved connections of regions without a readable cluster record: they count as new and must be
-    // connected again.
+    // Forget the saved connections of regions without a readable cluster record: they count as new
+    // and must be connected again.
     let is_old = |name: &String| matches!(Record::read(&dir.join(name)), Ok(Some(_)));
     connected.0.retain(|(one, other)| is_old(one) && is_old(other));
     for (at, name) in (0..).zip(&options.regions) {

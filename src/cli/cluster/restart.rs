@@ -19,8 +19,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The restart backoff is reset if a node ran for this long.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
-/// The exit code of a node with an invalid setting. It is not restarted, because that would fail again. After any other exit code a restart
-/// may succeed, for example once a port is free.
+/// The exit code of a node with an invalid setting. It is not restarted, because that would fail
+/// again. After any other exit code a restart may succeed, for example once a port is free.
 const WRONG_SETTING: i32 = 2;
 
 /// An event that the task of a node reports. Each holds the node's number.
@@ -30,7 +30,8 @@ pub(super) enum Event {
     Ended(usize, String),
     /// The node cannot start because of an invalid setting, and is not retried.
     Refused(usize, String),
-    /// The node exited because its cluster has removed it. `cluster.json` does not list it any more.
+    /// The node exited because its cluster has removed it. `cluster.json` does not list it any
+    /// more.
     Removed(usize),
 }
 
@@ -57,7 +58,8 @@ pub(super) async fn keep_running(
                     return;
                 }
                 Some(end) => {
-                    // Once the node has been ready, its rebuild is complete, so later restarts omit `--rebuild-engine`.
+                    // Once the node has been ready, its rebuild is complete, so later restarts omit
+                    // `--rebuild-engine`.
                     rebuild &= !end.was_ready;
                     (describe(end.status), end.refusal())
                 }
@@ -66,8 +68,9 @@ pub(super) async fn keep_running(
             Err(error) => (format!("could not be started: {error}"), None),
         };
         let has_started = *shared.started.borrow();
-        // Give up on the node with `--no-restart`, or if the cluster is still starting. A rebuilding node is retried
-        // during startup too, because the peers that it needs may start later.
+        // Give up on the node with `--no-restart`, or if the cluster is still starting. A
+        // rebuilding node is retried during startup too, because the peers that it needs may start
+        // later.
         if !(has_started || rebuild) || !shared.restart {
             if has_started {
                 shared.report(&format!("node {} {why}", node.number));
@@ -99,7 +102,8 @@ pub(super) async fn keep_running(
     }
 }
 
-/// Returns the pause before a restart, given the pause before the last one and how long the node ran since then.
+/// Returns the pause before a restart, given the pause before the last one and how long the node
+/// ran since then.
 fn pause_after(former: Option<Duration>, ran: Duration) -> Duration {
     match former {
         Some(former) if ran < BACKOFF_RESET_AFTER => (former * 2).min(PAUSE_MAX),
@@ -115,7 +119,8 @@ struct End {
 }
 
 impl End {
-    /// Returns the exit code of a node that could not start and reported why. A crash has a signal or another code.
+    /// Returns the exit code of a node that could not start and reported why. A crash has a signal
+    /// or another code.
     fn refusal(&self) -> Option<i32> {
         let code = self.status.code().filter(|code| matches!(code, 1 | 2))?;
         (!self.was_ready).then_some(code)
@@ -123,7 +128,8 @@ impl End {
 }
 
 impl Shared {
-    /// Waits until a node's process exits, and returns how it ended. If `stop` is set first, stops the process and returns `None`.
+    /// Waits until a node's process exits, and returns how it ended. If `stop` is set first, stops
+    /// the process and returns `None`.
     async fn watch(
         &self,
         mut child: Child,
@@ -141,8 +147,8 @@ impl Shared {
             _ = stop.wait_for(|stop| *stop) => None,
         };
         if ready == Some(true) {
-            // Read `started` before sending the event, which may complete the cluster's start. Otherwise this node
-            // could be announced twice.
+            // Read `started` before sending the event, which may complete the cluster's start.
+            // Otherwise this node could be announced twice.
             let started = *self.started.borrow();
             let _ = self.events.send(Event::Ready(number));
             if !first || started {

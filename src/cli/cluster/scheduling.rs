@@ -1,9 +1,11 @@
 //! How the nodes of a local cluster share the machine's cores.
 //!
-//! By default, a thread that is woken by a message may take the core from the sender, and each handles only a few requests before it sleeps again.
-//! With Linux's policy `SCHED_BATCH`, it takes an idle core or waits, so busy nodes work in larger batches.
+//! By default, a thread that is woken by a message may take the core from the sender, and each
+//! handles only a few requests before it sleeps again. With Linux's policy `SCHED_BATCH`, it takes
+//! an idle core or waits, so busy nodes work in larger batches.
 
-/// Gives the processes that this thread starts the policy `SCHED_BATCH`, unless the user has chosen a policy or a nice value.
+/// Gives the processes that this thread starts the policy `SCHED_BATCH`, unless the user has chosen
+/// a policy or a nice value.
 #[cfg(target_os = "linux")]
 pub(super) fn use_batch_policy() {
     use thread_priority::NormalThreadSchedulePolicy::{Batch, Other};

@@ -22,7 +22,8 @@ use crate::cli::{aws, serve};
 
 /// How long the supervisor may take to stop, with its nodes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
-/// The line that `--json` prints when the cluster is ready. All lists are in the order of the nodes.
+/// The line that `--json` prints when the cluster is ready. All lists are in the order of the
+/// nodes.
 #[derive(Serialize)]
 struct ReadyLine<'a> {
     ready: bool,
@@ -163,7 +164,8 @@ impl Supervisor {
         }
     }
 
-    /// Records a new node and starts it. The record comes first, so that the next run starts a node that has joined.
+    /// Records a new node and starts it. The record comes first, so that the next run starts a node
+    /// that has joined.
     fn add_node(&mut self) -> Result<usize, Failure> {
         let (plan, record) = (&self.shared.plan, self.shared.record());
         if record.numbers.len() >= NODES_MAX.into() {
@@ -203,7 +205,8 @@ impl Shared {
                 endpoints: &record.endpoints,
                 admin: &record.admin,
                 pids: &record.pids,
-                // Print an absolute path, because the reading program may have another working directory.
+                // Print an absolute path, because the reading program may have another working
+                // directory.
                 dir: &std::path::absolute(&self.plan.dir).unwrap_or(self.plan.dir.clone()),
             };
             // This fails only for a directory whose name is not UTF-8.
@@ -218,7 +221,8 @@ impl Shared {
                 None => print_status(format_args!("node {n}: not running")),
             }
         }
-        // Suggest `STATOR_ENDPOINTS` only for a non-default directory. Commands find a cluster in the default one automatically.
+        // Suggest `STATOR_ENDPOINTS` only for a non-default directory. Commands find a cluster in
+        // the default one automatically.
         if self.plan.dir != Path::new(CLUSTER_DIR) {
             print_status(format_args!("export STATOR_ENDPOINTS={}", record.endpoints.join(",")));
         }
@@ -236,7 +240,8 @@ impl Shared {
         }
     }
 
-    /// Prints a status message. With `--json` it goes to standard error, so that standard output contains only JSON.
+    /// Prints a status message. With `--json` it goes to standard error, so that standard output
+    /// contains only JSON.
     pub(super) fn report(&self, text: &str) {
         if self.json {
             note(text);

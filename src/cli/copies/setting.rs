@@ -1,4 +1,5 @@
-//! The settings for the number of copies: `stator admin copies`, and the `--copies` flags of tables.
+//! The settings for the number of copies: `stator admin copies`, and the `--copies` flags of
+//! tables.
 
 use serde_json::json;
 
@@ -8,8 +9,9 @@ use crate::cli::output::{Failure, Format, Output, note, print};
 
 /// Show or set the cluster's number of copies
 ///
-/// It applies to all tables that have no setting of their own (`stator table update --copies`). The cluster adds or removes replicas in
-/// the background. With fewer nodes than copies, each node has one copy.
+/// It applies to all tables that have no setting of their own (`stator table update --copies`). The
+/// cluster adds or removes replicas in the background. With fewer nodes than copies, each node has
+/// one copy.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct ClusterSetting {
     /// Keep this many copies: 1, 3 or 5 [default: show the setting]

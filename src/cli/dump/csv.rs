@@ -1,4 +1,5 @@
-//! Dumps as CSV or TSV. The header names the attributes of all items, so the items are first written to a temporary file.
+//! Dumps as CSV or TSV. The header names the attributes of all items, so the items are first
+//! written to a temporary file.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write};

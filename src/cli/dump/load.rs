@@ -23,30 +23,36 @@ const SAVE_EVERY: u64 = 1000;
 
 /// Write the items in files into a table
 ///
-/// Recognizes the format of each file: dumps of `stator dump`, JSON lines and arrays (plain or DynamoDB's JSON), exports of DynamoDB to S3,
-/// output of `aws dynamodb scan`, files for `aws dynamodb batch-write-item`, models of NoSQL Workbench, exports of Data Pipeline and Hive,
+/// Recognizes the format of each file: dumps of `stator dump`, JSON lines and arrays (plain or
+/// DynamoDB's JSON), exports of DynamoDB to S3, output of `aws dynamodb scan`, files for
+/// `aws dynamodb batch-write-item`, models of NoSQL Workbench, exports of Data Pipeline and Hive,
 /// and CSV or TSV with a header. Files can be compressed with gzip or zstd.
 ///
-/// An item replaces the one with the same key, so the same file can be loaded again. Continue a load that was interrupted with --resume.
+/// An item replaces the one with the same key, so the same file can be loaded again. Continue a
+/// load that was interrupted with --resume.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Load {
     /// Name of the table to write to
     table: String,
 
-    /// Files to read, in this order: - is standard input, and a folder is an export to S3 or output of dynamodump, Data Pipeline or Spark
+    /// Files to read, in this order: - is standard input, and a folder is an export to S3 or output
+    /// of dynamodump, Data Pipeline or Spark
     #[arg(value_name = "FILE", default_value = "-")]
     files: Vec<PathBuf>,
 
-    /// Create the table with this partition key and sort key if it does not exist, as in artist:S,song:S
+    /// Create the table with this partition key and sort key if it does not exist, as in
+    /// artist:S,song:S
     ///
-    /// TYPE is S (string), N (number) or B (binary). A dump, a model of NoSQL Workbench and a backup of dynamodump contain the key.
+    /// TYPE is S (string), N (number) or B (binary). A dump, a model of NoSQL Workbench and a
+    /// backup of dynamodump contain the key.
     #[arg(long, value_name = "NAME:TYPE[,NAME:TYPE]", value_parser = primary_key)]
     key: Option<KeySchema>,
 
-    /// Convert attributes to these types, as in price:N,sold:BOOL; other columns of CSV and TSV are strings, except keys
+    /// Convert attributes to these types, as in price:N,sold:BOOL; other columns of CSV and TSV are
+    /// strings, except keys
     ///
-    /// TYPE is S, N, B (base64) or BOOL; or L, M, SS, NS or BS, written as JSON or as in DynamoDB's console. In JSON files, strings are
-    /// converted like cells, and arrays to sets.
+    /// TYPE is S, N, B (base64) or BOOL; or L, M, SS, NS or BS, written as JSON or as in DynamoDB's
+    /// console. In JSON files, strings are converted like cells, and arrays to sets.
     #[arg(long, value_name = "NAME:TYPE,...", value_parser = types)]
     types: Vec<BTreeMap<String, AttributeType>>,
 
@@ -54,11 +60,13 @@ pub(crate) struct Load {
     #[arg(long)]
     no_quotes: bool,
 
-    /// Read CSV as `stator dump` writes it: remove the apostrophes before formulas, and keep all spaces
+    /// Read CSV as `stator dump` writes it: remove the apostrophes before formulas, and keep all
+    /// spaces
     #[arg(long, conflicts_with = "no_quotes")]
     from_dump: bool,
 
-    /// Skip invalid items, and write them to this new file as JSON lines, with their position and the reason
+    /// Skip invalid items, and write them to this new file as JSON lines, with their position and
+    /// the reason
     #[arg(long, value_name = "FILE")]
     skip_invalid: Option<PathBuf>,
 

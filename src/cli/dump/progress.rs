@@ -1,4 +1,5 @@
-//! The progress of a dump or a load: for the progress bar, for `--resume`, and for the message after Ctrl-C.
+//! The progress of a dump or a load: for the progress bar, for `--resume`, and for the message
+//! after Ctrl-C.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -93,8 +94,8 @@ impl Progress for LoadProgress {
     }
 }
 
-/// The small file beside a dump that holds the progress of one command. A dump and each load of it have files of their own, so that
-/// none overwrites what another needs for `--resume`.
+/// The small file beside a dump that holds the progress of one command. A dump and each load of it
+/// have files of their own, so that none overwrites what another needs for `--resume`.
 #[derive(Debug)]
 pub(super) struct ProgressFile {
     path: PathBuf,
@@ -115,7 +116,8 @@ impl ProgressFile {
 
     fn beside(dump: &Path, ending: &str) -> Self {
         let path = |ending: &str| {
-            // Strip any trailing slash, so that the progress file is next to a folder and not inside it.
+            // Strip any trailing slash, so that the progress file is next to a folder and not
+            // inside it.
             let mut name = dump.components().collect::<PathBuf>().into_os_string();
             name.push(ending);
             PathBuf::from(name)
@@ -123,7 +125,8 @@ impl ProgressFile {
         Self { path: path(ending), shared: path(".progress") }
     }
 
-    /// Reads the progress of an earlier run. `is_own` says whether the progress belongs to this command.
+    /// Reads the progress of an earlier run. `is_own` says whether the progress belongs to this
+    /// command.
     ///
     /// # Errors
     /// If the progress file is missing, unreadable or malformed.
@@ -144,7 +147,8 @@ impl ProgressFile {
         }
     }
 
-    /// Reads a legacy `FILE.progress`. If `is_own` accepts its contents, renames it to the current name and returns them.
+    /// Reads a legacy `FILE.progress`. If `is_own` accepts its contents, renames it to the current
+    /// name and returns them.
     fn take_shared<T: Progress>(&self, is_own: impl Fn(&T) -> bool) -> Option<T> {
         let progress = serde_json::from_slice(&fs::read(&self.shared).ok()?).ok()?;
         if !is_own(&progress) {
@@ -174,7 +178,8 @@ impl ProgressFile {
     }
 }
 
-/// Tracks a running dump or load. An interrupt saves and reports the progress, and ends the process.
+/// Tracks a running dump or load. An interrupt saves and reports the progress, and ends the
+/// process.
 pub(super) struct Tracker<T> {
     state: Arc<Mutex<State<T>>>,
     bar: ProgressBar,
@@ -189,13 +194,15 @@ struct State<T> {
 }
 
 impl<T: Progress> Tracker<T> {
-    /// Starts the progress bar and the signal handler, and saves `progress` to `file`, if given. `bytes` is the total input size, if known.
+    /// Starts the progress bar and the signal handler, and saves `progress` to `file`, if given.
+    /// `bytes` is the total input size, if known.
     pub(super) fn start(
         progress: T,
         file: Option<ProgressFile>,
         bytes: Option<u64>,
     ) -> Result<Self, Failure> {
-        // Continue without a progress file if it cannot be written, so that a dump in a read-only directory can still be loaded.
+        // Continue without a progress file if it cannot be written, so that a dump in a read-only
+        // directory can still be loaded.
         let written = file.as_ref().map(|file| file.write(&progress));
         let file = match written {
             Some(Err(failure)) => {
@@ -209,10 +216,12 @@ impl<T: Progress> Tracker<T> {
         let tracker = Self { state, bar: bar(bytes), reports };
         let (state, bar) = (tracker.state.clone(), tracker.bar.clone());
         let mut stop = Stop::listen(false).map_err(Failure::refused)?;
-        // Handle signals in a separate task, because the work may be waiting for a file or a pipe, where it cannot be interrupted.
+        // Handle signals in a separate task, because the work may be waiting for a file or a pipe,
+        // where it cannot be interrupted.
         tokio::spawn(async move {
             let signal = stop.requested().await;
-            // The lock is held until the process ends, so that the progress stays as it is reported.
+            // The lock is held until the process ends, so that the progress stays as it is
+            // reported.
             let state = lock(&state);
             bar.finish_and_clear();
             if !state.is_finished {
@@ -249,7 +258,8 @@ impl<T: Progress> Tracker<T> {
         self.bar.finish_and_clear();
     }
 
-    /// Saves the progress of a failed run. If that succeeds, adds advice about `--resume` to `failure`.
+    /// Saves the progress of a failed run. If that succeeds, adds advice about `--resume` to
+    /// `failure`.
     pub(super) fn failed(self, failure: Failure) -> Failure {
         self.bar.finish_and_clear();
         let mut state = lock(&self.state);
@@ -287,14 +297,16 @@ impl<T: Progress> State<T> {
     }
 }
 
-/// Produces periodic progress lines, which replace the progress bar when standard error is not a terminal.
+/// Produces periodic progress lines, which replace the progress bar when standard error is not a
+/// terminal.
 struct Reports {
     /// The time of the last report, or of the start.
     last: Instant,
 }
 
 impl Reports {
-    /// The text of the next report, if it is due. `all` is the total number of bytes, if it is known.
+    /// The text of the next report, if it is due. `all` is the total number of bytes, if it is
+    /// known.
     fn next(&mut self, now: Instant, items: u64, bytes: u64, all: Option<u64>) -> Option<String> {
         if now.duration_since(self.last) < REPORT_EVERY {
             return None;

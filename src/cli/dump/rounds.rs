@@ -1,7 +1,7 @@
 //! Writes the changes of a load in rounds, each of several batches at once.
 //!
-//! A round has at most one change per item, and finishes before the next round starts. So if the files change an item
-//! several times, the last change wins.
+//! A round has at most one change per item, and finishes before the next round starts. So if the
+//! files change an item several times, the last change wins.
 //!
 //! The error of a batch does not name the item. So each change is checked here, and one that only
 //! the database can judge is sent alone.
@@ -225,7 +225,8 @@ impl<'a> Rounds<'a> {
     }
 }
 
-/// Checks a change as the database does, except for global indexes. Returns its key and its request.
+/// Checks a change as the database does, except for global indexes. Returns its key and its
+/// request.
 pub(super) fn check(
     table: &str,
     schema: &KeySchema,

@@ -79,7 +79,8 @@ impl Files {
         Ok(Self { waiting, count, code_page, options, definition, size, bytes })
     }
 
-    /// Skips files up to the one with this name, and opens that one. Returns `None` if there is no such file.
+    /// Skips files up to the one with this name, and opens that one. Returns `None` if there is no
+    /// such file.
     pub(super) fn skip_to(&mut self, name: &str) -> Result<Option<Opened>, Failure> {
         let at = self.waiting.iter().position(|file| name_of(&file.path) == name);
         let Some(at) = at else { return Ok(None) };
@@ -106,7 +107,8 @@ impl Files {
             let source = Source::open_with(from, self.code_page, options);
             match source.map_err(|why| refused(&name, why))? {
                 Some(source) => return Ok(Some(Opened { source, name, items })),
-                // Skip an empty file unless a manifest expects items: exports have a file even for an empty partition.
+                // Skip an empty file unless a manifest expects items: exports have a file even for
+                // an empty partition.
                 None if is_part && items.is_none_or(|items| items == 0) => {}
                 None if items.is_some() || self.count == 1 => {
                     return Err(refused(&name, "the file is empty"));
@@ -117,8 +119,8 @@ impl Files {
         Ok(None)
     }
 
-    /// Reads `first` and the remaining files on a blocking thread. Returns a channel of their changes, and a task that
-    /// yields notes for the user or a read error.
+    /// Reads `first` and the remaining files on a blocking thread. Returns a channel of their
+    /// changes, and a task that yields notes for the user or a read error.
     pub(super) fn read(
         mut self,
         first: Option<Opened>,

@@ -11,7 +11,8 @@ use crate::cli::endpoints::Connection;
 use crate::cli::output::{Failure, note};
 use crate::cli::table::{describe, wait_until_deleted};
 
-/// Finds the table to load into, or creates it if `check` accepts its primary key. Also returns whether it is new.
+/// Finds the table to load into, or creates it if `check` accepts its primary key. Also returns
+/// whether it is new.
 pub(super) async fn table_for(
     connection: &Connection,
     name: &str,
@@ -20,7 +21,8 @@ pub(super) async fn table_for(
 ) -> Result<(TableDescription, bool), Failure> {
     let client = &connection.client;
     match client.describe_table().table_name(name).send().await {
-        // Do not load into a table that is being deleted. Wait until it is deleted, then create a new one.
+        // Do not load into a table that is being deleted. Wait until it is deleted, then create a
+        // new one.
         Ok(found) if found.table.status == TableStatus::Deleting => {
             note(format_args!("waiting until the old table {name} is deleted"));
             wait_until_deleted(connection, name).await?;
@@ -46,8 +48,8 @@ pub(super) async fn table_for(
             "there is no table {name}. To create it, give its primary key, as in --key artist:S,song:S"
         )));
     };
-    // Check `--key` against the first item before creating the table, or a table with a misspelt key would block the
-    // next attempt.
+    // Check `--key` against the first item before creating the table, or a table with a misspelt
+    // key would block the next attempt.
     if !plan.is_from_file {
         check(&schema)?;
     }
@@ -129,8 +131,8 @@ pub(super) fn columns(
     })
 }
 
-/// Creates the file's global indexes, one at a time. Call this after loading: an existing index would reject items
-/// whose index keys are invalid.
+/// Creates the file's global indexes, one at a time. Call this after loading: an existing index
+/// would reject items whose index keys are invalid.
 pub(super) async fn add_indexes(
     connection: &Connection,
     table: &str,

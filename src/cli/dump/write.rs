@@ -20,7 +20,8 @@ use crate::cli::output::{Failure, note};
 
 /// Write a table's items to a file
 ///
-/// `stator load` reads all formats; the default one also contains the table's schema. Each item is read on its own: the dump may or may not contain what is written to the table while it runs.
+/// `stator load` reads all formats; the default one also contains the table's schema. Each item is
+/// read on its own: the dump may or may not contain what is written to the table while it runs.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dump {
     /// Name of the table
@@ -145,7 +146,8 @@ pub(crate) async fn dump(dump: Dump) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes the items after `start_key`. In the `stator` format, also writes the header (unless already written) and the footer.
+/// Writes the items after `start_key`. In the `stator` format, also writes the header (unless
+/// already written) and the footer.
 async fn write_table(
     connection: &Connection,
     dump: &Dump,
@@ -251,7 +253,8 @@ impl Lines {
     }
 }
 
-/// Opens the file of an interrupted dump, and truncates it to `bytes`, its length at the last checkpoint.
+/// Opens the file of an interrupted dump, and truncates it to `bytes`, its length at the last
+/// checkpoint.
 fn reopen(path: &Path, bytes: u64) -> io::Result<File> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     if file.metadata()?.len() < bytes {

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 
-/// The flags of `stator local` that take a value. Flags may have one dash, too, like the arguments around them.
+/// The flags of `stator local` that take a value. Flags may have one dash, too, like the arguments
+/// around them.
 const OPTIONS: [&str; 6] = ["port", "host", "dir", "cors", "admin-port", "log-filter"];
 /// Its flags without a value.
 const SWITCHES: [&str; 4] = ["in-memory", "json", "help", "version"];
@@ -16,7 +17,8 @@ enum Translation<'a> {
     Ignored(usize),
 }
 
-/// Returns the program's arguments with the flags of `stator local`, and the arguments that it ignores.
+/// Returns the program's arguments with the flags of `stator local`, and the arguments that it
+/// ignores.
 ///
 /// DynamoDB Local is a Java program, whose arguments start with one dash or two.
 pub(in crate::cli) fn translate_arguments(

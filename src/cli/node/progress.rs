@@ -13,14 +13,16 @@ use crate::cli::stop::Stop;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An obstacle is reported after this time. Elections and missed calls end sooner.
 const REPORT_AFTER: Duration = Duration::from_millis(1500);
-/// Each step of a move waits a moment for a voter on a full disk, so that obstacle must last longer.
+/// Each step of a move waits a moment for a voter on a full disk, so that obstacle must last
+/// longer.
 const REPORT_DISK_AFTER: Duration = Duration::from_secs(5);
 /// How long the cluster may stay unreachable before the command ends.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(30);
 /// How long a drained node may take to delete the replicas that have left their groups.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits until a draining node has no replicas. `command` is how the user can continue after Ctrl-C.
+/// Waits until a draining node has no replicas. `command` is how the user can continue after
+/// Ctrl-C.
 pub(super) async fn follow_drain(
     connection: &Connection,
     node: u64,
@@ -109,7 +111,8 @@ impl<'a> Progress<'a> {
         Self { connection, node, replicas_left: None, blockers: BTreeMap::new() }
     }
 
-    /// Waits for the next description of the node. `None` if it is removed, and has no replicas left.
+    /// Waits for the next description of the node. `None` if it is removed, and has no replicas
+    /// left.
     async fn poll(&mut self) -> Result<Option<NodeDescription>, Failure> {
         if self.replicas_left.is_some() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -136,7 +139,8 @@ impl<'a> Progress<'a> {
         Ok(Some(node.clone()))
     }
 
-    /// Waits for a description from a node that can read the catalog, and knows the states of nodes.
+    /// Waits for a description from a node that can read the catalog, and knows the states of
+    /// nodes.
     async fn describe_with_catalog(&mut self) -> Result<DescribeClusterResponse, Failure> {
         let mut reached = Instant::now();
         loop {

@@ -7,7 +7,8 @@ use stator_client::{GlobalIndex, IndexProjection, KeyType, StreamView};
 pub(crate) fn key(text: &str) -> Result<(String, KeyType), String> {
     let allowed = || "expected a name and a type, S, N or B, as in artist:S".to_owned();
     let (name, kind) = text.rsplit_once(':').ok_or_else(allowed)?;
-    // Reject separators in the name: the user probably listed several attributes where only one is allowed.
+    // Reject separators in the name: the user probably listed several attributes where only one is
+    // allowed.
     if name.contains([':', '+', ',']) || name.trim() != name {
         return Err(format!(
             "expected one attribute's name, not {name:?}; names with ':', '+', ',' or spaces at an end can only be given in a program"
@@ -27,7 +28,8 @@ pub(super) type LocalIndex = (String, (String, KeyType), IndexProjection);
 
 /// Splits `label:S/KEYS_ONLY` into the keys of an index and the attributes that it contains.
 fn projection(text: &str) -> Result<(&str, IndexProjection), String> {
-    // Split at the first slash that follows a type, because attribute names may also contain slashes.
+    // Split at the first slash that follows a type, because attribute names may also contain
+    // slashes.
     let ends = [":S/", ":N/", ":B/"].into_iter().filter_map(|end| Some(text.find(end)? + 2));
     let Some(end) = ends.min() else { return Ok((text, IndexProjection::All)) };
     let (keys, what) = (&text[..end], &text[end + 1..]);

@@ -22,7 +22,8 @@ pub(super) fn show(table: &TableDescription, output: Output) -> Result<(), Failu
     print_description(&to_json(table), output)
 }
 
-/// Prints a table's description with its replica counts, if known, and advice about missing replicas.
+/// Prints a table's description with its replica counts, if known, and advice about missing
+/// replicas.
 pub(super) fn show_with_copies(
     table: &TableDescription,
     counted: Option<&TableCopies>,

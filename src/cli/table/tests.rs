@@ -3,7 +3,8 @@ use stator_model::schema::{KeyAttribute, KeySchema, TableStatus};
 use super::delete::question;
 use super::*;
 
-/// Runs the prompt for deleting a table with `answer` as input. Returns the result and the printed text.
+/// Runs the prompt for deleting a table with `answer` as input. Returns the result and the printed
+/// text.
 fn confirm_with(is_terminal: bool, answer: &str) -> (Result<(), Failure>, String) {
     let partition = KeyAttribute { name: "artist".to_owned(), key_type: KeyType::S };
     let table = TableDescription {

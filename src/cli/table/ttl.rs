@@ -54,7 +54,8 @@ impl Ttl {
             };
             let updated = update.send().await;
             now = current().await.map_err(failed)?;
-            // Ignore a failed update if the setting has the requested value: another client may have made the same change.
+            // Ignore a failed update if the setting has the requested value: another client may
+            // have made the same change.
             if !is_done(&now) {
                 updated.map_err(failed)?;
             }

@@ -29,7 +29,8 @@ pub(super) struct Update {
     #[arg(long, value_name = "1|3|5|default", value_parser = copies::table_setting, group = "settings")]
     copies: Option<TableSetting>,
 
-    /// Enable a stream with this view (see `stator table create --help`), or disable the stream with `off`
+    /// Enable a stream with this view (see `stator table create --help`), or disable the stream
+    /// with `off`
     ///
     /// The changes of a disabled stream stay readable until they expire.
     #[arg(long, value_name = "VIEW|off", value_parser = switch, group = "settings")]
@@ -53,7 +54,8 @@ pub(super) struct Update {
     #[arg(long, value_name = "REGION", group = "settings")]
     remove_region: Option<String>,
 
-    /// Wait until the change is complete: an index can be read or is removed, a region has all items or none, the table has its copies
+    /// Wait until the change is complete: an index can be read or is removed, a region has all
+    /// items or none, the table has its copies
     #[arg(long)]
     wait: bool,
 

@@ -1,19 +1,21 @@
-//! A disk in memory for tests and the simulator, which knows what was synced. It is deterministic: the same calls and
-//! seeds give the same bytes.
+//! A disk in memory for tests and the simulator, which knows what was synced. It is deterministic:
+//! the same calls and seeds give the same bytes.
 //!
-//! Reads see every write at once, as through a page cache. [`CrashDisk::crash`] returns the disk as a power cut would
-//! leave it:
+//! Reads see every write at once, as through a page cache. [`CrashDisk::crash`] returns the disk as
+//! a power cut would leave it:
 //!
-//! - A file keeps its synced data. [`Crash`] decides what survives of later writes: nothing, everything, the first
-//!   writes, or any 4 KiB pages of them. The last write may be cut at a 512-byte sector, which a disk writes completely
-//!   or not at all.
-//! - The directory keeps the names as of the last [`Disk::sync_dir`], and perhaps the first few changes after it. Names
-//!   change in the order of the calls, as in a journaling file system.
+//! - A file keeps its synced data. [`Crash`] decides what survives of later writes: nothing,
+//!   everything, the first writes, or any 4 KiB pages of them. The last write may be cut at a
+//!   512-byte sector, which a disk writes completely or not at all.
+//! - The directory keeps the names as of the last [`Disk::sync_dir`], and perhaps the first few
+//!   changes after it. Names change in the order of the calls, as in a journaling file system.
 //!
-//! The length of a file counts as written data: a file that was created and never synced may be empty.
+//! The length of a file counts as written data: a file that was created and never synced may be
+//! empty.
 //!
-//! [`CrashDisk::fail`] plans faults: the n-th operation of a kind returns an error and has no effect. If a sync fails,
-//! its data never becomes durable, although reads still see it and the next sync succeeds, as on Linux.
+//! [`CrashDisk::fail`] plans faults: the n-th operation of a kind returns an error and has no
+//! effect. If a sync fails, its data never becomes durable, although reads still see it and the
+//! next sync succeeds, as on Linux.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,8 +81,8 @@ struct State {
     next_file: u64,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
-    /// Creates, renames and removals since the last directory sync. Each lists the affected names with their new file
-    /// id, or `None` for a removed name.
+    /// Creates, renames and removals since the last directory sync. Each lists the affected names
+    /// with their new file id, or `None` for a removed name.
     changes: Vec<Vec<(String, Option<u64>)>>,
     faults: Vec<Fault>,
     syncs: u64,
@@ -94,8 +96,8 @@ impl CrashDisk {
         Self::default()
     }
 
-    /// Returns a copy of the disk as a power cut would leave it. The original does not change, so a test can try
-    /// several power cuts.
+    /// Returns a copy of the disk as a power cut would leave it. The original does not change, so a
+    /// test can try several power cuts.
     #[must_use]
     pub fn crash(&self, crash: Crash) -> Self {
         let state = self.state();

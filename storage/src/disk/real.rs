@@ -11,7 +11,8 @@ use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
 
-/// Larger writes are split. Linux caches a write in one folio of its size, and each later sync of a page visits the whole folio.
+/// Larger writes are split. Linux caches a write in one folio of its size, and each later sync of a
+/// page visits the whole folio.
 const WRITE_BYTES_MAX: usize = 64 << 10;
 
 /// The errors of a file system that cannot reserve blocks. The first two differ on macOS.
@@ -92,8 +93,9 @@ impl Disk for RealDisk {
     }
 }
 
-/// Writes the cached pages of a file back and drops them, so that later reads return what is on the disk. Pages whose
-/// write-back has failed look clean in the cache, although they are not on the disk.
+/// Writes the cached pages of a file back and drops them, so that later reads return what is on the
+/// disk. Pages whose write-back has failed look clean in the cache, although they are not on the
+/// disk.
 ///
 /// Only Linux drops the pages. On other systems, a node that restarts after a failed write-back,
 /// without a reboot, may read data that is not durable.

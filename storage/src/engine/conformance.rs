@@ -1,5 +1,5 @@
-//! One suite for every engine, and for both modes of the engine in memory. It defines what the rest of the node may
-//! rely on.
+//! One suite for every engine, and for both modes of the engine in memory. It defines what the rest
+//! of the node may rely on.
 //!
 //! Each case gets a [`Fixture`] with an empty engine; [`conformance!`] runs it once for each kind.
 
@@ -52,7 +52,8 @@ impl Fixture {
         self.engine.as_ref().unwrap()
     }
 
-    /// Closes the engine and opens it again. An engine in memory crashes, and loses everything that it may lose.
+    /// Closes the engine and opens it again. An engine in memory crashes, and loses everything that
+    /// it may lose.
     fn restart(&mut self) {
         if let Some(memory) = &self.memory {
             memory.crash(memory.unflushed() as u64);

@@ -1,8 +1,8 @@
 //! Remembers a failed sync, because the next sync cannot repair it.
 //!
-//! The operating system reports a failed page write only once, and then treats the page as clean. The next sync
-//! succeeds, although the page is not on the disk. So after a failed sync, the database refuses writes until it is
-//! reopened and read from the disk.
+//! The operating system reports a failed page write only once, and then treats the page as clean.
+//! The next sync succeeds, although the page is not on the disk. So after a failed sync, the
+//! database refuses writes until it is reopened and read from the disk.
 
 use std::sync::OnceLock;
 

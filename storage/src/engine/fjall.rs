@@ -1,44 +1,53 @@
 //! The engine on `fjall` 3: a log-structured merge tree with a journal.
 //!
-//! One keyspace contains all keys of a node: only then does a crash leave a prefix of the batches (R15). The operating
-//! system has a batch when [`Engine::write`] returns, and the disk has it after [`Engine::flush`] (R16).
+//! One keyspace contains all keys of a node: only then does a crash leave a prefix of the batches
+//! (R15). The operating system has a batch when [`Engine::write`] returns, and the disk has it
+//! after [`Engine::flush`] (R16).
 //!
 //! # Caveats of fjall, and what this engine does about them
-//! - *A lost page of the journal.* If a machine dies and loses a page in the middle of the journal's unsynced end,
-//!   fjall refuses to open. The journal is then cut (R17). After a failed sync, fjall would read the lost data from the
-//!   page cache and trust it, so the cache is dropped before opening. See `journal.rs`.
-//! - *Poisoning.* After a failed write, flush or compaction, fjall accepts no writes until it is opened again, even if
-//!   the disk has space again (R11). [`Engine::reopen`] does that in place: it waits for running scans, and older
-//!   snapshots are refused afterwards. If a damaged file makes compaction fail, this does not help, and
-//!   [`Engine::find_damage`] finds the file.
-//! - *Errors reported once.* A thread of fjall may get the error of a failed write before a flush does. See
-//!   `journal_files.rs`.
-//! - *Endless waits.* A commit of fjall sleeps until its threads have flushed and compacted enough, even if these
-//!   threads have died of an error. Also, nothing starts a compaction while all writers wait. So this engine waits
-//!   first, before fjall's own limits are reached. It checks for poisoning, helps with compaction, and gives up after a
-//!   while.
-//! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers up to its own
-//!   visible, also those of a batch that is still being written to the memtable. A snapshot opened at that moment shows
-//!   half of the batch. So snapshots are opened only between commits, one after each, and readers share them without
-//!   waiting for a commit. All reads use them: a read without a snapshot could show more than the next read with one.
-//! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings. So this engine
-//!   rotates them. Each has a quarter of the configured buffer size, and up to four exist while flushes lag.
-//! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files are also synced while
-//!   they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`] does the same.
-//! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other descriptors. fjall
-//!   also blocks reads while it frees a memtable: see `memtables.rs`.
-//! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its whole block in
-//!   memory until the index is written. With an index in one part, this is all data of the file, up to 64 MiB. So
-//!   merged files have partitioned indexes. fjall stores this option when the keyspace is created, too.
-//! - *Versions of items.* A scan visits every version of an item that is still in a memtable, so a hundred items that
-//!   are written all the time would take milliseconds. After a flush, only one version of each is left. So slow scans
-//!   cause a rotation of the memtable now and then: see `slow_scans.rs`.
-//! - *Versions of the tree.* fjall keeps all of them since the oldest snapshot, with their memtables and files. A
-//!   comparison of replicas that reads for a minute would keep everything in memory that is written in that minute. So
-//!   versions that nobody reads are dropped: see `versions.rs`.
-//! - *Versions on disk.* A flush drops old versions only up to the oldest open snapshot. fjall recomputes which
-//!   snapshot is the oldest only after it has started the flush, or when 10,000 snapshots were closed. So this engine
-//!   opens and closes 10,000 snapshots before it rotates a memtable.
+//! - *A lost page of the journal.* If a machine dies and loses a page in the middle of the
+//!   journal's unsynced end, fjall refuses to open. The journal is then cut (R17). After a failed
+//!   sync, fjall would read the lost data from the page cache and trust it, so the cache is dropped
+//!   before opening. See `journal.rs`.
+//! - *Poisoning.* After a failed write, flush or compaction, fjall accepts no writes until it is
+//!   opened again, even if the disk has space again (R11). [`Engine::reopen`] does that in place:
+//!   it waits for running scans, and older snapshots are refused afterwards. If a damaged file
+//!   makes compaction fail, this does not help, and [`Engine::find_damage`] finds the file.
+//! - *Errors reported once.* A thread of fjall may get the error of a failed write before a flush
+//!   does. See `journal_files.rs`.
+//! - *Endless waits.* A commit of fjall sleeps until its threads have flushed and compacted enough,
+//!   even if these threads have died of an error. Also, nothing starts a compaction while all
+//!   writers wait. So this engine waits first, before fjall's own limits are reached. It checks for
+//!   poisoning, helps with compaction, and gives up after a while.
+//! - *Half a batch in a snapshot.* When a flush or compaction ends, it makes all sequence numbers
+//!   up to its own visible, also those of a batch that is still being written to the memtable. A
+//!   snapshot opened at that moment shows half of the batch. So snapshots are opened only between
+//!   commits, one after each, and readers share them without waiting for a commit. All reads use
+//!   them: a read without a snapshot could show more than the next read with one.
+//! - *Memtables.* fjall stores their size when the keyspace is created, and ignores later settings.
+//!   So this engine rotates them. Each has a quarter of the configured buffer size, and up to four
+//!   exist while flushes lag.
+//! - *Bursts.* fjall syncs a new file at its end, all at once, and the log has to wait. So files
+//!   are also synced while they grow: see `early_sync.rs`. For the journal, [`Engine::flush_ahead`]
+//!   does the same.
+//! - *Locks.* fjall blocks commits while it syncs the journal, so this engine's own syncs use other
+//!   descriptors. fjall also blocks reads while it frees a memtable: see `memtables.rs`.
+//! - *Merges.* The index of a new file refers to the last key of each block, and that key keeps its
+//!   whole block in memory until the index is written. With an index in one part, this is all data
+//!   of the file, up to 64 MiB. So merged files have partitioned indexes. fjall stores this option
+//!   when the keyspace is created, too.
+//! - *Versions of items.* A scan visits every version of an item that is still in a memtable, so a
+//!   hundred items that are written all the time would take milliseconds. After a flush, only one
+//!   version of each is left. So slow scans cause a rotation of the memtable now and then: see
+//!   `slow_scans.rs`.
+//! - *Versions of the tree.* fjall keeps all of them since the oldest snapshot, with their
+//!   memtables and files. A comparison of replicas that reads for a minute would keep everything in
+//!   memory that is written in that minute. So versions that nobody reads are dropped: see
+//!   `versions.rs`.
+//! - *Versions on disk.* A flush drops old versions only up to the oldest open snapshot. fjall
+//!   recomputes which snapshot is the oldest only after it has started the flush, or when 10,000
+//!   snapshots were closed. So this engine opens and closes 10,000 snapshots before it rotates a
+//!   memtable.
 
 mod check;
 mod database;
@@ -88,7 +97,8 @@ pub struct FjallEngine {
     reclaim: Reclaim,
 }
 
-/// Sums the sizes of the sorted files (SSTables) that fjall writes. `present` has the ids of the files already counted.
+/// Sums the sizes of the sorted files (SSTables) that fjall writes. `present` has the ids of the
+/// files already counted.
 #[derive(Default)]
 struct FileCounter {
     present: BTreeSet<u64>,
@@ -178,8 +188,9 @@ impl Engine for FjallEngine {
             match change {
                 Change::Put(key, value) => {
                     bytes += value.len();
-                    // Copies the keys, because they are compared often: copies lie close together in the processor's
-                    // caches, while the originals are spread over the entries of the log.
+                    // Copies the keys, because they are compared often: copies lie close together
+                    // in the processor's caches, while the originals are spread over the entries of
+                    // the log.
                     let key = Bytes::copy_from_slice(key);
                     changes.insert(&open.keyspace, key, value.clone());
                 }
@@ -187,10 +198,12 @@ impl Engine for FjallEngine {
             }
         }
         if open.commit(changes)? {
-            // Count new files at each memtable rotation. Most files outlive several rotations, so few are missed.
+            // Count new files at each memtable rotation. Most files outlive several rotations, so
+            // few are missed.
             let mut tables = self.tables();
             tables.count_new(&open);
-            // The rotation starts a flush and perhaps compactions. Sync their files while they grow.
+            // The rotation starts a flush and perhaps compactions. Sync their files while they
+            // grow.
             self.early_sync.start(open.tables_dir(), &tables.present);
         }
         self.journal_written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -217,8 +230,8 @@ impl Engine for FjallEngine {
         self.journal_synced_bytes.store(written, Ordering::Relaxed);
         let open = self.slot.get()?;
         open.sync()?;
-        // Renew the shared snapshot even if nothing is written, because an old snapshot keeps compaction from dropping
-        // obsolete versions.
+        // Renew the shared snapshot even if nothing is written, because an old snapshot keeps
+        // compaction from dropping obsolete versions.
         if let Ok(commits) = open.commits.try_lock() {
             open.renew_view(&commits);
         }
@@ -276,8 +289,8 @@ impl Engine for FjallEngine {
     }
 }
 
-/// A snapshot at a sequence number. It does not keep the database open, because a reopening must not wait for a slow
-/// transfer.
+/// A snapshot at a sequence number. It does not keep the database open, because a reopening must
+/// not wait for a slow transfer.
 struct Snapshot {
     open: Weak<OpenDatabase>,
     view: Arc<fjall::Snapshot>,
@@ -320,8 +333,8 @@ fn walk(
             bytes += v.len();
             visit(k, v)
         });
-    // Do not record scans of a local index, whose values are empty. Their time includes the lookups of the items, so it
-    // does not show a slow memtable.
+    // Do not record scans of a local index, whose values are empty. Their time includes the lookups
+    // of the items, so it does not show a slow memtable.
     if bytes > 0 {
         open.slow_scans.record(items, bytes, thread_cpu_time().saturating_sub(begun));
     }

@@ -1,17 +1,19 @@
-//! The engine in memory: for tests, for the simulator, and for a database that need not outlive its process.
+//! The engine in memory: for tests, for the simulator, and for a database that need not outlive its
+//! process.
 //!
-//! It is an ordered map behind a lock. A snapshot shares the map. A later write copies only the list of leaves
-//! and the leaf that it changes, so a snapshot is cheap and never blocks anybody.
+//! It is an ordered map behind a lock. A snapshot shares the map. A later write copies only the
+//! list of leaves and the leaf that it changes, so a snapshot is cheap and never blocks anybody.
 //!
 //! It can simulate the faults of a real engine:
-//! - two *modes*, [`MemoryEngine::new`] with snapshots, and [`MemoryEngine::without_snapshots`] (R23). In both modes, a
-//!   plain scan takes the lock again for every key. So it may see half of a batch that is written meanwhile, even by
-//!   the visitor itself: callers must not rely on more than [`Isolation`] says;
+//! - two *modes*, [`MemoryEngine::new`] with snapshots, and [`MemoryEngine::without_snapshots`]
+//!   (R23). In both modes, a plain scan takes the lock again for every key. So it may see half of a
+//!   batch that is written meanwhile, even by the visitor itself: callers must not rely on more
+//!   than [`Isolation`] says;
 //! - a *crash* that loses the newest batches since the last flush, see [`MemoryEngine::crash`];
 //! - *failing writes*, until the engine is reopened, see [`MemoryEngine::fail_next_write`].
 //!
-//! The caller provides all random numbers. An engine that can crash keeps the values that were overwritten since the
-//! last flush; one from [`MemoryEngine::volatile`] does not.
+//! The caller provides all random numbers. An engine that can crash keeps the values that were
+//! overwritten since the last flush; one from [`MemoryEngine::volatile`] does not.
 
 mod map;
 
@@ -47,7 +49,8 @@ struct State {
     /// One entry for each batch since the last flush, the newest last.
     undo: Vec<Undo>,
     fault: Option<Fault>,
-    /// The error of failing flushes, and the random number that decides how many batches the next reopening loses.
+    /// The error of failing flushes, and the random number that decides how many batches the next
+    /// reopening loses.
     flush_fault: Option<(Error, u64)>,
 }
 
@@ -84,8 +87,9 @@ impl MemoryEngine {
         Self { crashes: false, ..Self::new() }
     }
 
-    /// Crashes and restarts: loses the newest `draw % (unflushed batches + 1)` batches, so that `draw` can be any
-    /// random number. This also ends an injected fault. Returns the number of lost batches.
+    /// Crashes and restarts: loses the newest `draw % (unflushed batches + 1)` batches, so that
+    /// `draw` can be any random number. This also ends an injected fault. Returns the number of
+    /// lost batches.
     pub fn crash(&self, draw: u64) -> usize {
         self.write_state().crash(draw)
     }
@@ -102,19 +106,20 @@ impl MemoryEngine {
         Arc::strong_count(&self.read_state().map) - 1
     }
 
-    /// Makes the next write fail with `error`, and every later write and flush until the engine is reopened. Reopening
-    /// then loses batches like [`MemoryEngine::crash`] with `draw`.
+    /// Makes the next write fail with `error`, and every later write and flush until the engine is
+    /// reopened. Reopening then loses batches like [`MemoryEngine::crash`] with `draw`.
     pub fn fail_next_write(&self, error: Error, draw: u64) {
         self.write_state().fault = Some(Fault { error, draw, has_triggered: false });
     }
 
-    /// Makes flushes fail with `error` until the engine is reopened, as on a full disk. Writes still succeed.
-    /// Reopening loses batches as [`MemoryEngine::crash`] does with `draw`.
+    /// Makes flushes fail with `error` until the engine is reopened, as on a full disk. Writes
+    /// still succeed. Reopening loses batches as [`MemoryEngine::crash`] does with `draw`.
     pub fn fail_flushes(&self, error: Error, draw: u64) {
         self.write_state().flush_fault = Some((error, draw));
     }
 
-    // Only a failed allocation can panic under the lock, so the state is valid even if the lock is poisoned.
+    // Only a failed allocation can panic under the lock, so the state is valid even if the lock is
+    // poisoned.
     fn read_state(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -151,7 +156,8 @@ impl State {
         let lost = (draw % (self.undo.len() as u64 + 1)) as usize;
         for _ in 0..lost {
             let mut before = Batch::default();
-            // Undoes the newest change first, so that a key that was changed twice gets its original value.
+            // Undoes the newest change first, so that a key that was changed twice gets its
+            // original value.
             for (key, value) in self.undo.pop().unwrap_or_default().into_iter().rev() {
                 before.changes.push(match value {
                     Some(value) => Change::Put(key, value),

@@ -1,10 +1,13 @@
-//! The engine: an ordered map of byte keys to byte values, which the state machines use through a small trait.
+//! The engine: an ordered map of byte keys to byte values, which the state machines use through a
+//! small trait.
 //!
-//! Nothing outside this folder depends on a particular engine. Every implementation passes the same conformance suite,
-//! which also defines which reads are isolated from a batch in progress (see [`Isolation`]).
+//! Nothing outside this folder depends on a particular engine. Every implementation passes the same
+//! conformance suite, which also defines which reads are isolated from a batch in progress (see
+//! [`Isolation`]).
 //!
-//! Writes do not wait until the engine is durable, because the log is. [`Engine::flush`] is called in the background,
-//! and the log is truncated only up to the applied index that was read before that call (R16).
+//! Writes do not wait until the engine is durable, because the log is. [`Engine::flush`] is called
+//! in the background, and the log is truncated only up to the applied index that was read before
+//! that call (R16).
 
 #[cfg(any(feature = "engine-fjall", feature = "engine-sled"))]
 mod failed_sync;
@@ -109,10 +112,11 @@ pub struct EngineSize {
     pub disk_bytes: u64,
     /// Bytes in buffers that are not written to the disk yet, if the engine reports them.
     pub buffer_bytes: u64,
-    /// Bytes of keys and values written to the journal since this process opened the engine, if it has a journal.
+    /// Bytes of keys and values written to the journal since this process opened the engine, if it
+    /// has a journal.
     pub journal_written_bytes: u64,
-    /// Bytes of sorted files that flushes and compactions have written since this process opened the engine. Zero for
-    /// an engine without such files.
+    /// Bytes of sorted files that flushes and compactions have written since this process opened
+    /// the engine. Zero for an engine without such files.
     pub tables_written_bytes: u64,
 }
 
@@ -131,15 +135,17 @@ pub struct Damage {
 pub trait Engine: Reader + 'static {
     /// The engine's name: `memory`, `fjall` or `sled`.
     fn name(&self) -> &'static str;
-    /// Makes the changes of a batch visible, atomically. They are durable after the next [`Engine::flush`]. A crash
-    /// always leaves a prefix of the batches (R15).
+    /// Makes the changes of a batch visible, atomically. They are durable after the next
+    /// [`Engine::flush`]. A crash always leaves a prefix of the batches (R15).
     ///
     /// # Errors
-    /// `Error::Engine` for an invalid key: an empty one, one longer than [`MAX_KEY_BYTES`], or one that begins with
-    /// [`ENGINE_TAG`]. Any other error is a fault of the engine, which may need [`Engine::reopen`]. Until then, reads
-    /// that are not isolated may see part of the batch. After it, either all or nothing of the batch is there.
+    /// `Error::Engine` for an invalid key: an empty one, one longer than [`MAX_KEY_BYTES`], or one
+    /// that begins with [`ENGINE_TAG`]. Any other error is a fault of the engine, which may need
+    /// [`Engine::reopen`]. Until then, reads that are not isolated may see part of the batch. After
+    /// it, either all or nothing of the batch is there.
     fn write(&self, batch: &Batch) -> Result<()>;
-    /// Whether a small write would probably not wait for the engine's other work now. This call itself never waits.
+    /// Whether a small write would probably not wait for the engine's other work now. This call
+    /// itself never waits.
     fn has_room(&self) -> bool {
         false
     }
@@ -148,34 +154,36 @@ pub trait Engine: Reader + 'static {
     /// # Errors
     /// A fault of the engine.
     fn flush(&self) -> Result<()>;
-    /// Syncs pending data early if much has accumulated, so that the next flush blocks the disk for less time. This
-    /// does not guarantee durability, and the next flush reports any error.
+    /// Syncs pending data early if much has accumulated, so that the next flush blocks the disk for
+    /// less time. This does not guarantee durability, and the next flush reports any error.
     fn flush_ahead(&self) {}
-    /// Removes the files that lie completely within these ranges. Some keys may remain, even with older values, so the
-    /// caller must then delete the rest key by key. The caller must first record durably that the ranges are obsolete,
-    /// and must not read or write them during the call.
+    /// Removes the files that lie completely within these ranges. Some keys may remain, even with
+    /// older values, so the caller must then delete the rest key by key. The caller must first
+    /// record durably that the ranges are obsolete, and must not read or write them during the
+    /// call.
     ///
     /// # Errors
     /// A fault of the engine.
     fn discard(&self, _ranges: &[KeyRange]) -> Result<()> {
         Ok(())
     }
-    /// Runs one limited step to free the disk space of deleted keys, if they are a large part of the engine, or if the
-    /// disk is short of space. Returns whether there is more to do.
+    /// Runs one limited step to free the disk space of deleted keys, if they are a large part of
+    /// the engine, or if the disk is short of space. Returns whether there is more to do.
     ///
     /// # Errors
     /// A compaction or file operation has failed. This alone does not stop the engine.
     fn reclaim(&self, _is_disk_short: bool) -> Result<bool> {
         Ok(false)
     }
-    /// The free disk space in bytes that the engine may need to merge its files. With less, the engine may fail.
+    /// The free disk space in bytes that the engine may need to merge its files. With less, the
+    /// engine may fail.
     fn bytes_to_merge(&self) -> u64 {
         0
     }
     /// A snapshot of the engine's current state, if the engine supports snapshots.
     fn snapshot(&self) -> Option<Box<dyn Reader>>;
-    /// Blocks writes while the guard lives, if the engine has no snapshots. A scan then sees each batch completely or
-    /// not at all. Hold the guard for one page at most.
+    /// Blocks writes while the guard lives, if the engine has no snapshots. A scan then sees each
+    /// batch completely or not at all. Hold the guard for one page at most.
     fn hold_writes(&self) -> Option<RwLockReadGuard<'_, ()>> {
         None
     }
@@ -183,18 +191,19 @@ pub trait Engine: Reader + 'static {
     fn isolation(&self) -> Isolation;
     /// The size of the engine.
     fn size(&self) -> EngineSize;
-    /// Reads all data to find out why the engine keeps failing: every compaction or write may run into the same damage.
-    /// Records the first damage in the directory, see [`noted_damage`]. If there is none, removes an earlier record.
-    /// This takes as long as reading all data.
+    /// Reads all data to find out why the engine keeps failing: every compaction or write may run
+    /// into the same damage. Records the first damage in the directory, see [`noted_damage`]. If
+    /// there is none, removes an earlier record. This takes as long as reading all data.
     ///
     /// # Errors
     /// A fault of the engine.
     fn find_damage(&self) -> Result<Option<Damage>> {
         Ok(None)
     }
-    /// Closes the engine and opens it again in place, after a fault (R11). The data is then a prefix of what was
-    /// visible before, so reads go back in time until the log is replayed. Running calls have up to ten seconds to
-    /// finish. New calls fail with `Error::Engine` at once, and older snapshots may return errors.
+    /// Closes the engine and opens it again in place, after a fault (R11). The data is then a
+    /// prefix of what was visible before, so reads go back in time until the log is replayed.
+    /// Running calls have up to ten seconds to finish. New calls fail with `Error::Engine` at once,
+    /// and older snapshots may return errors.
     ///
     /// # Errors
     /// A fault of the engine. The call can be repeated.
@@ -220,7 +229,8 @@ fn check(batch: &Batch) -> Result<()> {
     }
 }
 
-/// The last change of each key in a batch, in the order of the keys. Not all engines keep the order of changes within a batch.
+/// The last change of each key in a batch, in the order of the keys. Not all engines keep the order
+/// of changes within a batch.
 #[cfg(any(feature = "engine-fjall", feature = "engine-sled"))]
 fn last_changes(batch: &Batch) -> Vec<&Change> {
     let mut changes: Vec<_> = batch.changes.iter().rev().collect();
@@ -232,8 +242,9 @@ fn last_changes(batch: &Batch) -> Vec<&Change> {
 /// A range in the form that the standard library's maps use.
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// The bounds of a range, or `None` if it is empty. They are not longer than a key, because fjall panics on longer
-/// bounds; maps panic on a range that ends before it starts. The range ends before the engine's own keys.
+/// The bounds of a range, or `None` if it is empty. They are not longer than a key, because fjall
+/// panics on longer bounds; maps panic on a range that ends before it starts. The range ends before
+/// the engine's own keys.
 fn bounds(range: &KeyRange) -> Option<Bounds<'_>> {
     let own: &[u8] = &[ENGINE_TAG];
     let end = range.end.as_deref().filter(|end| *end < own).unwrap_or(own);

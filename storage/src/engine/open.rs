@@ -87,13 +87,14 @@ impl EngineOptions {
     /// The smallest memory budget, in bytes. Smaller values are raised to it.
     pub const MIN_BUDGET_BYTES: u64 = 32 << 20;
 
-    /// Divides a memory budget: half for the cache and a quarter for buffers. The rest is for indexes and filters,
-    /// which engines keep outside the cache.
+    /// Divides a memory budget: half for the cache and a quarter for buffers. The rest is for
+    /// indexes and filters, which engines keep outside the cache.
     #[must_use]
     pub fn within(budget_bytes: u64) -> Self {
         let budget = budget_bytes.max(Self::MIN_BUDGET_BYTES);
-        // Use three threads. fjall reserves one for flushes, which busy-waits while all others are compacting and more
-        // work is queued. With only two threads, that would happen during every compaction.
+        // Use three threads. fjall reserves one for flushes, which busy-waits while all others are
+        // compacting and more work is queued. With only two threads, that would happen during every
+        // compaction.
         Self { cache_bytes: budget / 2, buffer_bytes: budget / 4, threads: 3 }
     }
 }
@@ -110,12 +111,13 @@ impl Default for EngineOptions {
 pub struct Opened {
     /// The engine.
     pub engine: Arc<dyn Engine>,
-    /// Whether the engine contains everything that it has flushed. This is false if the machine died while the engine
-    /// was open, and the engine cannot guarantee its flushes (sled, R16). Its replicas must then be rebuilt from other
-    /// nodes in a new directory, or an operator must call [`trust`]. Until then, it stays false.
+    /// Whether the engine contains everything that it has flushed. This is false if the machine
+    /// died while the engine was open, and the engine cannot guarantee its flushes (sled, R16). Its
+    /// replicas must then be rebuilt from other nodes in a new directory, or an operator must call
+    /// [`trust`]. Until then, it stays false.
     pub trusted: bool,
-    /// Bytes that were cut from the end of the engine's journal, because a machine that died had lost pages of it
-    /// (R17).
+    /// Bytes that were cut from the end of the engine's journal, because a machine that died had
+    /// lost pages of it (R17).
     pub cut_bytes: u64,
 }
 
@@ -137,11 +139,13 @@ impl fmt::Debug for Opened {
     }
 }
 
-/// Opens the engine of a directory, which is created if necessary. The engine in memory does not use the directory.
+/// Opens the engine of a directory, which is created if necessary. The engine in memory does not
+/// use the directory.
 ///
 /// # Errors
-/// - `Error::Io` with `InvalidInput` if the directory belongs to another engine, with `Unsupported` if this build does
-///   not include the engine, and with `AlreadyExists` if the directory contains something else;
+/// - `Error::Io` with `InvalidInput` if the directory belongs to another engine, with `Unsupported`
+///   if this build does not include the engine, and with `AlreadyExists` if the directory contains
+///   something else;
 /// - `Error::Version` if a newer version created the directory;
 /// - an error of the engine.
 pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Opened> {
@@ -161,15 +165,15 @@ pub fn open(dir: &Path, kind: EngineKind, options: &EngineOptions) -> Result<Ope
         EngineKind::Fjall => super::fjall::FjallEngine::open(dir, options),
         #[cfg(feature = "engine-sled")]
         EngineKind::Sled => super::sled::SledEngine::open(dir, options),
-        // Unreachable: the memory engine and engines missing from this build return early. The message uses `options`
-        // to avoid a warning in builds without a disk engine.
+        // Unreachable: the memory engine and engines missing from this build return early. The
+        // message uses `options` to avoid a warning in builds without a disk engine.
         #[allow(unreachable_patterns)]
         _ => Err(refusal(dir, std::io::ErrorKind::Unsupported, format!("{options:?}"))),
     }
 }
 
-/// Marks a directory's engine as trusted from its next start on. An operator has to decide this, because an engine that
-/// is not [trusted](Opened::trusted) may lack acknowledged writes.
+/// Marks a directory's engine as trusted from its next start on. An operator has to decide this,
+/// because an engine that is not [trusted](Opened::trusted) may lack acknowledged writes.
 ///
 /// # Errors
 /// An error of the operating system.
@@ -198,9 +202,9 @@ fn claim(dir: &Path, kind: EngineKind) -> Result<()> {
     write_file(dir, MARKER, &format!("stator engine {LAYOUT} {kind}\n"))
 }
 
-/// Checks whether a directory can be opened with an engine, without changing anything. It must belong to that engine
-/// and have a known version, or belong to no engine. This is for callers that open more than an engine, and want to
-/// refuse before they change anything.
+/// Checks whether a directory can be opened with an engine, without changing anything. It must
+/// belong to that engine and have a known version, or belong to no engine. This is for callers that
+/// open more than an engine, and want to refuse before they change anything.
 ///
 /// # Errors
 /// As for [`open`], except for errors that only the engine itself can find.

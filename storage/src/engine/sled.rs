@@ -1,29 +1,34 @@
 //! The engine on `sled` 0.34: a B-tree on a log.
 //!
-//! One tree contains all keys of a node: only then does a crash leave a prefix of the batches (R15).
+//! One tree contains all keys of a node: only then does a crash leave a prefix of the batches
+//! (R15).
 //!
 //! # Caveats of sled, and what this engine does about them
-//! - *No snapshots.* A scan, or two gets, may see half of a batch: [`Isolation::Gets`]. [`Engine::hold_writes`]
-//!   prevents this for one page.
-//! - *Durability.* sled's flush starts to write, but does not wait for the disk. So [`Engine::flush`] syncs the file
-//!   system of the directory after it. Also, sled never syncs its files for values that are larger than a quarter of a
-//!   segment. So segments have 16 MiB, and values are stored in pieces of at most 200 KB: a leaf contains at most
-//!   sixteen of them before it splits, which is less than a quarter of a segment (R16).
-//! - *The last batch.* If nothing follows the last batch in sled's log, recovery treats it as torn, even if it was
-//!   flushed. So a flush first writes a mark after it.
-//! - *Power loss.* Even so, sled does not order its writes. If the *machine* dies while an engine is open, the engine
-//!   is reported as not trusted, see [`Opened::trusted`]. If only the process is killed, the page cache survives, and
-//!   no harm is done. An engine whose file could not be synced is not trusted, either: the node stops, and starts again
-//!   with an engine that is not trusted.
-//! - *Errors.* sled repeats an error until it is opened again, which [`Engine::reopen`] does in place (R11). If a write
-//!   needs a damaged page, this does not help, and [`Engine::find_damage`] finds the page.
+//! - *No snapshots.* A scan, or two gets, may see half of a batch: [`Isolation::Gets`].
+//!   [`Engine::hold_writes`] prevents this for one page.
+//! - *Durability.* sled's flush starts to write, but does not wait for the disk. So
+//!   [`Engine::flush`] syncs the file system of the directory after it. Also, sled never syncs its
+//!   files for values that are larger than a quarter of a segment. So segments have 16 MiB, and
+//!   values are stored in pieces of at most 200 KB: a leaf contains at most sixteen of them before
+//!   it splits, which is less than a quarter of a segment (R16).
+//! - *The last batch.* If nothing follows the last batch in sled's log, recovery treats it as torn,
+//!   even if it was flushed. So a flush first writes a mark after it.
+//! - *Power loss.* Even so, sled does not order its writes. If the *machine* dies while an engine
+//!   is open, the engine is reported as not trusted, see [`Opened::trusted`]. If only the process
+//!   is killed, the page cache survives, and no harm is done. An engine whose file could not be
+//!   synced is not trusted, either: the node stops, and starts again with an engine that is not
+//!   trusted.
+//! - *Errors.* sled repeats an error until it is opened again, which [`Engine::reopen`] does in
+//!   place (R11). If a write needs a damaged page, this does not help, and [`Engine::find_damage`]
+//!   finds the page.
 //!
 //! # Format
-//! A key's value begins with a byte. After `00`, the value itself follows. After `01`, the value is stored in pieces
-//! elsewhere, and their id and their number follow, in eight and four bytes. The key of a piece is [`ENGINE_TAG`] · id
-//! · number of the piece. These keys are after all keys of a node, so scans end before them. The tag alone is the key
-//! of the mark that flushes write; its value has no meaning. An id is used once: a reader that finds all pieces of an
-//! id has a complete value, and a reader that misses one reads the key again.
+//! A key's value begins with a byte. After `00`, the value itself follows. After `01`, the value is
+//! stored in pieces elsewhere, and their id and their number follow, in eight and four bytes. The
+//! key of a piece is [`ENGINE_TAG`] · id · number of the piece. These keys are after all keys of a
+//! node, so scans end before them. The tag alone is the key of the mark that flushes write; its
+//! value has no meaning. An id is used once: a reader that finds all pieces of an id has a complete
+//! value, and a reader that misses one reads the key again.
 
 mod boot;
 mod faults;
@@ -67,8 +72,8 @@ const FIRST_PIECE: [u8; 2] = [ENGINE_TAG, 0];
 /// Maximum attempts of a get. It is retried if a write replaces the value's pieces during the read.
 const GET_RETRIES: u32 = 1_000;
 
-/// Maximum retries to open sled (two seconds in total). sled holds its file lock for a moment after a database is
-/// closed.
+/// Maximum retries to open sled (two seconds in total). sled holds its file lock for a moment after
+/// a database is closed.
 const OPEN_RETRIES: u32 = 200;
 const OPEN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -79,19 +84,21 @@ pub struct SledEngine {
     options: EngineOptions,
     /// The last id that was used for pieces. Locked while a batch is written.
     last_id: Mutex<u64>,
-    /// Whether any stored value may be split into pieces. If false, writes skip the search for old pieces.
+    /// Whether any stored value may be split into pieces. If false, writes skip the search for old
+    /// pieces.
     pieces: AtomicBool,
     /// Whether a batch was written since a flush last wrote the `MARK` key.
     unmarked: Mutex<bool>,
-    /// Locked for reading by scans that must not see half of a batch, and for writing while a batch becomes visible.
+    /// Locked for reading by scans that must not see half of a batch, and for writing while a batch
+    /// becomes visible.
     batches: RwLock<()>,
     boot: Boot,
 }
 
 struct OpenDatabase {
     db: Db,
-    /// A separate descriptor of sled's data file. The operating system reports a failed write once per descriptor, so
-    /// sled's own syncs cannot hide the error from this one.
+    /// A separate descriptor of sled's data file. The operating system reports a failed write once
+    /// per descriptor, so sled's own syncs cannot hide the error from this one.
     file: File,
     failed: FailedSync,
 }
@@ -143,8 +150,8 @@ fn file_of(dir: &Path) -> PathBuf {
     dir.join("data").join("db")
 }
 
-/// Opens sled's files, and finds the highest id of a piece. If the files are damaged, records this in the directory,
-/// see [`noted_damage`].
+/// Opens sled's files, and finds the highest id of a piece. If the files are damaged, records this
+/// in the directory, see [`noted_damage`].
 fn open_or_record_damage(dir: &Path, options: &EngineOptions) -> Result<(OpenDatabase, u64)> {
     let opened = OpenDatabase::new(dir, options).and_then(|open| {
         let last_id = open.last_id()?;
@@ -215,8 +222,8 @@ impl OpenDatabase {
             if let Some(value) = self.join(pieces)? {
                 return Ok(Some(value));
             }
-            // Missing the same pieces twice means corruption: a concurrent write would have changed the key's value in
-            // the batch that removed the pieces.
+            // Missing the same pieces twice means corruption: a concurrent write would have changed
+            // the key's value in the batch that removed the pieces.
             if missed == Some(pieces) {
                 return Err(corruption(key, "pieces of the value are missing"));
             }
@@ -333,7 +340,8 @@ impl Engine for SledEngine {
         check(batch)?;
         let open = self.slot.get()?;
         open.failed.check()?;
-        // Held to the end: a key's pieces must not change between the search for them and their removal.
+        // Held to the end: a key's pieces must not change between the search for them and their
+        // removal.
         let mut last_id = self.last_id.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changes = sled::Batch::default();
         let has_pieces = self.pieces.load(Ordering::Relaxed);
@@ -374,7 +382,8 @@ impl Engine for SledEngine {
         }
         open.db.flush().map_err(|e| fault("flushing", e))?;
         if let Err(error) = open.file.sync_all() {
-            // Mark the engine as untrusted: after a failed sync, any page may be lost, as after a power cut.
+            // Mark the engine as untrusted: after a failed sync, any page may be lost, as after a
+            // power cut.
             boot::distrust(&self.dir)?;
             return open.failed.record(Err(Error::io("sled: syncing", &error)));
         }
@@ -402,7 +411,8 @@ impl Engine for SledEngine {
     fn find_damage(&self) -> Result<Option<Damage>> {
         let file = file_of(&self.dir);
         let Ok(open) = self.slot.get() else {
-            // The engine is closed because reopening failed. Return the damage that the attempt recorded.
+            // The engine is closed because reopening failed. Return the damage that the attempt
+            // recorded.
             let recorded = noted_damage(&self.dir);
             return Ok(recorded.map(|message| Damage { file, near: Bytes::new(), message }));
         };
@@ -429,7 +439,8 @@ impl Engine for SledEngine {
         let mut last_id = self.last_id.lock().unwrap_or_else(PoisonError::into_inner);
         self.slot.reopen(|| {
             let (open, highest) = open_or_record_damage(&self.dir, &self.options)?;
-            // Never decrease the piece id, because a reader may still hold an id from before the reopening.
+            // Never decrease the piece id, because a reader may still hold an id from before the
+            // reopening.
             *last_id = highest.max(*last_id);
             *self.unmarked.lock().unwrap_or_else(PoisonError::into_inner) = true;
             Ok(open)

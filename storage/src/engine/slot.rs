@@ -1,4 +1,5 @@
-//! Contains the open database of an engine on disk, so that it can be closed and opened again in place (R11).
+//! Contains the open database of an engine on disk, so that it can be closed and opened again in
+//! place (R11).
 
 use std::sync::{Arc, PoisonError, RwLock, TryLockError};
 use std::thread::sleep;
@@ -6,7 +7,8 @@ use std::time::Duration;
 
 use crate::error::{Error, Result};
 
-/// A reopening sleeps for `WAIT` at most this many times (ten seconds in total) until running calls have finished.
+/// A reopening sleeps for `WAIT` at most this many times (ten seconds in total) until running calls
+/// have finished.
 const WAITS: u32 = 5_000;
 const WAIT: Duration = Duration::from_millis(2);
 
@@ -18,8 +20,8 @@ impl<T> Slot<T> {
         Self(RwLock::new(Some(Arc::new(open))))
     }
 
-    /// Borrows the database for one call. Fails at once during a reopening, which may take seconds and must not block a
-    /// host or runtime thread.
+    /// Borrows the database for one call. Fails at once during a reopening, which may take seconds
+    /// and must not block a host or runtime thread.
     pub(super) fn get(&self) -> Result<Arc<T>> {
         let slot = match self.0.try_read() {
             Ok(slot) => slot,
@@ -33,8 +35,8 @@ impl<T> Slot<T> {
             .ok_or_else(|| Error::Engine("it is closed, because it could not be reopened".into()))
     }
 
-    /// Waits until no call uses the database, closes it, and replaces it by the result of `open`. If it is in use for
-    /// too long, it stays as it was.
+    /// Waits until no call uses the database, closes it, and replaces it by the result of `open`.
+    /// If it is in use for too long, it stays as it was.
     pub(super) fn reopen(&self, open: impl FnOnce() -> Result<T>) -> Result<()> {
         let mut slot = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(mut shared) = slot.take() {

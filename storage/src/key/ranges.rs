@@ -16,8 +16,8 @@ pub fn table_range(table_id: u32) -> KeyRange {
     hash_range(table_id, 0, u64::MAX)
 }
 
-/// The items of a table with hashes from `first` to `last`, both included: the items of a partition. Empty if `first`
-/// is greater than `last`.
+/// The items of a table with hashes from `first` to `last`, both included: the items of a
+/// partition. Empty if `first` is greater than `last`.
 #[must_use]
 pub fn hash_range(table_id: u32, first: u64, last: u64) -> KeyRange {
     range_between(&item_prefix(table_id, first), &item_prefix(table_id, last))
@@ -42,8 +42,8 @@ pub fn local_index_ranges(table_id: u32, first: u64, last: u64) -> impl Iterator
     (0u8..).take(LOCAL_INDEXES_MAX).map(move |it| local_index_range(table_id, it, first, last))
 }
 
-/// The keys from the first one with prefix `first` to the last one with prefix `last`. Empty if `first` is greater than
-/// `last`.
+/// The keys from the first one with prefix `first` to the last one with prefix `last`. Empty if
+/// `first` is greater than `last`.
 fn range_between(first: &[u8], last: &[u8]) -> KeyRange {
     let start = Bytes::copy_from_slice(first);
     let end = if first > last { Some(start.clone()) } else { end_of_prefix(last) };
@@ -100,7 +100,8 @@ impl PartitionRanges {
         first.into_iter().chain(self.local_indexes).chain(last).collect()
     }
 
-    /// The ranges that depend only on the hashes and not on the group: the items, and data about them.
+    /// The ranges that depend only on the hashes and not on the group: the items, and data about
+    /// them.
     pub fn of_hashes<C: FromIterator<KeyRange>>(self) -> C {
         let last = [self.tombstones, self.collections];
         [self.items].into_iter().chain(self.local_indexes).chain(last).collect()
@@ -122,8 +123,8 @@ pub fn prefix_range(prefix: Bytes) -> KeyRange {
     KeyRange { start: prefix, end }
 }
 
-/// The first key after all those that begin with `prefix`, if there is one. It increments the last byte that is not
-/// 255, and drops those after it.
+/// The first key after all those that begin with `prefix`, if there is one. It increments the last
+/// byte that is not 255, and drops those after it.
 #[must_use]
 pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
     let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;

@@ -4,7 +4,8 @@ use stator_model::key::KeyRange;
 use super::*;
 
 fn any_key() -> impl Strategy<Value = EngineKey> {
-    // Small numbers and short keys, so that neighbours and common prefixes are frequent; and extreme values.
+    // Small numbers and short keys, so that neighbours and common prefixes are frequent; and
+    // extreme values.
     let group = prop_oneof![0..4u64, Just(u64::MAX), any::<u64>()].prop_map(GroupId);
     let hash = prop_oneof![0..4u64, 0xfffe..0x1_0001u64, Just(u64::MAX), any::<u64>()];
     let table = prop_oneof![0..4u32, 0xff..0x101u32, Just(u32::MAX), any::<u32>()];

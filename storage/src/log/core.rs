@@ -4,26 +4,28 @@
 //!   stage(batch)* ──▶ flush() ──▶ Write{ops} ──▶ driver ──▶ completed(write) | failed(write)
 //! ```
 //!
-//! A batch gets its position and checksums when it is staged, which is possible while a write is in flight. One write
-//! is in flight at a time, and perhaps a [`Fill`] of the next segment. Besides the batches, [`LogCore::flush`] writes
-//! heads, and copies of the small records that keep the oldest segments from being released.
+//! A batch gets its position and checksums when it is staged, which is possible while a write is in
+//! flight. One write is in flight at a time, and perhaps a [`Fill`] of the next segment. Besides
+//! the batches, [`LogCore::flush`] writes heads, and copies of the small records that keep the
+//! oldest segments from being released.
 //!
-//! Entries that keep the oldest segment are copied as well, in two cases. If there are few, as for an idle group, this
-//! saves time at the next start. If the log is running out of space because their group cannot truncate (its replica
-//! has stopped, or waits for a snapshot), this keeps one group from blocking all others. The core does not have the
-//! content of entries: before a flush, its driver reads the entries that [`LogCore::stranded`] lists, and passes them
-//! to [`LogCore::rewrite`], or the error to [`LogCore::unreadable`]. Each list is short, because no batch is synced
-//! meanwhile.
+//! Entries that keep the oldest segment are copied as well, in two cases. If there are few, as for
+//! an idle group, this saves time at the next start. If the log is running out of space because
+//! their group cannot truncate (its replica has stopped, or waits for a snapshot), this keeps one
+//! group from blocking all others. The core does not have the content of entries: before a flush,
+//! its driver reads the entries that [`LogCore::stranded`] lists, and passes them to
+//! [`LogCore::rewrite`], or the error to [`LogCore::unreadable`]. Each list is short, because no
+//! batch is synced meanwhile.
 //!
 //! # Invariants
-//! - A header is written only after everything in the previous segment is synced, and records only after their header
-//!   is synced.
-//! - A segment is released once nothing in it is needed and the write that replaced its records is *completed*. It is
-//!   reused only after a synced head has recorded that it is not needed.
-//! - Segments are released in order, the oldest first. So an old mark cannot take effect again because a newer one was
-//!   released.
-//! - Staging never creates files. Segments are created in advance ([`LogOptions::spare_segments`]), so a full disk
-//!   makes the log refuse whole batches, and never leaves half a write.
+//! - A header is written only after everything in the previous segment is synced, and records only
+//!   after their header is synced.
+//! - A segment is released once nothing in it is needed and the write that replaced its records is
+//!   *completed*. It is reused only after a synced head has recorded that it is not needed.
+//! - Segments are released in order, the oldest first. So an old mark cannot take effect again
+//!   because a newer one was released.
+//! - Staging never creates files. Segments are created in advance ([`LogOptions::spare_segments`]),
+//!   so a full disk makes the log refuse whole batches, and never leaves half a write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -90,8 +92,8 @@ pub struct LogCore {
     spares: Vec<Spare>,
     /// Whether a spare segment is being filled with zeros. It is not in `spares` meanwhile.
     is_filling: bool,
-    /// Released files to delete instead of reusing, with their sizes: they have the wrong size, or use the space
-    /// reserved for opening the log.
+    /// Released files to delete instead of reusing, with their sizes: they have the wrong size, or
+    /// use the space reserved for opening the log.
     unfit: Vec<(SegmentFile, u64)>,
     next_incarnation: u64,
     next_file: u32,
@@ -105,8 +107,8 @@ pub struct LogCore {
     /// Buffers of completed writes, for reuse.
     buffers: Vec<Vec<u8>>,
     failed: Option<String>,
-    /// Maps the new segment and offset of each entry that is being copied to its old place. Reads use the old place
-    /// until the copy is synced.
+    /// Maps the new segment and offset of each entry that is being copied to its old place. Reads
+    /// use the old place until the copy is synced.
     moved: BTreeMap<(u64, u32), Place>,
     /// Why the last attempt to create a spare segment failed.
     no_room: Option<String>,
@@ -160,8 +162,8 @@ impl LogCore {
         core
     }
 
-    /// Accepts all of a batch, or nothing. Hard states are written after the other records of the batch, except for
-    /// tombstones, which are last.
+    /// Accepts all of a batch, or nothing. Hard states are written after the other records of the
+    /// batch, except for tombstones, which are last.
     ///
     /// # Errors
     /// `LogBusy`, `LogFull`, `LogMisuse` or `LogFailed`.
@@ -192,7 +194,8 @@ impl LogCore {
         debug_assert_eq!(taken, Ok(()), "the batch was checked");
     }
 
-    /// Appends a copy of an entry that is in the log already. The caller has checked that there is room.
+    /// Appends a copy of an entry that is in the log already. The caller has checked that there is
+    /// room.
     fn append_copy(&mut self, group: GroupId, former: Place, entry: &LogEntry) {
         let place = self.put(u64::from(former.len), |out, seed| {
             encode_again(out, seed, group, entry);
@@ -221,8 +224,8 @@ impl LogCore {
     fn make_room(&mut self, len: u64) {
         if self.active().left(self.pending.is_empty()) < len {
             if self.pending.is_empty() {
-                // Write a head record first. It marks the old content of the next segment's file as obsolete, which
-                // must be durable before the file is reused.
+                // Write a head record first. It marks the old content of the next segment's file as
+                // obsolete, which must be durable before the file is reused.
                 self.begin_part(None);
             }
             self.rotate();
@@ -293,19 +296,22 @@ impl LogCore {
         self.index.term(group, index)
     }
 
-    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or removed group.
+    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or
+    /// removed group.
     #[must_use]
     pub fn mark(&self, group: GroupId) -> Option<Mark> {
         self.index.mark(group)
     }
 
-    /// The index of the group's last entry, including staged ones. Without entries, the index of its truncation mark.
+    /// The index of the group's last entry, including staged ones. Without entries, the index of
+    /// its truncation mark.
     #[must_use]
     pub fn last_index(&self, group: GroupId) -> Option<u64> {
         self.index.last(group)
     }
 
-    /// The places of the synced entries in a range: at least one, then as many as fit in `max_bytes`.
+    /// The places of the synced entries in a range: at least one, then as many as fit in
+    /// `max_bytes`.
     ///
     /// # Errors
     /// `LogTruncated` if the range starts at or before the group's mark.
@@ -341,7 +347,8 @@ impl LogCore {
         at < self.stats.synced
     }
 
-    /// Returns the file and checksum seed needed to read an entry, or `None` if its segment was released.
+    /// Returns the file and checksum seed needed to read an entry, or `None` if its segment was
+    /// released.
     #[must_use]
     pub fn source(&self, located: Located) -> Option<Source> {
         let Located { index, place, .. } = located;
@@ -360,8 +367,8 @@ impl LogCore {
 }
 
 impl Segment {
-    /// The bytes left for records in this segment. Reserves space for a final head record, and for a leading one if
-    /// `with_head` is true.
+    /// The bytes left for records in this segment. Reserves space for a final head record, and for
+    /// a leading one if `with_head` is true.
     fn left(&self, with_head: bool) -> u64 {
         let heads = if with_head { 2 * HEAD_BYTES } else { HEAD_BYTES };
         self.file_bytes.saturating_sub(self.end + heads)

@@ -99,7 +99,8 @@ impl Files {
     }
 
     fn open(&self) -> std::sync::MutexGuard<'_, BTreeMap<SegmentFile, Arc<dyn DiskFile>>> {
-        // The map is consistent after every statement, so a panic of another thread does not harm it.
+        // The map is consistent after every statement, so a panic of another thread does not harm
+        // it.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,29 +1,31 @@
 //! The bytes of segments and records. All integers are little-endian.
 //!
 //! # A segment
-//! A segment is a file `NNNNNNNN.log`, which keeps its number when it is reused. The header fills the first page, but
-//! all its data is in the first sector, which a disk writes completely or not at all:
+//! A segment is a file `NNNNNNNN.log`, which keeps its number when it is reused. The header fills
+//! the first page, but all its data is in the first sector, which a disk writes completely or not
+//! at all:
 //!
 //! ```text
 //! magic 8 │ version 4 │ state 4 │ incarnation 8 │ previous segment 8 │ its end 8 │ file length 8 │ salt 8 │ crc 4
 //! ```
 //!
-//! Records follow from [`HEADER_BYTES`] on, without gaps. Bytes after the last record have no meaning: they are zeros,
-//! or records of an earlier incarnation. The header of the next segment says where a segment ends. A header is synced
-//! before any record is written after it. So if the header of an incarnation is not on the disk, its records are not
-//! there, either.
+//! Records follow from [`HEADER_BYTES`] on, without gaps. Bytes after the last record have no
+//! meaning: they are zeros, or records of an earlier incarnation. The header of the next segment
+//! says where a segment ends. A header is synced before any record is written after it. So if the
+//! header of an incarnation is not on the disk, its records are not there, either.
 //!
 //! # A record
 //! ```text
 //! crc 4 │ length of the body 4 │ body: kind 1 │ group 8 │ payload
 //! ```
-//! The crc covers length and body. Its seed depends on the incarnation and the salt, so it never matches a record of
-//! another incarnation, or a forged record inside an entry.
+//! The crc covers length and body. Its seed depends on the incarnation and the salt, so it never
+//! matches a record of another incarnation, or a forged record inside an entry.
 //!
-//! An `ENTRY_AGAIN` record is a copy of an earlier entry, written so that the old segment can be released. It replaces
-//! this entry only, and keeps the later ones.
+//! An `ENTRY_AGAIN` record is a copy of an earlier entry, written so that the old segment can be
+//! released. It replaces this entry only, and keeps the later ones.
 //!
-//! Every write begins with a *head*, which records what was known to be synced when the write was issued (R13).
+//! Every write begins with a *head*, which records what was known to be synced when the write was
+//! issued (R13).
 
 use crate::log::{HardState, LogEntry, Mark, Position, Record};
 use crate::machine::GroupId;
@@ -67,7 +69,8 @@ const TOMBSTONE_OF_ADDED: u8 = 9;
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    /// Whether the segment is part of the log. False while recovery is still copying records into it.
+    /// Whether the segment is part of the log. False while recovery is still copying records into
+    /// it.
     pub(crate) in_chain: bool,
     /// The segment's sequence number. A reused file gets a new one.
     pub(crate) incarnation: u64,
@@ -302,7 +305,8 @@ fn begin(out: &mut Vec<u8>, body: usize, kind: u8, group: GroupId) -> usize {
     let start = out.len();
     out.reserve(FRAME_BYTES + body);
     out.extend_from_slice(&[0; 4]);
-    // The length fits in `u32`: a record is at most a quarter of a segment, and a segment at most 1 GiB.
+    // The length fits in `u32`: a record is at most a quarter of a segment, and a segment at most 1
+    // GiB.
     out.extend_from_slice(&(body as u32).to_le_bytes());
     out.push(kind);
     out.extend_from_slice(&group.0.to_le_bytes());
@@ -324,8 +328,8 @@ pub(crate) fn decode(bytes: &[u8], seed: u32) -> Result<Frame<'_>, DecodeError> 
     decode_body(bytes.get(FRAME_BYTES..len).ok_or(DecodeError::Unwritten)?)
 }
 
-/// Reads a record's total length and stored checksum. `None` if the length is too small for a record or exceeds
-/// `bytes`.
+/// Reads a record's total length and stored checksum. `None` if the length is too small for a
+/// record or exceeds `bytes`.
 fn frame(bytes: &[u8]) -> Option<(usize, u32)> {
     let mut reader = Reader(bytes);
     let sum = reader.u32()?;
@@ -334,7 +338,8 @@ fn frame(bytes: &[u8]) -> Option<(usize, u32)> {
     (body >= BODY_MIN && len <= bytes.len()).then_some((len, sum))
 }
 
-/// The size that the record at the start of the bytes claims to have. It may be cut off, or not be a record at all.
+/// The size that the record at the start of the bytes claims to have. It may be cut off, or not be
+/// a record at all.
 pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<u64> {
     let mut reader = Reader(bytes);
     reader.u32()?;
@@ -377,8 +382,8 @@ fn decode_fields(bytes: &[u8]) -> Option<Frame<'_>> {
     reader.0.is_empty().then_some(Frame { len: FRAME_BYTES + bytes.len(), group, body })
 }
 
-/// Copies records for another segment, recomputing their checksums with `new_seed`. Skips head records, and stops at
-/// the first invalid record.
+/// Copies records for another segment, recomputing their checksums with `new_seed`. Skips head
+/// records, and stops at the first invalid record.
 pub(crate) fn reseal(records: &[u8], old_seed: u32, new_seed: u32) -> Vec<u8> {
     let mut out = Vec::with_capacity(records.len());
     let mut rest = records;
@@ -394,15 +399,15 @@ pub(crate) fn reseal(records: &[u8], old_seed: u32, new_seed: u32) -> Vec<u8> {
     out
 }
 
-/// Finds the first head at or after an offset. This also works after an invalid record, where record boundaries are
-/// unknown.
+/// Finds the first head at or after an offset. This also works after an invalid record, where
+/// record boundaries are unknown.
 pub(crate) fn find_head(bytes: &[u8], from: usize, seed: u32) -> Option<(usize, Head)> {
     const ZEROS: [u8; PAGE_BYTES as usize] = [0; PAGE_BYTES as usize];
     let mut pattern = [0; 5];
     pattern[..4].copy_from_slice(&(HEAD_BODY as u32).to_le_bytes());
     pattern[4] = HEAD;
-    // Search for the length and kind of a head record, which follow its 4-byte checksum. Skip pages of zeros, which
-    // fill most of a new segment.
+    // Search for the length and kind of a head record, which follow its 4-byte checksum. Skip pages
+    // of zeros, which fill most of a new segment.
     for start in (from..bytes.len()).step_by(ZEROS.len()) {
         let page = bytes.get(start + 4..)?;
         let page = &page[..page.len().min(ZEROS.len() + pattern.len() - 1)];

@@ -1,16 +1,19 @@
 //! Tracks where each group's records are, and how much of each segment is still needed.
 //!
-//! Staging and replay both use [`Index::apply`], so that a restart finds the state from before it. Staging checks a
-//! batch first ([`Index::check`]). Replay only sees records that passed this check, but the first ones may be missing:
-//! segments are released oldest first, so the first record of a group may be an entry in the middle of its log, or a
-//! copy of its mark. Entries are copied one by one, too, so replay may find newer entries before older ones. For this
-//! reason, `apply` accepts entries in any order, and keeps those *apart* that do not adjoin the others. At the end,
-//! [`Index::settled`] checks that there are no gaps, and that every group's entries start right after its mark.
+//! Staging and replay both use [`Index::apply`], so that a restart finds the state from before it.
+//! Staging checks a batch first ([`Index::check`]). Replay only sees records that passed this
+//! check, but the first ones may be missing: segments are released oldest first, so the first
+//! record of a group may be an entry in the middle of its log, or a copy of its mark. Entries are
+//! copied one by one, too, so replay may find newer entries before older ones. For this reason,
+//! `apply` accepts entries in any order, and keeps those *apart* that do not adjoin the others. At
+//! the end, [`Index::settled`] checks that there are no gaps, and that every group's entries start
+//! right after its mark.
 //!
-//! A record that drops entries also drops those that are kept apart. So after each record, replay has the same entries
-//! as the original log had, except for those that were released.
+//! A record that drops entries also drops those that are kept apart. So after each record, replay
+//! has the same entries as the original log had, except for those that were released.
 //!
-//! The needed records of a group are the entries after its mark, its last hard state, its mark, and the record that added or removed its replica.
+//! The needed records of a group are the entries after its mark, its last hard state, its mark, and
+//! the record that added or removed its replica.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -72,8 +75,8 @@ struct Group {
     entries: VecDeque<Slot>,
     /// Entries that a gap in the indexes separates from `entries`. Empty except during replay.
     apart: BTreeMap<u64, Slot>,
-    /// Entries up to this index may have been copied to newer segments, so their positions are unordered. Later entries
-    /// are stored in index order.
+    /// Entries up to this index may have been copied to newer segments, so their positions are
+    /// unordered. Later entries are stored in index order.
     rewritten_to: u64,
     /// The index of the entry that added the replica; 0 for a founding replica.
     added_at: u64,
@@ -92,7 +95,8 @@ impl Index {
     /// Adds a record at its place.
     ///
     /// # Errors
-    /// The record contradicts earlier ones, for example because its group was removed. The record is not added.
+    /// The record contradicts earlier ones, for example because its group was removed. The record
+    /// is not added.
     pub(crate) fn apply(
         &mut self,
         id: GroupId,
@@ -157,8 +161,8 @@ impl Index {
         Ok(())
     }
 
-    /// Checks that every group's entries start right after its mark and have no gaps. Otherwise, returns the group and
-    /// the index after the gap.
+    /// Checks that every group's entries start right after its mark and have no gaps. Otherwise,
+    /// returns the group and the index after the gap.
     pub(crate) fn check_complete(&self) -> Result<(), (GroupId, u64)> {
         for (id, group) in &self.groups {
             if !group.entries.is_empty() && group.first != group.mark.index.wrapping_add(1) {
@@ -208,8 +212,8 @@ impl Index {
         })
     }
 
-    /// The small records in a segment that are still needed, for writing them again. A reset becomes a truncation to
-    /// its mark, because another reset would drop later entries.
+    /// The small records in a segment that are still needed, for writing them again. A reset
+    /// becomes a truncation to its mark, because another reset would drop later entries.
     pub(crate) fn small_records(&self, segment: u64, max_bytes: u64) -> Vec<Record> {
         let here = |place: Option<Place>| place.is_some_and(|place| place.segment == segment);
         let mut records = Vec::new();
@@ -237,7 +241,8 @@ impl Index {
         records
     }
 
-    /// Entries in a segment: at least one, then as many as fit in `max_bytes`. No older segment may contain entries.
+    /// Entries in a segment: at least one, then as many as fit in `max_bytes`. No older segment may
+    /// contain entries.
     pub(crate) fn entries_in(&self, segment: u64, max_bytes: u64) -> Vec<(GroupId, Located)> {
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -320,7 +325,8 @@ impl Group {
         self.take(index, slot, live);
     }
 
-    /// Replaces the place of an entry that was rewritten. If its old record is missing, adds the entry.
+    /// Replaces the place of an entry that was rewritten. If its old record is missing, adds the
+    /// entry.
     fn replace_place(
         &mut self,
         index: u64,

@@ -1,34 +1,41 @@
 //! The log: one segmented write-ahead log per node, shared by all its replicas.
 //!
 //! # Content
-//! The log contains [`Record`]s of many groups, in the order in which they were staged. Consensus passes the records of
-//! a turn as one batch. Waiting batches are written together and synced once (group commit).
+//! The log contains [`Record`]s of many groups, in the order in which they were staged. Consensus
+//! passes the records of a turn as one batch. Waiting batches are written together and synced once
+//! (group commit).
 //!
 //! # Parts
 //! - [`format`](mod@format): the bytes of segments and records.
-//! - [`LogCore`]: the core, without IO. It manages segments, positions, and which records are needed.
-//! - [`recover`]: reads the segments, distinguishes a torn tail from corruption, and returns each group's state.
+//! - [`LogCore`]: the core, without IO. It manages segments, positions, and which records are
+//!   needed.
+//! - [`recover`]: reads the segments, distinguishes a torn tail from corruption, and returns each
+//!   group's state.
 //! - `scrub`: reads full segments again, slowly, while the log is open.
 //! - [`Files`]: runs [`DiskOp`]s on a [`Disk`](crate::disk::Disk).
-//! - [`LogQueue`]: turns that wait until the log accepts them. Some of their records may overtake others.
-//! - [`Log`]: the interface for hosts. A [`LogWriter`] and a [`SegmentFiller`] do its work in steps, either on their own
-//!   threads or in the simulator.
+//! - [`LogQueue`]: turns that wait until the log accepts them. Some of their records may overtake
+//!   others.
+//! - [`Log`]: the interface for hosts. A [`LogWriter`] and a [`SegmentFiller`] do its work in
+//!   steps, either on their own threads or in the simulator.
 //!
 //! # Guarantees
-//! - Completed writes survive a crash. Of records that are staged but not completed, a prefix may survive.
-//! - Damage before the position that is known to be synced is [`Error::Corruption`](crate::Error::Corruption), and
-//!   never shortens the log.
-//! - A failed sync of records stops the log for good, and so does damage found while entries are rewritten. The log
-//!   then accepts no more batches, and reports none as done.
-//! - The size of all segment files, including spare ones, never exceeds [`LogOptions::budget_bytes`]. One case is excepted: after a
-//!   crash while a full log was being rewritten, opening it takes one segment more for a moment.
+//! - Completed writes survive a crash. Of records that are staged but not completed, a prefix may
+//!   survive.
+//! - Damage before the position that is known to be synced is
+//!   [`Error::Corruption`](crate::Error::Corruption), and never shortens the log.
+//! - A failed sync of records stops the log for good, and so does damage found while entries are
+//!   rewritten. The log then accepts no more batches, and reports none as done.
+//! - The size of all segment files, including spare ones, never exceeds
+//!   [`LogOptions::budget_bytes`]. One case is excepted: after a crash while a full log was being
+//!   rewritten, opening it takes one segment more for a moment.
 //!
 //! # Limits
 //! - Tombstones are kept for as long as the log: 17 or 25 bytes for each removed group.
-//! - A batch is not atomic: after a crash, only its first records may be there. Hard states are written after all other
-//!   records of a batch, so that a commit index never names a missing entry.
-//! - No later write confirms the last write before a crash, so damage to it looks like a torn tail. [`Log::close`]
-//!   writes a last mark that confirms it after a clean stop.
+//! - A batch is not atomic: after a crash, only its first records may be there. Hard states are
+//!   written after all other records of a batch, so that a commit index never names a missing
+//!   entry.
+//! - No later write confirms the last write before a crash, so damage to it looks like a torn tail.
+//!   [`Log::close`] writes a last mark that confirms it after a clean stop.
 
 use std::collections::BTreeMap;
 
@@ -87,7 +94,8 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// The last entry before the start of a group's log. The log contains neither this entry nor earlier ones.
+/// The last entry before the start of a group's log. The log contains neither this entry nor
+/// earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
     /// The Raft index of the last dropped entry.
@@ -99,14 +107,16 @@ pub struct Mark {
 /// A record of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// An entry. It replaces all entries of the group from its index on. There must be no gap before it.
+    /// An entry. It replaces all entries of the group from its index on. There must be no gap
+    /// before it.
     Entry {
         /// The Raft group that the entry belongs to.
         group: GroupId,
         /// The entry to append.
         entry: LogEntry,
     },
-    /// The group's hard state, which replaces the last one. It is written after all other records of its batch.
+    /// The group's hard state, which replaces the last one. It is written after all other records
+    /// of its batch.
     HardState {
         /// The Raft group that the hard state belongs to.
         group: GroupId,
@@ -120,22 +130,24 @@ pub enum Record {
         /// The last entry to drop.
         mark: Mark,
     },
-    /// Starts the group's log again after the mark, without entries: a snapshot was installed, or the group was
-    /// created, with an artificial first snapshot (R14). The hard state is kept.
+    /// Starts the group's log again after the mark, without entries: a snapshot was installed, or
+    /// the group was created, with an artificial first snapshot (R14). The hard state is kept.
     Reset {
         /// The Raft group whose log is reset.
         group: GroupId,
         /// The index and term of the snapshot. The group's log continues after this index.
         mark: Mark,
     },
-    /// Starts the records of a replica that was added to an existing group. It replaces the tombstone of an earlier replica (R30).
+    /// Starts the records of a replica that was added to an existing group. It replaces the
+    /// tombstone of an earlier replica (R30).
     Added {
         /// The replica's Raft group.
         group: GroupId,
         /// The index of the entry that added the replica.
         added_at: u64,
     },
-    /// Removes the group's replica from this node for good. The log accepts records of the group again only after a later replica is added.
+    /// Removes the group's replica from this node for good. The log accepts records of the group
+    /// again only after a later replica is added.
     Tombstone {
         /// The replica's Raft group.
         group: GroupId,
@@ -172,7 +184,8 @@ pub struct GroupRecovery {
     pub configurations: Vec<u64>,
     /// The index of the entry that added the replica; 0 for a founding replica.
     pub added_at: u64,
-    /// Whether the replica was permanently removed. If so, the log has no state and no entries of it.
+    /// Whether the replica was permanently removed. If so, the log has no state and no entries of
+    /// it.
     pub tombstone: bool,
 }
 
@@ -198,9 +211,11 @@ pub struct Recovery {
 /// Settings of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Length of a segment file in bytes: a multiple of 4,096, from 16 KiB to 1 GiB. A record may take a quarter of it.
+    /// Length of a segment file in bytes: a multiple of 4,096, from 16 KiB to 1 GiB. A record may
+    /// take a quarter of it.
     pub segment_bytes: u64,
-    /// Maximum bytes of all segment files: at least four segments, one of which is reserved for opening the log.
+    /// Maximum bytes of all segment files: at least four segments, one of which is reserved for
+    /// opening the log.
     pub budget_bytes: u64,
     /// Maximum bytes that wait to be written; at most half a segment.
     pub pending_bytes: u64,
@@ -208,8 +223,8 @@ pub struct LogOptions {
     pub pending_batches: usize,
     /// Number of segments that are created in advance.
     pub spare_segments: usize,
-    /// Part of the seed of all checksums, so that nobody can forge records inside entries. Use a value that users
-    /// cannot guess. An existing log keeps its own salt.
+    /// Part of the seed of all checksums, so that nobody can forge records inside entries. Use a
+    /// value that users cannot guess. An existing log keeps its own salt.
     pub salt: u64,
 }
 

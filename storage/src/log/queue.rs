@@ -1,19 +1,26 @@
-//! Queues the records of a host's turns until the log accepts them. Records that free log space may skip the queue.
+//! Queues the records of a host's turns until the log accepts them. Records that free log space may
+//! skip the queue.
 //!
-//! A turn that is larger than one batch is written in pieces, in the order of its records. Only the last piece has the turn's number, so a turn is reported as
-//! synced after all of its records.
+//! A turn that is larger than one batch is written in pieces, in the order of its records. Only the
+//! last piece has the turn's number, so a turn is reported as synced after all of its records.
 //!
 //! # Overtaking
-//! A log without free space accepts no entries until segments are released. The records that release them would wait forever behind those entries, so they are
-//! written first ([`LogQueue::releasing`], [`LogQueue::overtake`]): truncations, resets to a snapshot, and tombstones. Hard states never overtake other records, so
-//! an old vote cannot replace a newer one. This is as safe as the original order:
-//! - *Nothing is acknowledged earlier* (R6, R18). Messages and snapshot installations wait for the last piece of their turn, which stays behind all earlier pieces.
-//! - *A truncation* drops entries that are synced and durably applied. It does not affect newer entries of its group.
-//! - *A reset* drops all earlier entries of its group. Those that still wait in the queue are discarded, because they must not be written after the reset. A crash
-//!   may leave the reset with an older hard state. This can also happen in the original order, between the reset and its own hard state (R12). It is safe, because
-//!   no other node has seen a newer term or vote.
-//! - *A tombstone* removes its group from this node. All earlier records of the group that still wait are discarded, including hard states. A removed replica sends
-//!   nothing, so no other node relies on them (R8).
+//! A log without free space accepts no entries until segments are released. The records that
+//! release them would wait forever behind those entries, so they are written first
+//! ([`LogQueue::releasing`], [`LogQueue::overtake`]): truncations, resets to a snapshot, and
+//! tombstones. Hard states never overtake other records, so an old vote cannot replace a newer one.
+//! This is as safe as the original order:
+//! - *Nothing is acknowledged earlier* (R6, R18). Messages and snapshot installations wait for the
+//!   last piece of their turn, which stays behind all earlier pieces.
+//! - *A truncation* drops entries that are synced and durably applied. It does not affect newer
+//!   entries of its group.
+//! - *A reset* drops all earlier entries of its group. Those that still wait in the queue are
+//!   discarded, because they must not be written after the reset. A crash may leave the reset with
+//!   an older hard state. This can also happen in the original order, between the reset and its own
+//!   hard state (R12). It is safe, because no other node has seen a newer term or vote.
+//! - *A tombstone* removes its group from this node. All earlier records of the group that still
+//!   wait are discarded, including hard states. A removed replica sends nothing, so no other node
+//!   relies on them (R8).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -72,7 +79,8 @@ impl LogQueue {
         self.pieces.clear();
     }
 
-    /// The waiting records that release segments, in order, up to `bytes_max`. `releases` is [`LogCore::releases`].
+    /// The waiting records that release segments, in order, up to `bytes_max`. `releases` is
+    /// [`LogCore::releases`].
     pub fn releasing(&self, bytes_max: u64, releases: impl Fn(&Record) -> bool) -> Vec<Record> {
         let mut bytes = 0;
         let fits = |record: &&Record| {
@@ -90,8 +98,8 @@ impl LogQueue {
             .collect()
     }
 
-    /// Call this when the log has accepted records from [`LogQueue::releasing`] ahead of all others. Removes these
-    /// records, and those that they make obsolete.
+    /// Call this when the log has accepted records from [`LogQueue::releasing`] ahead of all
+    /// others. Removes these records, and those that they make obsolete.
     pub fn overtake(&mut self, taken: &[Record]) {
         let mut left: BTreeMap<GroupId, VecDeque<&Record>> = BTreeMap::new();
         for record in taken {

@@ -34,9 +34,9 @@ pub struct Source {
 
 /// Reads the entries that `locate` returns.
 ///
-/// Nothing is locked during the read, so a segment may be released and overwritten. Its records then fail their
-/// checksums, which depend on the incarnation. So after a failure, the entries are located again. They are corrupt only
-/// if they are still at the same place.
+/// Nothing is locked during the read, so a segment may be released and overwritten. Its records
+/// then fail their checksums, which depend on the incarnation. So after a failure, the entries are
+/// located again. They are corrupt only if they are still at the same place.
 pub fn read_entries(
     files: &Files,
     group: GroupId,
@@ -61,7 +61,8 @@ pub fn read_entries(
     ))
 }
 
-/// Reads entries of one or more groups from their places. The result may be wrong if they are moved meanwhile.
+/// Reads entries of one or more groups from their places. The result may be wrong if they are moved
+/// meanwhile.
 ///
 /// # Errors
 /// `Corruption`, or an error of the disk.
@@ -80,8 +81,8 @@ pub fn read_sources(files: &Files, stranded: &[(GroupId, Source)]) -> Result<Vec
     Ok(entries)
 }
 
-/// How many of these entries can be read with at most `reads` reads and `bytes` bytes. The first read may exceed
-/// `bytes`.
+/// How many of these entries can be read with at most `reads` reads and `bytes` bytes. The first
+/// read may exceed `bytes`.
 pub(crate) fn read_within(stranded: &[(GroupId, Source)], reads: usize, bytes: u64) -> usize {
     let (mut count, mut read) = (0, 0);
     for (near, range) in spans(stranded).take(reads) {

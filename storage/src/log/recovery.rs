@@ -1,23 +1,25 @@
-//! Opens a log: reads the segments, distinguishes a torn tail from corruption, and returns each group's state.
+//! Opens a log: reads the segments, distinguishes a torn tail from corruption, and returns each
+//! group's state.
 //!
 //! # Which segments are in use
-//! The last segment is the one with the highest incarnation among those marked `in_chain`. Each header names the
-//! previous segment and its end. Recovery follows these links back to `first_needed` of the last
-//! [`Head`](super::format::Head). All other files are spare.
+//! The last segment is the one with the highest incarnation among those marked `in_chain`. Each
+//! header names the previous segment and its end. Recovery follows these links back to
+//! `first_needed` of the last [`Head`](super::format::Head). All other files are spare.
 //!
 //! # Where the log ends
-//! The log ends in the last segment, at the first bytes that are not a valid record. But if any head in this segment,
-//! even after those bytes, says that they were synced, this is corruption. So is any invalid record in an earlier
-//! segment, because that was synced completely before the next header was written.
+//! The log ends in the last segment, at the first bytes that are not a valid record. But if any
+//! head in this segment, even after those bytes, says that they were synced, this is corruption. So
+//! is any invalid record in an earlier segment, because that was synced completely before the next
+//! header was written.
 //!
 //! # Where writing continues
-//! Recovery always starts a new segment, with a new incarnation. If the old last segment is more than half full, the
-//! new one follows it. Otherwise, or if the size limit allows no further segment, its records are copied into the new
-//! one, which replaces it. So repeated restarts do not use up the size limit. The copy is marked `in_chain` only after
-//! it is synced.
+//! Recovery always starts a new segment, with a new incarnation. If the old last segment is more
+//! than half full, the new one follows it. Otherwise, or if the size limit allows no further
+//! segment, its records are copied into the new one, which replaces it. So repeated restarts do not
+//! use up the size limit. The copy is marked `in_chain` only after it is synced.
 //!
-//! The directory and the last segment are synced before the log uses them: the page cache may contain files and data of a
-//! killed process that are not on the disk.
+//! The directory and the last segment are synced before the log uses them: the page cache may
+//! contain files and data of a killed process that are not on the disk.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -46,8 +48,8 @@ pub fn recover(disk: Arc<dyn Disk>, options: &LogOptions) -> Result<(LogCore, Fi
     let files = Files::new(disk);
     let (found, recovery) = Opening::begin(&files, options)?.finish()?;
     let mut core = LogCore::new(options.clone(), found);
-    // Creates the spare segments now, so that there is space from the start. A full disk does not prevent the log from
-    // opening.
+    // Creates the spare segments now, so that there is space from the start. A full disk does not
+    // prevent the log from opening.
     while let Some(write) = core.flush() {
         match files.perform_all(&write) {
             Ok(()) => core.completed(write),
@@ -98,8 +100,8 @@ impl<'a> Opening<'a> {
         Ok(opening)
     }
 
-    /// Returns the incarnation of the oldest needed segment, from the log's last head record. Searches earlier segments
-    /// if the last one has no head yet.
+    /// Returns the incarnation of the oldest needed segment, from the log's last head record.
+    /// Searches earlier segments if the last one has no head yet.
     fn find_first_needed(&self, mut header: Header) -> Result<u64> {
         let mut head = self.last.last_head;
         while head.is_none()
@@ -126,8 +128,8 @@ impl<'a> Opening<'a> {
         Ok(())
     }
 
-    /// Replays all records and starts a new segment. Writes only after all reads have succeeded, so a damaged log stays
-    /// unchanged.
+    /// Replays all records and starts a new segment. Writes only after all reads have succeeded, so
+    /// a damaged log stays unchanged.
     fn finish(mut self) -> Result<(RecoveredLog, Recovery)> {
         let former = self.chain.pop_back();
         let end = former.map(|(it, _)| Position { segment: it.incarnation, offset: it.end });
@@ -272,8 +274,8 @@ fn segment(file: SegmentFile, header: &Header, end: u64) -> Segment {
     Segment { incarnation, file, file_bytes, end, zeroed: end }
 }
 
-/// Adds the verified records in `bytes` to the index, as located in `segment`. Errors name the file of `read`, the
-/// segment that the bytes came from.
+/// Adds the verified records in `bytes` to the index, as located in `segment`. Errors name the file
+/// of `read`, the segment that the bytes came from.
 fn add_records(
     index: &mut Index,
     segment: &Segment,

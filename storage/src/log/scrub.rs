@@ -1,8 +1,10 @@
-//! Reads synced records again in the background, so that damage is found while other nodes still have the data.
+//! Reads synced records again in the background, so that damage is found while other nodes still
+//! have the data.
 //!
-//! Only full segments are read, whether their records are still needed or not: a restart reads all of them, and refuses
-//! a damaged one. Nothing is locked during a read, so a segment may be released and overwritten. Records that do not
-//! match then are not damaged, and the segment is skipped.
+//! Only full segments are read, whether their records are still needed or not: a restart reads all
+//! of them, and refuses a damaged one. Nothing is locked during a read, so a segment may be
+//! released and overwritten. Records that do not match then are not damaged, and the segment is
+//! skipped.
 //!
 //! # Limits
 //! - Data that is in the operating system's page cache is not read from the disk.
@@ -25,13 +27,13 @@ pub(crate) struct Sealed {
 }
 
 impl Log {
-    /// Checks synced records from `at` on, and advances `at`. Reads about `bytes_max` bytes, but at least one record.
-    /// Returns how many bytes it has checked, or `None` after the last full segment; the next call then starts from the
-    /// beginning.
+    /// Checks synced records from `at` on, and advances `at`. Reads about `bytes_max` bytes, but at
+    /// least one record. Returns how many bytes it has checked, or `None` after the last full
+    /// segment; the next call then starts from the beginning.
     ///
     /// # Errors
-    /// `Corruption`, with file and offset: synced data has changed, and the node must stop. Errors of the disk may be
-    /// temporary.
+    /// `Corruption`, with file and offset: synced data has changed, and the node must stop. Errors
+    /// of the disk may be temporary.
     pub fn scrub(&self, at: &mut Position, bytes_max: u64) -> Result<Option<u64>> {
         let sealed_from = |incarnation| self.shared.state().core.sealed_from(incarnation);
         scrub(&self.shared.files, sealed_from, at, bytes_max)
@@ -93,8 +95,8 @@ impl Sealed {
                 whole += record.len;
             }
             if whole > 0 || left == 0 {
-                // Stop after the last valid record. The next call starts at the following record, and reports it if it
-                // is damaged.
+                // Stop after the last valid record. The next call starts at the following record,
+                // and reports it if it is damaged.
                 return Ok(from + whole as u64);
             }
             match claimed_bytes(&bytes) {

@@ -1,18 +1,25 @@
 //! Writes the log: callers stage batches, and the [`LogWriter`] writes and syncs them.
 //!
-//! [`Log::append`] stages a batch on the caller's thread: it refuses the batch, or assigns its position and checksums. The writer writes all staged batches
-//! together, syncs them once, and then calls their callbacks in order. Batches that arrive during a write form the next one (group commit). Meanwhile, the
-//! [`SegmentFiller`] fills the next segment with zeros, one piece at a time.
+//! [`Log::append`] stages a batch on the caller's thread: it refuses the batch, or assigns its
+//! position and checksums. The writer writes all staged batches together, syncs them once, and then
+//! calls their callbacks in order. Batches that arrive during a write form the next one (group
+//! commit). Meanwhile, the [`SegmentFiller`] fills the next segment with zeros, one piece at a
+//! time.
 //!
-//! The writer and the filler run in steps. [`Log::open`] starts a thread for each. With [`Log::open_stepped`], the caller runs the steps.
+//! The writer and the filler run in steps. [`Log::open`] starts a thread for each. With
+//! [`Log::open_stepped`], the caller runs the steps.
 //!
 //! # Invariants
-//! - The lock of the log's state, which callers need, is not held during a disk operation or a callback.
-//! - The callback of an accepted batch runs exactly once, with `Ok` only after the batch is synced. The callback of a refused batch never runs.
-//! - Between two writes, the writer reads only the entries that [`LogCore::stranded`](super::LogCore::stranded) lists. Their number is limited.
+//! - The lock of the log's state, which callers need, is not held during a disk operation or a
+//!   callback.
+//! - The callback of an accepted batch runs exactly once, with `Ok` only after the batch is synced.
+//!   The callback of a refused batch never runs.
+//! - Between two writes, the writer reads only the entries that
+//!   [`LogCore::stranded`](super::LogCore::stranded) lists. Their number is limited.
 //!
 //! # Caveats
-//! Callbacks run on the thread that writes (see `thread`), so they must be quick and must not wait for the log. If a callback panics, this is logged, and the log continues.
+//! Callbacks run on the thread that writes (see `thread`), so they must be quick and must not wait
+//! for the log. If a callback panics, this is logged, and the log continues.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -43,8 +50,8 @@ pub use self::steps::{LogWriter, SegmentFiller, WriterStep};
 pub use self::thread::LogUser;
 use self::thread::WriterLoop;
 
-/// How long an idle writer waits before it retries a failed read of the entries that it must copy out of the oldest
-/// segment.
+/// How long an idle writer waits before it retries a failed read of the entries that it must copy
+/// out of the oldest segment.
 const READ_AGAIN: Duration = Duration::from_secs(1);
 
 /// A node's log. Several hosts can share it.
@@ -60,7 +67,8 @@ pub struct Log {
 pub struct SyncedPosition(Arc<AtomicU64>);
 
 impl SyncedPosition {
-    /// A synced position that covers each batch whose callback has run: see [`Position::to_number`](super::Position::to_number).
+    /// A synced position that covers each batch whose callback has run: see
+    /// [`Position::to_number`](super::Position::to_number).
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
@@ -105,7 +113,8 @@ impl Log {
         Ok((log, recovery))
     }
 
-    /// Opens the log like [`Log::open`], but without threads: the caller runs the steps of the writer and of the filler.
+    /// Opens the log like [`Log::open`], but without threads: the caller runs the steps of the
+    /// writer and of the filler.
     ///
     /// # Errors
     /// The errors of [`Log::open`].
@@ -152,11 +161,12 @@ impl Log {
         Ok(())
     }
 
-    /// Appends a batch. `done` runs on the thread that writes, when the batch is synced, or with the error that stopped the log. The
-    /// callbacks run in the order of the batches.
+    /// Appends a batch. `done` runs on the thread that writes, when the batch is synced, or with
+    /// the error that stopped the log. The callbacks run in the order of the batches.
     ///
     /// # Errors
-    /// `LogBusy`, `LogFull`, `LogMisuse` or `LogFailed`. The batch is then refused, and `done` never runs.
+    /// `LogBusy`, `LogFull`, `LogMisuse` or `LogFailed`. The batch is then refused, and `done`
+    /// never runs.
     pub fn append(
         &self,
         batch: &[Record],
@@ -165,11 +175,13 @@ impl Log {
         self.shared.append(Box::new(done), batch)
     }
 
-    /// Reads synced entries from the disk, from the start of the range: at least one, then as many as fit in `max_bytes`. Does not return entries that are not
-    /// synced yet, because the caller has them in memory.
+    /// Reads synced entries from the disk, from the start of the range: at least one, then as many
+    /// as fit in `max_bytes`. Does not return entries that are not synced yet, because the caller
+    /// has them in memory.
     ///
     /// # Errors
-    /// `LogTruncated` if the range starts at or before the group's mark, `Corruption`, or an error of the disk.
+    /// `LogTruncated` if the range starts at or before the group's mark, `Corruption`, or an error
+    /// of the disk.
     pub fn entries(
         &self,
         group: GroupId,
@@ -183,27 +195,30 @@ impl Log {
         })
     }
 
-    /// The term of the entry at `index`, which may be staged or be the group's truncation mark. `None` for any other
-    /// index.
+    /// The term of the entry at `index`, which may be staged or be the group's truncation mark.
+    /// `None` for any other index.
     #[must_use]
     pub fn term(&self, group: GroupId, index: u64) -> Option<u64> {
         self.shared.state().core.term(group, index)
     }
 
-    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or removed group.
+    /// The group's truncation mark: the entry just before its log starts. `None` for an unknown or
+    /// removed group.
     #[must_use]
     pub fn mark(&self, group: GroupId) -> Option<Mark> {
         self.shared.state().core.mark(group)
     }
 
-    /// The index of the group's last entry, including staged ones. Without entries, the index of its truncation mark.
+    /// The index of the group's last entry, including staged ones. Without entries, the index of
+    /// its truncation mark.
     #[must_use]
     pub fn last_index(&self, group: GroupId) -> Option<u64> {
         self.shared.state().core.last_index(group)
     }
 
-    /// The groups to truncate, and how far: see [`LogCore::request_truncation`](super::LogCore::request_truncation). If the log stays full, the next call
-    /// asks for more.
+    /// The groups to truncate, and how far: see
+    /// [`LogCore::request_truncation`](super::LogCore::request_truncation). If the log stays full,
+    /// the next call asks for more.
     #[must_use]
     pub fn pressure(&self) -> Vec<Pressure> {
         self.shared.state().core.request_truncation()
@@ -215,19 +230,22 @@ impl Log {
         self.shared.state().core.staging()
     }
 
-    /// Whether a record drops others and so releases segments: see [`LogCore::releases`](super::LogCore::releases).
+    /// Whether a record drops others and so releases segments: see
+    /// [`LogCore::releases`](super::LogCore::releases).
     #[must_use]
     pub fn releases(&self, record: &Record) -> bool {
         self.shared.state().core.releases(record)
     }
 
-    /// Whether a host may accept more entries: see [`LogCore::accepts_entries`](super::LogCore::accepts_entries).
+    /// Whether a host may accept more entries: see
+    /// [`LogCore::accepts_entries`](super::LogCore::accepts_entries).
     #[must_use]
     pub fn accepts_entries(&self) -> bool {
         let mut state = self.shared.state();
         let accepts = state.core.accepts_entries();
         if !accepts {
-            // Wake the writer, which may have to create a segment. No batch will wake it while entries are refused.
+            // Wake the writer, which may have to create a segment. No batch will wake it while
+            // entries are refused.
             self.shared.wake(&mut state);
         }
         accepts
@@ -245,7 +263,8 @@ impl Log {
         self.shared.state().core.stats()
     }
 
-    /// Writes the staged batches and a last mark that confirms them, and ends the threads. Dropping the log does the same.
+    /// Writes the staged batches and a last mark that confirms them, and ends the threads. Dropping
+    /// the log does the same.
     ///
     /// # Errors
     /// The error that stopped the log.
@@ -299,7 +318,8 @@ impl Shared {
         if waiting >= self.batches_max {
             return Err(Error::LogBusy(format!("{waiting} batches wait")));
         }
-        // The writer is woken below even if the batch is refused, because it may have to create a segment.
+        // The writer is woken below even if the batch is refused, because it may have to create a
+        // segment.
         let staged = state.core.stage(batch);
         if staged.is_ok() && planted(Mutation::PersistedBeforeSync) {
             drop(state);

@@ -1,12 +1,13 @@
 //! The checksum of a partition's data, for comparing replicas at the same applied index.
 //!
-//! It is the sum of a 64-bit hash of every key with its value: of items, and of other data about them. A sum does not
-//! depend on the order, so the checksum of a partition is the sum of those of its parts. It detects damage and
-//! differences, but not manipulation.
+//! It is the sum of a 64-bit hash of every key with its value: of items, and of other data about
+//! them. A sum does not depend on the order, so the checksum of a partition is the sum of those of
+//! its parts. It detects damage and differences, but not manipulation.
 //!
-//! [`checksum()`] reads the current data of a partition at once. While there are writes, replicas can be compared only
-//! at a particular entry. A replica that applies an entry that requests checksums creates a [`PartitionView`]. A
-//! [`Summing`] reads it later, as slowly as necessary. It also verifies the checksum of each value.
+//! [`checksum()`] reads the current data of a partition at once. While there are writes, replicas
+//! can be compared only at a particular entry. A replica that applies an entry that requests
+//! checksums creates a [`PartitionView`]. A [`Summing`] reads it later, as slowly as necessary. It
+//! also verifies the checksum of each value.
 
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -32,13 +33,13 @@ pub struct PartitionChecksum {
     pub sum: u64,
     /// The number and size of the items that were read for the checksum.
     pub counted: Counters,
-    /// The item count and size that the applied record stores. In a healthy replica, they equal `counted` if the whole
-    /// partition was read.
+    /// The item count and size that the applied record stores. In a healthy replica, they equal
+    /// `counted` if the whole partition was read.
     pub recorded: Counters,
 }
 
-/// Reads all data of a partition and calculates its checksum. `None` if the replica's data is incomplete, or changed
-/// during the read.
+/// Reads all data of a partition and calculates its checksum. `None` if the replica's data is
+/// incomplete, or changed during the read.
 ///
 /// # Errors
 /// A fault of the engine, or an item or record that is corrupt.
@@ -57,8 +58,8 @@ pub fn checksum(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Part
     Ok(is_unchanged.then(|| sum.as_of(&record)))
 }
 
-/// A partition's data in a replica at one applied index. If the engine has no snapshots, it is valid only until the
-/// next entry is applied.
+/// A partition's data in a replica at one applied index. If the engine has no snapshots, it is
+/// valid only until the next entry is applied.
 pub struct PartitionView {
     engine: Arc<dyn Engine>,
     snapshot: Option<Box<dyn Reader>>,
@@ -67,8 +68,8 @@ pub struct PartitionView {
 }
 
 impl PartitionApplier {
-    /// Returns a view of this replica's current data. `None` if the data is incomplete, as during a snapshot
-    /// installation.
+    /// Returns a view of this replica's current data. `None` if the data is incomplete, as during a
+    /// snapshot installation.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -96,8 +97,9 @@ impl PartitionView {
         self.record.counters.size_bytes
     }
 
-    /// Starts a checksum of the items whose partition key hashes are in `hashes`. If the range covers the whole
-    /// partition, the checksum includes its other data, such as settings and the change log.
+    /// Starts a checksum of the items whose partition key hashes are in `hashes`. If the range
+    /// covers the whole partition, the checksum includes its other data, such as settings and the
+    /// change log.
     #[must_use]
     pub fn sum(self, hashes: &RangeInclusive<u64>) -> Summing {
         let PartitionSpec { group, table_id, hash_start, hash_end, .. } = *self.spec;
@@ -122,22 +124,23 @@ pub struct Summing {
 }
 
 impl Summing {
-    /// Reads about `bytes_max` more bytes, but at least one value. Returns how many it has read, or `None` at the end.
+    /// Reads about `bytes_max` more bytes, but at least one value. Returns how many it has read, or
+    /// `None` at the end.
     ///
     /// # Errors
     /// A fault of the engine, or an item that is corrupt.
     pub fn step(&mut self, bytes_max: usize) -> Result<Option<usize>> {
         if self.sum.left.is_empty() {
-            // Close the snapshot before `finish`, which needs the applier. The snapshot keeps old files, and the
-            // applier may be waiting for their disk space.
+            // Close the snapshot before `finish`, which needs the applier. The snapshot keeps old
+            // files, and the applier may be waiting for their disk space.
             self.view.snapshot = None;
             return Ok(None);
         }
         self.sum.add(self.view.reader(), bytes_max).map(Some)
     }
 
-    /// Returns the checksum, or `None` if the data changed while it was read. Borrowing the applier ensures that no
-    /// batch is half written during this check.
+    /// Returns the checksum, or `None` if the data changed while it was read. Borrowing the applier
+    /// ensures that no batch is half written during this check.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -160,7 +163,8 @@ impl Sum {
         Self { left, sum: 0, counted: Counters::default() }
     }
 
-    /// Reads until there are `bytes_max` bytes, or nothing is left. Returns how many bytes it has read.
+    /// Reads until there are `bytes_max` bytes, or nothing is left. Returns how many bytes it has
+    /// read.
     fn add(&mut self, reader: &dyn Reader, bytes_max: usize) -> Result<usize> {
         let mut read = 0;
         while let Some(mut range) = self.left.pop_front() {

@@ -1,5 +1,5 @@
-//! Bounds-checked decoding of untrusted bytes. Also frames a partition's metadata records with a leading version and a
-//! trailing checksum.
+//! Bounds-checked decoding of untrusted bytes. Also frames a partition's metadata records with a
+//! leading version and a trailing checksum.
 
 use std::fmt::{self, Display};
 
@@ -68,7 +68,8 @@ impl Cursor {
     }
 }
 
-/// Appends a 4-byte length and the bytes, for [`Cursor::long`]. The length must fit in `u32`, or decoding fails.
+/// Appends a 4-byte length and the bytes, for [`Cursor::long`]. The length must fit in `u32`, or
+/// decoding fails.
 pub(super) fn put_long(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_u32(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
     out.put_slice(bytes);
@@ -95,15 +96,16 @@ pub(super) fn count(len: usize) -> u16 {
 
 const CRC_BYTES: usize = 4;
 
-/// Appends the checksum to an encoded record. The checksum covers the engine key, so that a record under a wrong key is
-/// detected.
+/// Appends the checksum to an encoded record. The checksum covers the engine key, so that a record
+/// under a wrong key is detected.
 pub(super) fn close(key: &[u8], mut record: Vec<u8>) -> Bytes {
     let crc = checksum(key, &record);
     record.put_u32(crc);
     record.into()
 }
 
-/// The kind and engine key of a record, for error messages. They are formatted only if an error occurs.
+/// The kind and engine key of a record, for error messages. They are formatted only if an error
+/// occurs.
 #[derive(Clone, Copy)]
 pub(super) struct KeyedRecord<'a>(pub(super) &'static str, pub(super) &'a [u8]);
 

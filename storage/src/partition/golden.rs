@@ -1,18 +1,22 @@
 //! Golden scripts: text commands for a partition, with everything that it writes.
 //!
-//! A script has blocks of commands, one per line, then `---`, then the resulting trace, then an empty line.
-//! `UPDATE_GOLDEN=1` updates the traces; review the difference before you commit it.
+//! A script has blocks of commands, one per line, then `---`, then the resulting trace, then an
+//! empty line. `UPDATE_GOLDEN=1` updates the traces; review the difference before you commit it.
 //!
 //! - `wall MS`: sets the wall clock of the following turns.
-//! - `put P S V [if CONDITION [X]]`, `add P S V`, `delete P S`: evaluates a write. `entry`: seals the turn's entry, adds it
-//!   to the log and shows it. `refuse`: refuses the entry.
-//! - `apply [N]`: applies the whole log, or its next N entries, on the leader's replica. `notify`: notifies the evaluator.
-//! - `stream VERSION VIEW|off`: applies table settings with a stream that has this view, or with no enabled stream.
-//!   `trim`: trims the changes of the oldest entry.
-//! - `depose`: the leader loses its term and everything that is not committed, and a new term begins.
-//! - `stray`: adds an entry of the previous term to the log of this one. `counters`, `overlay`, `engine`: show the state.
-//! - `snapshot BYTES`: starts a snapshot. `chunk`: reads a chunk of it. `footer`: ends it. `install`: installs it on another
-//!   replica. `follow`: applies the rest of the log there, and compares the replicas.
+//! - `put P S V [if CONDITION [X]]`, `add P S V`, `delete P S`: evaluates a write. `entry`: seals
+//!   the turn's entry, adds it to the log and shows it. `refuse`: refuses the entry.
+//! - `apply [N]`: applies the whole log, or its next N entries, on the leader's replica. `notify`:
+//!   notifies the evaluator.
+//! - `stream VERSION VIEW|off`: applies table settings with a stream that has this view, or with no
+//!   enabled stream. `trim`: trims the changes of the oldest entry.
+//! - `depose`: the leader loses its term and everything that is not committed, and a new term
+//!   begins.
+//! - `stray`: adds an entry of the previous term to the log of this one. `counters`, `overlay`,
+//!   `engine`: show the state.
+//! - `snapshot BYTES`: starts a snapshot. `chunk`: reads a chunk of it. `footer`: ends it.
+//!   `install`: installs it on another replica. `follow`: applies the rest of the log there, and
+//!   compares the replicas.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

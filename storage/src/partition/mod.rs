@@ -1,9 +1,10 @@
 //! The partition: a contiguous range of a table's key hashes, as a replicated state machine.
 //!
-//! A [`PartitionSpec`] describes a partition. Each node stores one for every replica that it has. The leader's
-//! [`PartitionEvaluator`] turns requests into an [`entry`] of absolute puts and deletes. For this, it reads the engine,
-//! and the [`overlay`] with the images in flight. On every replica, the [`PartitionApplier`] writes committed entries
-//! to the engine, together with an [`AppliedRecord`] of how far it has come. [`read`] uses the engine only.
+//! A [`PartitionSpec`] describes a partition. Each node stores one for every replica that it has.
+//! The leader's [`PartitionEvaluator`] turns requests into an [`entry`] of absolute puts and
+//! deletes. For this, it reads the engine, and the [`overlay`] with the images in flight. On every
+//! replica, the [`PartitionApplier`] writes committed entries to the engine, together with an
+//! [`AppliedRecord`] of how far it has come. [`read`] uses the engine only.
 //!
 //! ```text
 //!   request ──▶ evaluator ──▶ entry ──▶ (Raft) ──▶ applier ──▶ engine: items + changes + applied record
@@ -13,22 +14,25 @@
 //! ```
 //!
 //! # Map
-//! The folders are private, and their modules are re-exported here. In the order in which to read them:
-//! - `replica/`: [`spec`], [`record`] and [`settings`] are stored besides the items. [`generation`] lets readers detect
-//!   replaced data. [`lifecycle`] starts and deletes a replica.
-//! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`] carry out a write. Writes
-//!   also maintain the [`expiry`] queue and the size of each item [`collection`].
+//! The folders are private, and their modules are re-exported here. In the order in which to read
+//! them:
+//! - `replica/`: [`spec`], [`record`] and [`settings`] are stored besides the items. [`generation`]
+//!   lets readers detect replaced data. [`lifecycle`] starts and deletes a replica.
+//! - `write_path/`: [`entry`], [`overlay`], [`known`] (a cache), [`evaluator`] and [`applier`]
+//!   carry out a write. Writes also maintain the [`expiry`] queue and the size of each item
+//!   [`collection`].
 //! - `changes/`: the [`change_log`] stores each [`change`] of an item, and a [`stream`] reads them.
-//! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver stores the progress of
-//!   each [`source`]. A [`tombstone`] records a deletion.
+//! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver
+//!   stores the progress of each [`source`]. A [`tombstone`] records a deletion.
 //! - `transfer/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
 //! - [`read`] serves reads, and [`mod@checksum`] compares replicas.
 //! - `cursor` decodes records, and `stored_value` validates the value of any key of a partition.
 //!
 //! # Invariants
-//! - Replicas that have applied the same entries contain the same bytes, including the applied record, because the
-//!   result depends on the entries alone.
-//! - The applied record is in the same batch as the data that it describes, and outside every range of items.
+//! - Replicas that have applied the same entries contain the same bytes, including the applied
+//!   record, because the result depends on the entries alone.
+//! - The applied record is in the same batch as the data that it describes, and outside every range
+//!   of items.
 //! - No replica writes outside its own range, whatever an entry or a snapshot says (R19).
 //! - Nothing here reads a clock, uses random numbers or starts a thread. Only the engine can block.
 

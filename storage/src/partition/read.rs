@@ -1,10 +1,10 @@
 //! Reads from the engine. They see applied entries, and nothing in flight.
 //!
-//! The caller has to decide whether the result may be returned. Before and after the read, it checks the lease, the
-//! applied index and the [`DataGeneration`](super::DataGeneration) (R5).
+//! The caller has to decide whether the result may be returned. Before and after the read, it
+//! checks the lease, the applied index and the [`DataGeneration`](super::DataGeneration) (R5).
 //!
-//! A page is read from a snapshot of the engine. If the engine has no snapshots, writes wait meanwhile. So the page has
-//! each item once, as it was before or after a concurrent write.
+//! A page is read from a snapshot of the engine. If the engine has no snapshots, writes wait
+//! meanwhile. So the page has each item once, as it was before or after a concurrent write.
 
 use std::ops::ControlFlow;
 
@@ -28,13 +28,14 @@ pub const ITEMS_BETWEEN_LOOKS: u32 = 32;
 /// Why a read has failed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadError {
-    /// The requested data is not in the partition's range. The caller has used an outdated route, and needs one that is
-    /// newer than this generation.
+    /// The requested data is not in the partition's range. The caller has used an outdated route,
+    /// and needs one that is newer than this generation.
     Moved {
         /// The version of the partition's hash range on this replica.
         generation: u64,
     },
-    /// An error to return to the client, for example because the filter cannot be evaluated on an item.
+    /// An error to return to the client, for example because the filter cannot be evaluated on an
+    /// item.
     Refused(RequestError),
     /// A fault of storage.
     Fault(Error),
@@ -88,12 +89,12 @@ pub fn get(
     }
 }
 
-/// Reads one page of a Query, until the page is full or the deadline has passed. The page includes the position to
-/// continue from.
+/// Reads one page of a Query, until the page is full or the deadline has passed. The page includes
+/// the position to continue from.
 ///
 /// # Errors
-/// `Moved` if the partition key is not in the partition; `Refused` if the filter does not fit an item; `Fault` if the engine
-/// fails or an item is corrupt.
+/// `Moved` if the partition key is not in the partition; `Refused` if the filter does not fit an
+/// item; `Fault` if the engine fails or an item is corrupt.
 pub fn query(
     engine: &dyn Engine,
     spec: &PartitionSpec,
@@ -135,12 +136,12 @@ pub fn fill_query(
     fill(engine, &reading, &range, direction, page, expired)
 }
 
-/// Adds the items of this partition to a page of a Scan, and returns why it stopped. The page may have started in the
-/// previous partition, and may continue in the next one.
+/// Adds the items of this partition to a page of a Scan, and returns why it stopped. The page may
+/// have started in the previous partition, and may continue in the next one.
 ///
 /// # Errors
-/// `Moved` if the start position is after the partition, or the last hash to read is before it; `Refused` if the filter
-/// does not fit an item; `Fault` if the engine fails or an item is corrupt.
+/// `Moved` if the start position is after the partition, or the last hash to read is before it;
+/// `Refused` if the filter does not fit an item; `Fault` if the engine fails or an item is corrupt.
 pub fn scan(
     engine: &dyn Engine,
     spec: &PartitionSpec,
@@ -168,14 +169,15 @@ pub fn scan(
 /// The partition or local index that a page is read from.
 struct PageSource<'a> {
     spec: &'a PartitionSpec,
-    /// The number of the local index whose keys are read. `None` if these are the keys of the items themselves.
+    /// The number of the local index whose keys are read. `None` if these are the keys of the items
+    /// themselves.
     index: Option<u8>,
     last_hash: u64,
 }
 
 impl PageSource<'_> {
-    /// Returns the pagination key and the item for a scanned key and value. For a local index, looks up the item, and
-    /// returns `None` if it was deleted or its index key has changed.
+    /// Returns the pagination key and the item for a scanned key and value. For a local index,
+    /// looks up the item, and returns `None` if it was deleted or its index key has changed.
     fn resolve(
         &self,
         reader: &dyn Reader,
@@ -216,8 +218,8 @@ fn fill(
     }
     let view = engine.snapshot();
     let reader: &dyn Reader = view.as_deref().unwrap_or(engine);
-    // Without a snapshot, block writes during the scan. Otherwise, the scan could miss an item that moves to an index
-    // position that it has already passed.
+    // Without a snapshot, block writes during the scan. Otherwise, the scan could miss an item that
+    // moves to an index position that it has already passed.
     let _held = view.is_none().then(|| engine.hold_writes());
     let mut stop = Stop::End { last_hash: reading.last_hash };
     let mut refused = None;

@@ -13,11 +13,12 @@ use crate::error::{Error, Result};
 use crate::item::StoredItem;
 use crate::key::{EngineKey, hex};
 
-/// Validates a stored value according to its kind of key. Returns the item if the key is an item key.
+/// Validates a stored value according to its kind of key. Returns the item if the key is an item
+/// key.
 ///
 /// # Errors
-/// `Error::Corruption` if the value is not what was stored, or if a partition cannot have this key; `Error::Version` if
-/// the value is newer than this code.
+/// `Error::Corruption` if the value is not what was stored, or if a partition cannot have this key;
+/// `Error::Version` if the value is newer than this code.
 pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<EncodedItem>> {
     match EngineKey::decode(key)? {
         EngineKey::Item { .. } => return StoredItem::open(value, key).map(|it| Some(it.item)),

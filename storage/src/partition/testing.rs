@@ -1,4 +1,5 @@
-//! Helpers for the tests of this folder: a small table, functions for requests, and a leader with its followers.
+//! Helpers for the tests of this folder: a small table, functions for requests, and a leader with
+//! its followers.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -172,7 +173,8 @@ pub(super) fn evaluator(engine: Arc<dyn Engine>, spec: &PartitionSpec) -> Partit
     PartitionEvaluator::new(engine, Arc::new(spec.clone()), Arc::new(KnownItems::new(128, [1, 2])))
 }
 
-/// A leader with its log, and the applier of its replica. Its term's first entry is applied, and a turn fills one entry.
+/// A leader with its log, and the applier of its replica. Its term's first entry is applied, and a
+/// turn fills one entry.
 pub(super) struct Leader {
     pub(super) engine: Arc<MemoryEngine>,
     pub(super) evaluator: PartitionEvaluator,
@@ -206,7 +208,8 @@ impl Leader {
         (outcome, rests_on)
     }
 
-    /// Seals the entry that the turn has filled, and adds it to the log. Does nothing if it is empty.
+    /// Seals the entry that the turn has filled, and adds it to the log. Does nothing if it is
+    /// empty.
     pub(super) fn propose(&mut self) {
         if self.draft.is_empty() {
             return;

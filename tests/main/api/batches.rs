@@ -76,7 +76,8 @@ pub(crate) async fn the_batch_size_limits_are_enforced(deployment: Deployment) {
         client.batch_get_item().request_items(&table, keys_to_read).send()
     };
     let answer = read(100).await.expect("just fits");
-    // Eventually consistent, so a replica can lag. But no item is read twice or returned as unprocessed.
+    // Eventually consistent, so a replica can lag. But no item is read twice or returned as
+    // unprocessed.
     assert!(answer.responses[&table].len() <= 100 && answer.unprocessed_keys.is_empty());
     let error = read(101).await.expect_err("too many");
     assert_eq!(error.kind(), ErrorKind::Validation, "{error}");

@@ -14,7 +14,8 @@ use super::items::item;
 
 const INDEXES: ReturnConsumedCapacity = ReturnConsumedCapacity::Indexes;
 
-/// A table of songs, with a local index by year and a global one by label. Both contain only the keys.
+/// A table of songs, with a local index by year and a global one by label. Both contain only the
+/// keys.
 async fn songs(deployment: Deployment) -> (Client, String) {
     let (client, name) = (deployment.client().await, table_name());
     let create = client.create_table().table_name(&name);
@@ -53,8 +54,8 @@ fn units(consumed: Option<ConsumedCapacity>) -> [f64; 3] {
     units
 }
 
-/// Waits until an eventually consistent read of all items consumes this much, because replicas and global indexes lag a
-/// little.
+/// Waits until an eventually consistent read of all items consumes this much, because replicas and
+/// global indexes lag a little.
 async fn wait_for_units(query: QueryBuilder, expected: [f64; 3]) {
     let mut consumed = [0.0; 3];
     for _ in 0..500 {

@@ -81,7 +81,8 @@ fn the_wrong_clock_of_a_leader_deletes_nothing() {
                 );
                 sleep(Duration::from_millis(50)).await;
             }
-            // The deletion of this item shows that the leader has looked for expired items after the clock changed.
+            // The deletion of this item shows that the leader has looked for expired items after
+            // the clock changed.
             put(&client, "now", seconds()).await;
             wait_deleted(&client, "now").await;
             assert!(get(&client, "music", "in an hour").await.is_some(), "deleted too early");

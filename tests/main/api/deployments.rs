@@ -1,6 +1,7 @@
 //! The databases that the tests use, and how they connect.
 //!
-//! Tests share the databases, which stop soon after the last test that uses them. The next process deletes their files.
+//! Tests share the databases, which stop soon after the last test that uses them. The next process
+//! deletes their files.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -61,7 +62,8 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
 pub(crate) fn run(test: impl Future<Output = ()>) {
     let databases = Databases::shared();
     RUNTIME.block_on(test);
-    // Keep them for the next test, but not for the rest of the process: idle nodes with many tables slow other tests down.
+    // Keep them for the next test, but not for the rest of the process: idle nodes with many tables
+    // slow other tests down.
     std::thread::spawn(move || {
         std::thread::sleep(Duration::from_secs(1));
         drop(databases);
@@ -155,7 +157,8 @@ pub(crate) async fn wait_until_deleted(client: &Client, table: &str) {
     }
 }
 
-/// Returns the path of a new directory for this process. Deletes those of processes that have ended.
+/// Returns the path of a new directory for this process. Deletes those of processes that have
+/// ended.
 fn directory(name: &str) -> PathBuf {
     static DIRECTORIES: AtomicUsize = AtomicUsize::new(0);
     let tmp = Path::new(env!("CARGO_TARGET_TMPDIR"));

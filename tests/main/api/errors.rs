@@ -8,7 +8,8 @@ use super::deployments::Deployment;
 use super::items::get;
 use super::tables::assert_refused;
 
-/// A request with a zero timeout fails at once, and the error says whether it may have been applied.
+/// A request with a zero timeout fails at once, and the error says whether it may have been
+/// applied.
 pub(crate) async fn a_timeout_reports_whether_the_request_was_applied(deployment: Deployment) {
     let (client, table) = deployment.table(("id", KeyType::S), None).await;
     let read = client.get_item().table_name(&table).key("id", "a").timeout(Duration::ZERO);

@@ -73,7 +73,8 @@ pub(crate) async fn a_global_index_finds_items_by_other_keys(deployment: Deploym
     delete.send().await.expect("deleted");
     wait_for_songs(&client, &table, "Road", &["Echo", "Dynamite"]).await;
     wait_for_songs(&client, &table, "Sky", &["Cliff", "Beep"]).await;
-    // Read the index in pages, although some keys are equal, and then all entries across partitions.
+    // Read the index in pages, although some keys are equal, and then all entries across
+    // partitions.
     put(&client, &table, "Fire", Some("Road"), 1987).await;
     wait_for_songs(&client, &table, "Road", &["Echo", "Fire", "Dynamite"]).await;
     let query = || {

@@ -1,8 +1,10 @@
 //! The database as clients see it: the same tests on every engine and every transport.
 //!
-//! A test is an async function that takes a [`Deployment`](deployments::Deployment), which is a database and a way to connect to it. It
-//! uses tables of its own, so that the tests of one deployment run concurrently. All tests run in memory and on a cluster. On the other
-//! engines and transports, a selection of them uses every operation once. Tests that stop nodes have clusters of their own: `failover`.
+//! A test is an async function that takes a [`Deployment`](deployments::Deployment), which is a
+//! database and a way to connect to it. It uses tables of its own, so that the tests of one
+//! deployment run concurrently. All tests run in memory and on a cluster. On the other engines and
+//! transports, a selection of them uses every operation once. Tests that stop nodes have clusters
+//! of their own: `failover`.
 
 mod batches;
 mod capacity;

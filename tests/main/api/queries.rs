@@ -9,8 +9,8 @@ use super::deployments::Deployment;
 use super::items::{item, number};
 use super::tables::assert_refused;
 
-/// Creates a table with `count` items under the partition key `p`, with sort keys from 0, and some items under
-/// neighbouring keys.
+/// Creates a table with `count` items under the partition key `p`, with sort keys from 0, and some
+/// items under neighbouring keys.
 async fn numbered(deployment: Deployment, count: i32) -> (Client, String) {
     let (client, table) = deployment.table(("pk", KeyType::S), Some(("s", KeyType::N))).await;
     let new_item = |pk: &str, s: i32| {

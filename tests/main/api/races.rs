@@ -49,7 +49,8 @@ pub(crate) async fn counters_count_every_addition(deployment: Deployment) {
     }
 }
 
-/// Reads an item, then writes it on the condition that it has not changed. Each success counts once.
+/// Reads an item, then writes it on the condition that it has not changed. Each success counts
+/// once.
 pub(crate) async fn optimistic_updates_lose_nothing(deployment: Deployment) {
     let (client, table) = deployment.table(("id", KeyType::S), None).await;
     client.put_item().table_name(&table).item("id", "a").item("n", 0).send().await.expect("put");

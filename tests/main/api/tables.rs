@@ -135,7 +135,8 @@ pub(crate) async fn a_table_that_is_created_again_is_empty(deployment: Deploymen
     }
     client.delete_table().table_name(&name).send().await.expect("deleted");
     wait_until_deleted(&client, &name).await;
-    // The key type differs, so a node that still uses the old table's schema could not read the new keys.
+    // The key type differs, so a node that still uses the old table's schema could not read the new
+    // keys.
     let create = client.create_table().table_name(&name).partition_key("number", KeyType::N);
     create.partitions(2).send().await.expect("created again");
     client.wait_until_active(&name).await.expect("active");
@@ -211,8 +212,8 @@ pub(crate) async fn only_one_concurrent_create_table_succeeds(deployment: Deploy
     wait_until_deleted(&client, &name).await;
 }
 
-/// All writes that are acknowledged after a table was created again are in the new table, although all nodes knew the
-/// old one.
+/// All writes that are acknowledged after a table was created again are in the new table, although
+/// all nodes knew the old one.
 pub(crate) async fn a_table_is_deleted_and_created_again_under_load(deployment: Deployment) {
     let (client, name) = deployment.table(("id", KeyType::S), None).await;
     for round in 0..2 {

@@ -97,7 +97,8 @@ fn an_interrupted_load_is_resumed() {
     let again = database.run(&["load", "loaded", "in.jsonl", "--resume"]).refused(1);
     assert!(again.contains("nothing to resume"), "{again}");
 
-    // A load that failed before its first write can be resumed, too. A load from standard input cannot.
+    // A load that failed before its first write can be resumed, too. A load from standard input
+    // cannot.
     let wrong = whole.replacen(r#"{"N":"3"}"#, r#"{"X":"3"}"#, 1);
     fs::write(&file, &wrong).expect("written");
     let refused = database.run(&["load", "early", "in.jsonl"]).refused(1);

@@ -1,8 +1,8 @@
-//! A full disk: writes are refused, reads continue, no acknowledged write is lost, and writes continue when there is
-//! space again.
+//! A full disk: writes are refused, reads continue, no acknowledged write is lost, and writes
+//! continue when there is space again.
 //!
-//! Some tests fill the disk until a node refuses writes by itself. Others fill it completely during writes, so that the
-//! engine fails. The process survives both, and reopens the engine in place.
+//! Some tests fill the disk until a node refuses writes by itself. Others fill it completely during
+//! writes, so that the engine fails. The process survives both, and reopens the engine in place.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -57,7 +57,8 @@ impl Node {
         assert_eq!(self.database.run(&["item", "get", "music", "--key", &key]).json()["id"], id);
     }
 
-    /// Writes until the node refuses because the disk is full. Returns the ids of the acknowledged writes.
+    /// Writes until the node refuses because the disk is full. Returns the ids of the acknowledged
+    /// writes.
     #[track_caller]
     fn await_refusal(&self) -> Vec<String> {
         let (mut acknowledged, mut message) = (Vec::new(), String::new());
@@ -101,7 +102,8 @@ fn writes_are_refused_at_the_reserve_and_reads_continue() {
         node.database.run(&["scan", "music", "--count"]).json()["count"],
         json!(1 + acknowledged.len())
     );
-    // Operations that free space are allowed: a table can be deleted, although this writes to the catalog.
+    // Operations that free space are allowed: a table can be deleted, although this writes to the
+    // catalog.
     node.database.run(&["table", "create", "other", "--key", "id:S"]);
     node.database.run(&["table", "delete", "other", "--yes"]);
     node.disk.free_space();
@@ -131,7 +133,8 @@ fn fill_with_items(node: &Node, runtime: &Runtime) -> usize {
     panic!("the disk does not fill up");
 }
 
-/// On a busy machine, merges can fill the disk before the deletes have freed space. Then the engine fails and is reopened.
+/// On a busy machine, merges can fill the disk before the deletes have freed space. Then the engine
+/// fails and is reopened.
 #[test]
 fn deleting_items_and_tables_frees_a_full_disk() {
     let Some(node) = Node::start(400, |command| {
@@ -168,7 +171,8 @@ fn deleting_items_and_tables_frees_a_full_disk() {
     }
 }
 
-/// How many items each writer overwrites repeatedly. They must not fill the disk; the tests do that.
+/// How many items each writer overwrites repeatedly. They must not fill the disk; the tests do
+/// that.
 const ITEMS: usize = 40;
 
 struct Writers {
@@ -221,8 +225,8 @@ async fn assert_all_exist(client: &Client, ids: &BTreeSet<String>) {
     }
 }
 
-/// Checks on a completely full disk that no item is missing. Reads that need the latest writes may be refused until
-/// there is space.
+/// Checks on a completely full disk that no item is missing. Reads that need the latest writes may
+/// be refused until there is space.
 async fn assert_none_missing(client: &Client, ids: &BTreeSet<String>) {
     let mut refusals = 0;
     for id in ids {
@@ -372,7 +376,8 @@ impl SharedDisk {
         self.database.run(&["item", "put", "music", "--item", &json!({ "id": id }).to_string()])
     }
 
-    /// Fills the disk during writes, until a write is refused. Returns the ids of the acknowledged writes.
+    /// Fills the disk during writes, until a write is refused. Returns the ids of the acknowledged
+    /// writes.
     fn fill_under_writes(&self) -> BTreeSet<String> {
         let writers = Writers::start(&self.runtime, &self.client);
         std::thread::sleep(Duration::from_millis(500));

@@ -1,4 +1,5 @@
-//! A node is paused, as by SIGSTOP. Its callers only wait longer, and the other nodes do not wait for it.
+//! A node is paused, as by SIGSTOP. Its callers only wait longer, and the other nodes do not wait
+//! for it.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use stator_test_support::process::{
     Database, Node, PATIENCE, Running, directory, eventually, program, signal, texts,
 };
 
-/// The number of cancelled requests, their callers, and their timeout. `h2` would close the connection after 4,000 to
-/// 5,500.
+/// The number of cancelled requests, their callers, and their timeout. `h2` would close the
+/// connection after 4,000 to 5,500.
 const CANCELLED_REQUESTS: usize = 8000;
 const CANCELLING_CALLERS: usize = 50;
 const SHORT_TIMEOUT: Duration = Duration::from_millis(5);

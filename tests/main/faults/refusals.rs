@@ -1,5 +1,5 @@
-//! Data directories that a node must refuse: damaged, written by a newer version, or not its own. It reports the
-//! location and changes nothing.
+//! Data directories that a node must refuse: damaged, written by a newer version, or not its own.
+//! It reports the location and changes nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,14 +40,16 @@ fn create_data_dir(dir: &Path) -> PathBuf {
     dir.join("data")
 }
 
-/// Returns the command for a node without `--parent-pipe`, so that the end of its input does not stop it.
+/// Returns the command for a node without `--parent-pipe`, so that the end of its input does not
+/// stop it.
 fn unsupervised_node(dir: &Path) -> Command {
     let mut command = program(dir);
     command.args(["serve", "--listen", "127.0.0.1:0", "--data-dir", "data"]);
     command
 }
 
-/// Checks that the node refuses its directory with exit code 1 and a line with these parts, and changes nothing.
+/// Checks that the node refuses its directory with exit code 1 and a line with these parts, and
+/// changes nothing.
 #[track_caller]
 fn refused(dir: &Path, parts: &[&str]) {
     let before = contents(&dir.join("data"));

@@ -183,8 +183,8 @@ fn entry(key: &[u8], value: &[u8]) -> Vec<u8> {
     entry
 }
 
-/// Log records of one group, after a page for the header: a hard state, two entries, a truncation, a reset and a
-/// tombstone. They have no valid checksums, because the target ignores them.
+/// Log records of one group, after a page for the header: a hard state, two entries, a truncation,
+/// a reset and a tombstone. They have no valid checksums, because the target ignores them.
 fn frames() -> Vec<u8> {
     let mut bytes = vec![0; 4096];
     let entry = |index: u64| [&numbers(&[index, 1])[..], &[0], b"data"].concat();

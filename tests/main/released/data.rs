@@ -1,4 +1,5 @@
-//! The current program opens directories that a released version wrote, with all of their data, and can write to them.
+//! The current program opens directories that a released version wrote, with all of their data, and
+//! can write to them.
 //!
 //! Each archive contains a directory, and what the released version answered about it.
 

@@ -1,4 +1,5 @@
-//! The current library opens a directory that a released version wrote, with all of its data, and can write to it.
+//! The current library opens a directory that a released version wrote, with all of its data, and
+//! can write to it.
 //!
 //! If `STATOR_RECORD=DIR` is set, the test writes such a directory to DIR instead.
 

@@ -1,7 +1,8 @@
 //! The interfaces that scripts, dashboards and clients in other languages use still exist.
 //!
-//! Each file in `tests/released/COMMIT/surface` lists one kind of interface, with one entry on each line. The current build may offer
-//! more, but must offer all of them. If `STATOR_RECORD=DIR` is set, the tests write these files to DIR instead.
+//! Each file in `tests/released/COMMIT/surface` lists one kind of interface, with one entry on each
+//! line. The current build may offer more, but must offer all of them. If `STATOR_RECORD=DIR` is
+//! set, the tests write these files to DIR instead.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -20,7 +21,8 @@ use stator_test_support::process::{
 
 type Lines = BTreeSet<String>;
 
-/// Returns the lines of a list, as any release has recorded it, that the current build does not offer. With `STATOR_RECORD`, writes the list instead.
+/// Returns the lines of a list, as any release has recorded it, that the current build does not
+/// offer. With `STATOR_RECORD`, writes the list instead.
 fn missing(list: &str, offered: &Lines) -> Vec<String> {
     if let Some(dir) = std::env::var_os("STATOR_RECORD") {
         let text: String = offered.iter().map(|line| format!("{line}\n")).collect();

@@ -1,4 +1,5 @@
-//! Upgrades a cluster node by node to the current program while clients write. It can go back until the last node is upgraded.
+//! Upgrades a cluster node by node to the current program while clients write. It can go back until
+//! the last node is upgraded.
 //!
 //! `STATOR_RELEASED` must be the path of a released program, which `scripts/upgrade.sh` builds.
 
@@ -37,7 +38,8 @@ fn serve(dir: &Path, index: usize, released: Option<&str>) -> Command {
     command
 }
 
-/// The command for a node that joins through `member`. Without a member, the node founds a cluster alone.
+/// The command for a node that joins through `member`. Without a member, the node founds a cluster
+/// alone.
 fn join(dir: &Path, index: usize, member: &str, released: Option<&str>) -> Command {
     let mut command = released.map_or_else(|| program(dir), |released| program_at(released, dir));
     command.args(["serve", "--json", "--parent-pipe", "--admin-listen", "off"]);
@@ -83,7 +85,8 @@ async fn write(client: Client, writer: i64, is_over: Arc<AtomicBool>) -> Vec<i64
     acknowledged
 }
 
-/// Uses features that write many kinds of records: a table with an index and a stream, time to live, and deletions.
+/// Uses features that write many kinds of records: a table with an index and a stream, time to
+/// live, and deletions.
 async fn use_features(client: &Client, name: &str) {
     let create = client.create_table().table_name(name).partition_key("id", KeyType::N);
     let create = create.global_index(GlobalIndex::new("by-n", "n", KeyType::N));
@@ -226,8 +229,8 @@ fn a_cluster_with_one_copy_gets_three_after_its_upgrade() {
     assert!(eventually(|| get().out.contains("kept")));
 }
 
-/// The first node gets no messages from the last one, and the node between them runs the released version. Version
-/// 0.1.0 cannot forward requests.
+/// The first node gets no messages from the last one, and the node between them runs the released
+/// version. Version 0.1.0 cannot forward requests.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program: run scripts/upgrade.sh"]
 async fn no_request_fails_when_the_relay_node_runs_the_released_version() {
@@ -240,8 +243,8 @@ async fn no_request_fails_when_the_relay_node_runs_the_released_version() {
     create.partitions(6).send().await.expect("created");
     client.wait_until_active("load").await.expect("active");
 
-    // The last node must reach the catalog, so the node between them must lead it. A stopping node hands its
-    // leaderships over.
+    // The last node must reach the catalog, so the node between them must lead it. A stopping node
+    // hands its leaderships over.
     let database = Database::at(format!("http://{}", ADDRESSES[1]));
     let catalog_leader = || {
         let status = status_of(&database);

@@ -4,7 +4,8 @@
 //! They share their items and their history with the callers that use Stator's client. Unlike
 //! SDKs, they never repeat a request, because that could apply a write twice.
 //!
-//! [`requests`] writes the JSON of a call, [`connection`] sends it, and [`results`] reads the answer.
+//! [`requests`] writes the JSON of a call, [`connection`] sends it, and [`results`] reads the
+//! answer.
 
 mod connection;
 mod requests;

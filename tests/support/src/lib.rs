@@ -4,7 +4,8 @@
 //! - [`relay`]: a connection between nodes that can be blocked.
 //! - [`small_disk`]: a file system that a test can fill.
 //! - [`keys`]: a key for each partition of a table.
-//! - `workload`: clients whose answers are checked. It is a feature, so that the tests of lower crates need not build the client and the simulator.
+//! - `workload`: clients whose answers are checked. It is a feature, so that the tests of lower
+//!   crates need not build the client and the simulator.
 
 pub mod keys;
 pub mod process;

@@ -20,9 +20,11 @@ pub fn directory() -> TempDir {
     tempfile::Builder::new().prefix("stator-test-").tempdir().expect("a directory")
 }
 
-/// Returns a command that runs `stator` in `dir`, with small memory and log limits and without inherited `STATOR_*` variables.
+/// Returns a command that runs `stator` in `dir`, with small memory and log limits and without
+/// inherited `STATOR_*` variables.
 pub fn program(dir: &Path) -> Command {
-    // Use the binary's path from Cargo if it is set. It is missing in benchmarks and with old Cargo versions.
+    // Use the binary's path from Cargo if it is set. It is missing in benchmarks and with old Cargo
+    // versions.
     if let Some(path) = std::env::var_os("CARGO_BIN_EXE_stator") {
         return program_at(path, dir);
     }
@@ -169,7 +171,8 @@ fn within(patience: Duration, mut is: impl FnMut() -> bool) -> bool {
 /// How many bytes of a process's log a failed test prints.
 const LOG_SHOWN: usize = 8 << 10;
 
-/// The process of a running node or cluster. Dropping this kills the process and closes its standard input.
+/// The process of a running node or cluster. Dropping this kills the process and closes its
+/// standard input.
 pub struct Running {
     child: Child,
     /// The standard input. Some commands stop when it is closed.

@@ -1,8 +1,8 @@
 //! A relay to a node, which can block bytes in each direction.
 //!
-//! Blocked bytes are delayed and not lost, and the connection stays open. To both ends, this looks like a network that
-//! drops every packet for some time. The traffic from one node to another has one [`Way`], even if it uses several
-//! connections, opened by either node.
+//! Blocked bytes are delayed and not lost, and the connection stays open. To both ends, this looks
+//! like a network that drops every packet for some time. The traffic from one node to another has
+//! one [`Way`], even if it uses several connections, opened by either node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,8 +44,8 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts a relay to the address in `node`, and closes new connections while that is `None`. `there` controls the
-    /// traffic to the node, and `back` the traffic from it.
+    /// Starts a relay to the address in `node`, and closes new connections while that is `None`.
+    /// `there` controls the traffic to the node, and `back` the traffic from it.
     pub fn start(node: watch::Receiver<Option<SocketAddr>>, there: Way, back: Way) -> Self {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         listener.set_nonblocking(true).expect("set");

@@ -17,10 +17,12 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a file system of `mib` mebibytes. Returns `None`, with a message, if this process may not mount one.
+    /// Mounts a file system of `mib` mebibytes. Returns `None`, with a message, if this process may
+    /// not mount one.
     ///
     /// # Panics
-    /// If mounting fails and `STATOR_TEST_MUST_MOUNT` is set, because nobody would notice that the test was skipped.
+    /// If mounting fails and `STATOR_TEST_MUST_MOUNT` is set, because nobody would notice that the
+    /// test was skipped.
     #[expect(clippy::print_stderr, reason = "a test that is skipped says so")]
     pub fn mount(mib: u64) -> Option<Self> {
         let dir = tempfile::Builder::new().prefix("stator-disk-").tempdir().expect("a directory");
@@ -71,7 +73,8 @@ impl SmallDisk {
         }
     }
 
-    /// Fills the disk completely, even while other processes write. It does not keep the disk full if they free space afterwards.
+    /// Fills the disk completely, even while other processes write. It does not keep the disk full
+    /// if they free space afterwards.
     pub fn fill(&self) {
         let ballast = self.open_ballast();
         let mut at = ballast.metadata().expect("a file").len();
@@ -88,8 +91,8 @@ impl SmallDisk {
         }
     }
 
-    /// Fills the disk to 8 MiB above `mark`, the free space at which a node stops writing, and then quickly fills the
-    /// rest. So the disk is full before the node's next check.
+    /// Fills the disk to 8 MiB above `mark`, the free space at which a node stops writing, and then
+    /// quickly fills the rest. So the disk is full before the node's next check.
     pub fn fill_at_once(&self, mark: u64) {
         self.fill_to(mark + (8 << 20));
         self.fill();

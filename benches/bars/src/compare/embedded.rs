@@ -45,7 +45,8 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
     runtime.block_on(prepare(&client, records));
     let bare = Bare::open(&lab.dir().join("bare"), records);
 
-    // Gets come first, while both engines have had the same writes. Later, their memtables and files differ.
+    // Gets come first, while both engines have had the same writes. Later, their memtables and
+    // files differ.
     let (get, bare_get) = in_turns(
         GET_TURNS * rounds,
         || runtime.block_on(gets(&client, records, time / GET_TURNS)),
@@ -83,15 +84,17 @@ fn key(n: u64) -> String {
     format!("user{n:016}")
 }
 
-/// The key in the bare engine. It begins with a tag and a hash, as in the database. Records that are loaded in key order would fill files that do not overlap, and
-/// most gets would skip the memtable.
+/// The key in the bare engine. It begins with a tag and a hash, as in the database. Records that
+/// are loaded in key order would fill files that do not overlap, and most gets would skip the
+/// memtable.
 fn engine_key(n: u64) -> Vec<u8> {
     let key = key(n);
     [b"i".as_slice(), &hash64(key.as_bytes()).to_be_bytes(), key.as_bytes()].concat()
 }
 
 fn item(n: u64, round: u64) -> Item {
-    // The bytes must differ between puts. They can be compressible, because nothing compresses here.
+    // The bytes must differ between puts. They can be compressible, because nothing compresses
+    // here.
     let value = Bytes::from(vec![(n + round) as u8; 400]);
     [("pk", AttributeValue::from(key(n))), ("field0", AttributeValue::from(value))]
         .map(|(name, value)| (name.to_owned(), value))
@@ -190,8 +193,8 @@ impl Bare {
         each(begun, count)
     }
 
-    /// Writes an item of each caller to the log with one write and one sync, then all of them to the engine in one
-    /// batch.
+    /// Writes an item of each caller to the log with one write and one sync, then all of them to
+    /// the engine in one batch.
     fn puts(&self, records: u64, time: Duration) -> f64 {
         let (begun, mut count, mut n) = (Instant::now(), 0, 0);
         while begun.elapsed() < time {

@@ -18,7 +18,8 @@ impl Etcd {
         // Each member ends with this process, however that ends.
         let command = || {
             let mut command = Command::new("setpriv");
-            // `stator cluster` gives its nodes the same scheduling policy. It saves etcd a tenth of its CPU time.
+            // `stator cluster` gives its nodes the same scheduling policy. It saves etcd a tenth of
+            // its CPU time.
             command
                 .args(["--pdeathsig", "KILL", "chrt", "--batch", "0", "etcd"])
                 .stdin(Stdio::null());

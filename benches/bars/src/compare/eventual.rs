@@ -1,4 +1,5 @@
-//! Eventually consistent gets: all replicas share the work, and the loss of a node is not noticeable.
+//! Eventually consistent gets: all replicas share the work, and the loss of a node is not
+//! noticeable.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -31,7 +31,8 @@ pub(super) fn run(lab: &mut Lab) -> Outcome {
         for (table, _) in TABLES {
             let mut arguments = vec!["--table", table, "--workload", "put"];
             match table {
-                // A put either extends the life of an item, as for sessions, or sets a random expiry time within a day.
+                // A put either extends the life of an item, as for sessions, or sets a random
+                // expiry time within a day.
                 "expiring" => arguments.extend(["--expire-after", "86400"]),
                 "expiring-at-random" => arguments.extend(["--expire-within", "86400"]),
                 _ => {}

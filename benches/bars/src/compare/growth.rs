@@ -47,7 +47,8 @@ impl Table {
         self.lab.bench(Target::Stator, &[&table, arguments].concat())
     }
 
-    /// Waits until the nodes use less than a fifth of a core, so that their compactions do not slow down the next run.
+    /// Waits until the nodes use less than a fifth of a core, so that their compactions do not slow
+    /// down the next run.
     fn settle(&mut self) {
         let pids = self.lab.stator().pids();
         let used = || pids.iter().flatten().map(|pid| processor_time(*pid)).sum::<Duration>();
@@ -71,7 +72,8 @@ impl Table {
         self.settle();
     }
 
-    /// Runs a workload. Adds `read_bytes_per_op` to its figures: what the nodes have read from the disk, and not from the page cache.
+    /// Runs a workload. Adds `read_bytes_per_op` to its figures: what the nodes have read from the
+    /// disk, and not from the page cache.
     fn measure(&mut self, workload: &str) -> Value {
         let pids = self.lab.stator().pids();
         let read = || pids.iter().flatten().map(|pid| disk_read_bytes(*pid)).sum::<u64>();

@@ -32,7 +32,8 @@ impl fmt::Display for Bar {
     }
 }
 
-/// Records a result with its target, and whether the target was reached. At the small scale, targets do not apply.
+/// Records a result with its target, and whether the target was reached. At the small scale,
+/// targets do not apply.
 pub(super) fn judge(
     outcome: &mut Outcome,
     scale: Scale,

@@ -1,4 +1,5 @@
-//! The databases that are compared, and runs of `stator bench` on them. Rows that need the same runs share them.
+//! The databases that are compared, and runs of `stator bench` on them. Rows that need the same
+//! runs share them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -144,7 +145,8 @@ impl Lab {
         self.stator.get_or_insert_with(|| Cluster::start(dir, scale, &[]))
     }
 
-    /// The etcd cluster. Tests do not use it, because their results must not depend on installed software.
+    /// The etcd cluster. Tests do not use it, because their results must not depend on installed
+    /// software.
     fn etcd(&mut self) -> Option<&Etcd> {
         let (dir, scale) = (self.dir.path(), self.scale);
         let start = || if scale == Scale::Full { Etcd::start(dir) } else { None };
@@ -189,7 +191,8 @@ impl Lab {
         self.finish(command)
     }
 
-    /// Returns the command for a run with these arguments. It only loads records on the first run for a database.
+    /// Returns the command for a run with these arguments. It only loads records on the first run
+    /// for a database.
     pub(super) fn command(&mut self, target: Target, arguments: &[&str]) -> Command {
         let mut command = stator(self.dir.path(), self.scale);
         let Lengths { seconds, warmup, records, .. } = self.lengths;

@@ -1,11 +1,12 @@
 //! Decides from samples, taken at regular intervals, whether a value stops growing.
 //!
-//! The first half of a run is for warming up: caches fill, and the log is truncated for the first time. The maxima of
-//! the third and the fourth quarter are then compared. Files and memory grow and shrink periodically, so averages would
-//! depend on where a quarter ends. A leak raises the maxima, too.
+//! The first half of a run is for warming up: caches fill, and the log is truncated for the first
+//! time. The maxima of the third and the fourth quarter are then compared. Files and memory grow
+//! and shrink periodically, so averages would depend on where a quarter ends. A leak raises the
+//! maxima, too.
 
-/// How much files may grow, in percent. A file that is being rewritten exists twice for a moment, so their number
-/// varies. A larger growth is a leak; a slower leak exceeds the limit later.
+/// How much files may grow, in percent. A file that is being rewritten exists twice for a moment,
+/// so their number varies. A larger growth is a leak; a slower leak exceeds the limit later.
 pub(super) const FILES_GROWTH_MAX: f64 = 10.0;
 /// How much memory may grow, in percent. It varies less: a leak of 30 MiB per hour is detected.
 pub(super) const MEMORY_GROWTH_MAX: f64 = 4.0;
@@ -23,8 +24,8 @@ pub(super) struct Levels {
 }
 
 impl Levels {
-    /// Evaluates samples in chronological order. `None` if there are too few, or if any is zero, because then nothing
-    /// was measured.
+    /// Evaluates samples in chronological order. `None` if there are too few, or if any is zero,
+    /// because then nothing was measured.
     pub(super) fn of(samples: &[f64]) -> Option<Self> {
         if samples.len() < SAMPLES_MIN || !samples.iter().all(|sample| *sample > 0.0) {
             return None;

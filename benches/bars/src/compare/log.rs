@@ -1,5 +1,5 @@
-//! The log compared with a bare write and with the crate `raft-engine`. The results come from criterion, in a separate
-//! package.
+//! The log compared with a bare write and with the crate `raft-engine`. The results come from
+//! criterion, in a separate package.
 
 use std::fs;
 use std::path::Path;

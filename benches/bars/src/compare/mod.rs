@@ -1,19 +1,20 @@
 //! Compares Stator with etcd and with bare parts of itself, in one run on one machine.
 //!
-//! `scripts/compare.sh` runs all rows on a release build, and writes `docs/development/benchmarks.md` and its
-//! plots. `scripts/compare.sh put get` runs some rows, `--puts` those about the cost of puts, `--all` includes the slow ones, and `--quick` tries everything
-//! in minutes and writes its page under `target/`. `scripts/bars.sh --small` runs the rows at a small scale, to check
-//! that they work.
+//! `scripts/compare.sh` runs all rows on a release build, and writes
+//! `docs/development/benchmarks.md` and its plots. `scripts/compare.sh put get` runs some rows,
+//! `--puts` those about the cost of puts, `--all` includes the slow ones, and `--quick` tries
+//! everything in minutes and writes its page under `target/`. `scripts/bars.sh --small` runs the
+//! rows at a small scale, to check that they work.
 //!
 //! # Map
 //! - [`lab`]: the clusters, and runs of the benchmark, which rows share.
-//! - [`etcd`]: the etcd members. [`judge`]: compares results with targets. [`levels`]: decides whether a value stops
-//!   growing.
+//! - [`etcd`]: the etcd members. [`judge`]: compares results with targets. [`levels`]: decides
+//!   whether a value stops growing.
 //! - Each other module has one or two rows.
 //!
 //! # Noise
-//! Runs alternate between the databases. Results are medians with the lowest and the highest value. All clusters run
-//! the whole time; an idle one uses about 1% of a core.
+//! Runs alternate between the databases. Results are medians with the lowest and the highest value.
+//! All clusters run the whole time; an idle one uses about 1% of a core.
 
 mod building;
 mod callers;

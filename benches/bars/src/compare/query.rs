@@ -1,4 +1,5 @@
-//! Queries while their items are overwritten. An engine that keeps old versions must not read all of them.
+//! Queries while their items are overwritten. An engine that keeps old versions must not read all
+//! of them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -72,8 +73,8 @@ async fn put(client: &Client, n: u64, round: u64) {
     }
 }
 
-/// Runs queries and puts until `end`. Returns the durations of the queries that started after `start`, and the number
-/// of puts.
+/// Runs queries and puts until `end`. Returns the durations of the queries that started after
+/// `start`, and the number of puts.
 async fn measure(client: &Client, start: Instant, end: Instant) -> (Vec<Duration>, u64) {
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {

@@ -1,6 +1,8 @@
-//! Whether the memory, the log and the engine of each node stop growing during a long run with puts and deletes.
+//! Whether the memory, the log and the engine of each node stop growing during a long run with puts
+//! and deletes.
 //!
-//! The nodes have little memory and a small log, so that stable values are reached in minutes and leaks are visible.
+//! The nodes have little memory and a small log, so that stable values are reached in minutes and
+//! leaks are visible.
 
 use std::path::PathBuf;
 use std::thread::{scope, sleep};
@@ -29,7 +31,8 @@ const LOOK_EVERY_MIN: Duration = Duration::from_millis(250);
 
 const MIB: f64 = (1 << 20) as f64;
 
-/// The fraction of the due operations that must be done. Some are in flight at the end, or wait for an election.
+/// The fraction of the due operations that must be done. Some are in flight at the end, or wait for
+/// an election.
 const DONE: f64 = 0.95;
 
 /// A resource of a node, with its limit in MiB and its allowed growth in percent.
@@ -41,7 +44,8 @@ struct Resource {
 }
 
 const RESOURCES: [Resource; 3] = [
-    // Freed memory is not counted. The program's own size matters more for a node with 128 MiB than for one with 512 MiB.
+    // Freed memory is not counted. The program's own size matters more for a node with 128 MiB than
+    // for one with 512 MiB.
     Resource {
         name: "memory",
         bound: 192.0,
@@ -55,8 +59,8 @@ const RESOURCES: [Resource; 3] = [
         growth: FILES_GROWTH_MAX,
         of: |node| disk_bytes(&node.dir.join("log")),
     },
-    // The journals of fjall can use four times its buffers (96 MiB), and the next one is preallocated (64 MiB). The
-    // rest is for 30 MiB of items.
+    // The journals of fjall can use four times its buffers (96 MiB), and the next one is
+    // preallocated (64 MiB). The rest is for 30 MiB of items.
     Resource {
         name: "engine",
         bound: 256.0,

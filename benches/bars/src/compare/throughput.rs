@@ -58,7 +58,8 @@ fn compare(lab: &mut Lab, workload: &str, wanted: &Targets) -> Outcome {
         outcome.require_in_full(scale, is_any_done, format!("{}: nothing done", target.name()));
     }
     let own = &runs[&Target::Stator];
-    // This must hold even on a slow machine: requests that started in time were answered at some point, and all records exist.
+    // This must hold even on a slow machine: requests that started in time were answered at some
+    // point, and all records exist.
     outcome.require(own.middle("/max_ms") > 0.0, "nothing was answered");
     outcome.require(own.middle("/missing") == 0.0, "records are missing");
     let of = |other: &Runs, pointer: &str| own.middle(pointer) / other.middle(pointer).max(1e-9);

@@ -40,7 +40,8 @@ fn share(world: &World, node: u64) -> (usize, usize) {
     (replicas, all.iter().filter(|voters| voters[0] == node).count())
 }
 
-/// Joins, kills, drains and fills nodes and changes the number of copies at random, while calls fail and controllers are replaced.
+/// Joins, kills, drains and fills nodes and changes the number of copies at random, while calls
+/// fail and controllers are replaced.
 #[test]
 fn after_random_events_every_partition_has_its_copies() {
     for seed in 0..60 {

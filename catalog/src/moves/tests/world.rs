@@ -1,4 +1,5 @@
-//! A model of a cluster for the controller: records, nodes, and groups that change as Raft groups do. It checks each step.
+//! A model of a cluster for the controller: records, nodes, and groups that change as Raft groups
+//! do. It checks each step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard};
@@ -132,7 +133,8 @@ impl State {
         &self.tables[(group.0 >> 32) as usize].partitions[(group.0 & 0xffff) as usize]
     }
 
-    /// Lets a second pass: learners get their data, groups leave joint configurations, and nodes remove outdated replicas.
+    /// Lets a second pass: learners get their data, groups leave joint configurations, and nodes
+    /// remove outdated replicas.
     fn tick(&mut self) {
         self.now += Duration::from_secs(1);
         let mut groups = std::mem::take(&mut self.groups);

@@ -89,7 +89,8 @@ fn a_replica_that_lacks_its_snapshot_starts_with_its_log() {
 
 #[test]
 fn a_commit_index_before_the_mark_is_raised() {
-    // Simulates a crash after the log was reset to a snapshot, but before the new hard state was written.
+    // Simulates a crash after the log was reset to a snapshot, but before the new hard state was
+    // written.
     for applied in [(10, 5), (0, 0)] {
         let (_, committed) =
             start(&recovered(7, &[], applied)).expect("a normal state after a crash");

@@ -21,7 +21,8 @@ impl World {
             })
     }
 
-    /// Checks that logs agree where they overlap, that nothing failed, and that the history is linearizable.
+    /// Checks that logs agree where they overlap, that nothing failed, and that the history is
+    /// linearizable.
     pub(crate) fn check(&self) {
         assert_eq!(self.faults, [], "no replica stops");
         let groups: BTreeSet<GroupId> =

@@ -70,7 +70,8 @@ impl World {
         token
     }
 
-    /// Returns a random delay between two steps of a read. One in ten is long, to simulate a preempted thread.
+    /// Returns a random delay between two steps of a read. One in ten is long, to simulate a
+    /// preempted thread.
     pub(super) fn reader_delay(&mut self) -> u64 {
         if self.rng.one_in(10) { self.rng.range(MS, 900 * MS) } else { self.rng.range(1, MS / 10) }
     }

@@ -1,7 +1,9 @@
 //! The state of a test's cluster.
 //!
-//! - `schedule`: events in virtual time. `turns`: the hosts. `network`: messages. `processes`: starts, crashes and appliers.
-//! - `clients`: requests and reads. `conditions`: delays, losses and counters. `checks`: the checks at the end of a run.
+//! - `schedule`: events in virtual time. `turns`: the hosts. `network`: messages. `processes`:
+//!   starts, crashes and appliers.
+//! - `clients`: requests and reads. `conditions`: delays, losses and counters. `checks`: the checks
+//!   at the end of a run.
 
 mod checks;
 mod clients;
@@ -45,7 +47,8 @@ pub(crate) struct World {
     /// The leader of each term, as reported by the nodes.
     leaders: BTreeMap<(GroupId, u64), u64>,
     trace: DefaultHasher,
-    /// Called with each message and its destination node. The message is dropped if this returns true.
+    /// Called with each message and its destination node. The message is dropped if this returns
+    /// true.
     pub(crate) filter: Option<fn(&PeerMessage, u64) -> bool>,
     /// Whether to record all messages that arrive, with their receivers.
     pub(crate) records_messages: bool,

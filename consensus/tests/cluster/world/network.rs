@@ -23,7 +23,8 @@ impl World {
                 self.at(delay, Action::Deliver { node: to, message: message.clone() });
             }
         } else {
-            // The transport sometimes notices the loss. It then reports this message, or a broken connection.
+            // The transport sometimes notices the loss. It then reports this message, or a broken
+            // connection.
             match self.rng.range(0, 4) {
                 0 => self.send_event(from, Event::Unreachable(NodeId(to))),
                 1 => self.send_event(from, Event::Dropped { group: sent.0, to: sent.1 }),

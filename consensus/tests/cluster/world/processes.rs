@@ -50,7 +50,8 @@ impl World {
         self.wake(id);
     }
 
-    /// The machine loses power. A random prefix of the unsynced log records and unflushed batches survives.
+    /// The machine loses power. A random prefix of the unsynced log records and unflushed batches
+    /// survives.
     pub(crate) fn crash(&mut self, id: u64) {
         let mut rng = self.rng.clone();
         let node = self.node(id);

@@ -112,7 +112,8 @@ pub(super) fn notes(columns: &[Column], separator: u8, has_types: bool) -> Vec<S
                 "{name} has members such as {{\"S\": …}}, which were read as types, as in CSV from DynamoDB's console. If they are maps, load the file again with --from-dump"
             ));
         }
-        // `1.234` may mean 1234 only in semicolon-separated files, which are typical of locales with a decimal comma.
+        // `1.234` may mean 1234 only in semicolon-separated files, which are typical of locales
+        // with a decimal comma.
         if let Some(number) = thousands.example().filter(|_| separator == b';') {
             notes.push(format!(
                 "{name} has numbers like {number}, whose point was read as a decimal point. If it stands between thousands, remove it and load the file again"

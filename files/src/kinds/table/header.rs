@@ -103,7 +103,8 @@ impl Header {
             rows.map(move |(above, row)| (dialect, above, row))
         });
         let candidates: Vec<_> = candidates.collect();
-        // Search in reverse to get the first of the widest rows, because `max_by_key` returns the last maximum.
+        // Search in reverse to get the first of the widest rows, because `max_by_key` returns the
+        // last maximum.
         let headers = candidates.iter().rev().filter_map(|(dialect, above, row)| {
             let has_keys = |it: &&Naming| columns.keys.iter().all(|key| it.has(row, &key.name));
             Some((*namings.iter().find(has_keys)?, *dialect, *above, row))
@@ -117,7 +118,8 @@ impl Header {
         };
         let is_whole = sample.is_whole || rows(sample, dialect).nth(above + 1).is_some();
         let names = is_whole.then(|| row.clone());
-        // Parse the raw header again to see whether a space follows each separator. `Quotes` has removed these spaces.
+        // Parse the raw header again to see whether a space follows each separator. `Quotes` has
+        // removed these spaces.
         let raw = dialect.rows(sample.text.as_bytes()).into_records().nth(above);
         dialect.is_spaced &= raw.and_then(Result::ok).is_some_and(|row| {
             row.len() > 1 && row.iter().skip(1).all(|name| name.starts_with(' '))
@@ -163,7 +165,8 @@ impl Header {
         Ok(columns)
     }
 
-    /// Marks the columns whose maps or lists are plain JSON, so that this is known at the first row.
+    /// Marks the columns whose maps or lists are plain JSON, so that this is known at the first
+    /// row.
     fn find_plain_members(&self, columns: &mut [Column], sample: &Sample) {
         let mut nested: Vec<_> = columns.iter_mut().enumerate().collect();
         nested

@@ -1,8 +1,9 @@
-//! Checks the quotes in CSV and similar files. The parser would accept a stray quote, and treat the following rows as a
-//! part of the cell.
+//! Checks the quotes in CSV and similar files. The parser would accept a stray quote, and treat the
+//! following rows as a part of the cell.
 //!
-//! This also removes spaces after separators, as in `a, "b"`, where the parser would not recognize the quote. And it counts lines, because the
-//! parser's line numbers are too low after empty lines and with Windows line ends.
+//! This also removes spaces after separators, as in `a, "b"`, where the parser would not recognize
+//! the quote. And it counts lines, because the parser's line numbers are too low after empty lines
+//! and with Windows line ends.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -69,7 +70,8 @@ enum Position {
     Plain,
     /// Between quotes.
     Quoted,
-    /// Just after a quote in a quoted cell. The quote closes the cell, unless a second quote follows (`""`).
+    /// Just after a quote in a quoted cell. The quote closes the cell, unless a second quote
+    /// follows (`""`).
     Closed,
 }
 
@@ -100,7 +102,8 @@ impl<R> Quotes<R> {
         Self { is_strict: false, ..Self::new(from, dialect) }
     }
 
-    /// Returns the starting line number of the row that the CSV parser has just returned. Call it once for each row.
+    /// Returns the starting line number of the row that the CSV parser has just returned. Call it
+    /// once for each row.
     pub(super) fn next_row(&mut self) -> u64 {
         self.rows.pop_front().unwrap_or(self.line)
     }

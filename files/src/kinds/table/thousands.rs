@@ -1,4 +1,5 @@
-//! Finds numbers that may have a point as thousands separator, as in German or Spanish spreadsheets: `1.234` for 1234.
+//! Finds numbers that may have a point as thousands separator, as in German or Spanish
+//! spreadsheets: `1.234` for 1234.
 
 /// Tracks whether the numbers of a column may use a point as thousands separator.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +24,8 @@ impl Thousands {
         }
     }
 
-    /// Returns an ambiguous number such as `1.234`, unless other numbers of the column rule out thousands separators.
+    /// Returns an ambiguous number such as `1.234`, unless other numbers of the column rule out
+    /// thousands separators.
     pub(super) fn example(&self) -> Option<&str> {
         self.example.as_deref().filter(|_| !self.is_refuted)
     }

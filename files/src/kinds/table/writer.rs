@@ -12,9 +12,9 @@ use super::formula::escape;
 /// tabs at once, and would evaluate the second half of `a;=1+1`.
 const QUOTED: [char; 6] = [',', ';', '\t', '"', '\r', '\n'];
 
-/// Writes items as CSV. Values that are not text, numbers, binaries or booleans are written as JSON, and null as an
-/// empty cell. A name or a value that a spreadsheet would evaluate gets an apostrophe before it,
-/// which [`Options::from_dump`](crate::Options::from_dump) removes.
+/// Writes items as CSV. Values that are not text, numbers, binaries or booleans are written as
+/// JSON, and null as an empty cell. A name or a value that a spreadsheet would evaluate gets an
+/// apostrophe before it, which [`Options::from_dump`](crate::Options::from_dump) removes.
 pub struct Writer<W: Write> {
     to: BufWriter<W>,
     separator: char,

@@ -1,5 +1,5 @@
-//! Validation of BatchGetItem and BatchWriteItem. `prepare` detects duplicate items, because that needs the key
-//! schema.
+//! Validation of BatchGetItem and BatchWriteItem. `prepare` detects duplicate items, because that
+//! needs the key schema.
 
 use super::expressions::check_placeholders;
 use crate::api::{BatchGetItem, BatchWriteItem, Values};
@@ -42,8 +42,8 @@ impl BatchGetItem {
 }
 
 impl BatchWriteItem {
-    /// Checks everything that does not depend on the table's key schema, except the items to put, which
-    /// [`prepare`](crate::api::WriteRequest::prepare) checks.
+    /// Checks everything that does not depend on the table's key schema, except the items to put,
+    /// which [`prepare`](crate::api::WriteRequest::prepare) checks.
     ///
     /// # Errors
     /// `ValidationException` with DynamoDB's text.

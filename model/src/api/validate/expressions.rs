@@ -6,11 +6,12 @@ use crate::error::{Error, Result};
 
 /// Refuses placeholders that no expression can use, and invalid values.
 ///
-/// `expression` says whether there is an expression that can use names and values, `projection` whether there is a projection, which can
-/// use names only.
+/// `expression` says whether there is an expression that can use names and values, `projection`
+/// whether there is a projection, which can use names only.
 ///
 /// # Errors
-/// `ValidationException` if a value is invalid, or if the request has placeholders but no expression that could use them.
+/// `ValidationException` if a value is invalid, or if the request has placeholders but no
+/// expression that could use them.
 pub(crate) fn check_placeholders(
     expression: bool,
     projection: bool,
@@ -21,8 +22,9 @@ pub(crate) fn check_placeholders(
     refuse_useless((!names.is_empty(), expression || projection), (!values.is_empty(), expression))
 }
 
-/// Refuses placeholders that no expression can use. Each argument is a pair: whether the request has such placeholders, and whether an
-/// expression can use them. DynamoDB also refuses an empty map, which [`api`](crate::api) cannot distinguish from a missing one.
+/// Refuses placeholders that no expression can use. Each argument is a pair: whether the request
+/// has such placeholders, and whether an expression can use them. DynamoDB also refuses an empty
+/// map, which [`api`](crate::api) cannot distinguish from a missing one.
 ///
 /// ```
 /// use stator_model::api::refuse_useless_placeholders;

@@ -1,7 +1,8 @@
 //! Reports invalid expressions before errors about the table or the keys.
 //!
-//! DynamoDB checks expressions and item sizes before it looks up the table, but Stator checks them afterwards. To report the
-//! same error as DynamoDB, this module repeats these checks for requests that have failed.
+//! DynamoDB checks expressions and item sizes before it looks up the table, but Stator checks them
+//! afterwards. To report the same error as DynamoDB, this module repeats these checks for requests
+//! that have failed.
 
 use crate::api::{BatchGetItem, Names, Query, Request, Scan, Values, WriteRequest};
 use crate::error::{Error, ErrorKind, Result};
@@ -9,8 +10,8 @@ use crate::expr::{Condition, ExpressionKind, KeyCondition, Projection, Substitut
 use crate::write::{check_size, duplicate_keys};
 
 impl Request {
-    /// Returns the error that DynamoDB would report for a request that failed with `error`. An invalid expression or item
-    /// takes precedence over an error about the table or the keys.
+    /// Returns the error that DynamoDB would report for a request that failed with `error`. An
+    /// invalid expression or item takes precedence over an error about the table or the keys.
     #[must_use]
     pub fn first_error(&self, error: Error) -> Error {
         let is_late = matches!(error.kind(), ErrorKind::Validation | ErrorKind::ResourceNotFound);

@@ -35,7 +35,8 @@ fn with_projection(selected: &'static str) -> Error {
     .with_cause(Cause::ProjectionWithSelect { selected })
 }
 
-/// Refuses a segment without a total, a total without a segment, and a segment that is not below the total.
+/// Refuses a segment without a total, a total without a segment, and a segment that is not below
+/// the total.
 fn check_segment(segment: Segment) -> Result<()> {
     match (segment.segment, segment.total_segments) {
         (None, None) => Ok(()),

@@ -133,7 +133,8 @@ fn index<'a>(
     projection: &'a IndexProjection,
 ) -> Document<'a> {
     let names = match projection {
-        // Omit an empty list here, so that `check_projection` can refuse it with a more specific error.
+        // Omit an empty list here, so that `check_projection` can refuse it with a more specific
+        // error.
         IndexProjection::Include(names) if !names.is_empty() => {
             Document::List(names.iter().map(|name| Document::Text(name.into())).collect())
         }
@@ -250,7 +251,8 @@ impl CreateTableWithCopies {
     }
 }
 
-/// Checks a setting for the number of copies. An even number is invalid, because it survives no more losses than the next lower one.
+/// Checks a setting for the number of copies. An even number is invalid, because it survives no
+/// more losses than the next lower one.
 ///
 /// # Errors
 /// `ValidationException` unless it is 1, 3 or 5.

@@ -351,7 +351,8 @@ fn an_invalid_expression_comes_before_an_unknown_table_or_index() {
     let syntax_error = "Invalid ProjectionExpression: Syntax error; token: \",\", near: \",,b\"";
     assert_eq!(reported(&get("tab", "a")), "unknown");
     assert_eq!(reported(&get("tab", "a,,b")), syntax_error);
-    // The original error is kept if the table name is invalid, or if the error is a failed condition.
+    // The original error is kept if the table name is invalid, or if the error is a failed
+    // condition.
     assert_eq!(reported(&get("t", "a,,b")), "unknown");
     let failed = Error::new(ErrorKind::ConditionalCheckFailed, "failed");
     assert_eq!(get("tab", "a,,b").first_error(failed).message(), "failed");

@@ -1,5 +1,5 @@
-//! Validates attribute values that were constructed in Rust, whose types allow empty sets and unlimited nesting. Values
-//! decoded from bytes are already checked by the decoder.
+//! Validates attribute values that were constructed in Rust, whose types allow empty sets and
+//! unlimited nesting. Values decoded from bytes are already checked by the decoder.
 
 use crate::codec::check_name;
 use crate::error::{Error, Result};

@@ -1,11 +1,11 @@
 //! Evaluates a condition for an item.
 //!
 //! # Cost
-//! A text of 4 KB can repeat the same comparison two thousand times, as in `a IN (b, b, ..) OR a IN (b, b, ..)`. Each
-//! one could read two values of 200 KB. So results for large values are cached during the evaluation (see
-//! [`ResultCache`]). The remaining comparisons have different operands. Most of these are small, because they are
-//! parts of one item and of 2 MB of substitutions. Apart from the cache, only the search for a binary in a binary
-//! allocates.
+//! A text of 4 KB can repeat the same comparison two thousand times, as in
+//! `a IN (b, b, ..) OR a IN (b, b, ..)`. Each one could read two values of 200 KB. So results for
+//! large values are cached during the evaluation (see [`ResultCache`]). The remaining comparisons
+//! have different operands. Most of these are small, because they are parts of one item and of 2 MB
+//! of substitutions. Apart from the cache, only the search for a binary in a binary allocates.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -16,10 +16,12 @@ use super::{Comparator, Operand, Predicate, Step};
 use crate::number::Number;
 use crate::value::{AttributeValue, Item};
 
-/// Results are cached for strings and binaries longer than this many bytes, and for all sets, lists and maps.
+/// Results are cached for strings and binaries longer than this many bytes, and for all sets, lists
+/// and maps.
 const LARGE_BYTES: usize = 1024;
 
-/// An operation whose result is cached. The cache key has two operands, so `Size` uses its single operand for both.
+/// An operation whose result is cached. The cache key has two operands, so `Size` uses its single
+/// operand for both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum CachedOperation {
     Equal,
@@ -27,10 +29,12 @@ enum CachedOperation {
     Size,
 }
 
-/// Identifies a value in the cache by its memory address. Values in the item and in the condition do not move during an evaluation.
+/// Identifies a value in the cache by its memory address. Values in the item and in the condition
+/// do not move during an evaluation.
 type ValueAddress = *const AttributeValue;
 
-/// Caches the results of operations on large values, so that each operation runs once for each pair of operands.
+/// Caches the results of operations on large values, so that each operation runs once for each pair
+/// of operands.
 #[derive(Default)]
 pub(super) struct ResultCache {
     results: RefCell<BTreeMap<(CachedOperation, ValueAddress, ValueAddress), usize>>,
@@ -44,7 +48,8 @@ impl ResultCache {
         (a, b): (&Cow<'_, AttributeValue>, &Cow<'_, AttributeValue>),
         compute: impl FnOnce() -> usize,
     ) -> usize {
-        // Do not cache results for owned values: they are temporary, so another value could get the same address.
+        // Do not cache results for owned values: they are temporary, so another value could get the
+        // same address.
         let (Cow::Borrowed(a), Cow::Borrowed(b)) = (a, b) else { return compute() };
         if !is_large(a) {
             return compute();
@@ -214,8 +219,8 @@ fn contains(value: &AttributeValue, element: &AttributeValue) -> bool {
     }
 }
 
-/// Whether `bytes` contains `part`. The time is linear in their lengths (Knuth-Morris-Pratt). Clients provide both,
-/// and a naive search in a binary of 400 KB could take minutes.
+/// Whether `bytes` contains `part`. The time is linear in their lengths (Knuth-Morris-Pratt).
+/// Clients provide both, and a naive search in a binary of 400 KB could take minutes.
 fn contains_bytes(bytes: &[u8], part: &[u8]) -> bool {
     if part.is_empty() || part.len() > bytes.len() {
         return part.is_empty();
@@ -236,7 +241,8 @@ fn contains_bytes(bytes: &[u8], part: &[u8]) -> bool {
     })
 }
 
-/// One step of Knuth-Morris-Pratt: given that the first `matched` bytes of `part` match, returns the length of the match after reading `byte`.
+/// One step of Knuth-Morris-Pratt: given that the first `matched` bytes of `part` match, returns
+/// the length of the match after reading `byte`.
 fn extend(part: &[u8], borders: &[usize], mut matched: usize, byte: u8) -> usize {
     loop {
         if part.get(matched) == Some(&byte) {

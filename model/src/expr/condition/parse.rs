@@ -1,8 +1,8 @@
 //! Parses a condition to its raw form: the steps of the program, with unresolved operands.
 //!
-//! Operators wait on a stack until their operands are complete, so precedence (`NOT` before `AND` before `OR`) and
-//! parentheses need no recursion. Parentheses can enclose a condition, `(a = b)`, or an operand, `(a) = b`. Only the
-//! token after the closing parenthesis shows which it is.
+//! Operators wait on a stack until their operands are complete, so precedence (`NOT` before `AND`
+//! before `OR`) and parentheses need no recursion. Parentheses can enclose a condition, `(a = b)`,
+//! or an operand, `(a) = b`. Only the token after the closing parenthesis shows which it is.
 
 use super::Comparator;
 use crate::error::Result;
@@ -43,9 +43,11 @@ pub(super) enum RawTest {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum PendingOperator {
     Not,
-    /// An `AND`, with the index of its `SkipIfFalse` step. The jump target is filled in when the right operand is complete.
+    /// An `AND`, with the index of its `SkipIfFalse` step. The jump target is filled in when the
+    /// right operand is complete.
     And(usize),
-    /// An `OR`, with the index of its `SkipIfTrue` step. The jump target is filled in when the right operand is complete.
+    /// An `OR`, with the index of its `SkipIfTrue` step. The jump target is filled in when the
+    /// right operand is complete.
     Or(usize),
     /// An opening parenthesis that has not been closed yet.
     Parenthesis,
@@ -57,7 +59,8 @@ struct Parser<'a> {
     pending: Vec<PendingOperator>,
     /// For each open parenthesis, whether it directly contains an `AND`, `OR` or `NOT`.
     combined: Vec<bool>,
-    /// Whether the condition just parsed is enclosed in parentheses. Used to detect redundant ones, as in `((a = b))`.
+    /// Whether the condition just parsed is enclosed in parentheses. Used to detect redundant ones,
+    /// as in `((a = b))`.
     in_parentheses: bool,
 }
 
@@ -136,7 +139,8 @@ impl Parser<'_> {
             self.syntax.simple_operand()?;
         }
         self.in_parentheses = false;
-        // Close any parentheses that enclose only the first operand or function call, as in `(a) = b`.
+        // Close any parentheses that enclose only the first operand or function call, as in
+        // `(a) = b`.
         while self.pending.last() == Some(&PendingOperator::Parenthesis) && self.close() {
             if call.is_none() && self.syntax.continue_path()? {
                 self.in_parentheses = false;
@@ -207,8 +211,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Completes the pending operators that bind at least as tightly as `limit`. The step index in `limit` is
-    /// ignored.
+    /// Completes the pending operators that bind at least as tightly as `limit`. The step index in
+    /// `limit` is ignored.
     fn complete_operators(&mut self, limit: PendingOperator) {
         while let Some(&operator) = self.pending.last().filter(|operator| **operator <= limit) {
             self.pending.pop();

@@ -1,7 +1,7 @@
 //! Golden scripts: `goldens/*.txt` contain expressions and their results.
 //!
-//! A script consists of blocks, separated by empty lines. The commands are above the `---` of a block, and the
-//! results below it. The commands are:
+//! A script consists of blocks, separated by empty lines. The commands are above the `---` of a
+//! block, and the results below it. The commands are:
 //!
 //! ```text
 //! item {a: 1}             sets the item
@@ -52,7 +52,8 @@ fn goldens() {
     }
 }
 
-/// Runs a golden script, and returns its text with the actual results in place of the expected ones.
+/// Runs a golden script, and returns its text with the actual results in place of the expected
+/// ones.
 fn run(text: &str) -> String {
     let mut script = Script {
         given: Given::default(),

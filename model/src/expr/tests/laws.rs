@@ -13,7 +13,8 @@ use crate::number::Number;
 use crate::schema::KeyType;
 use crate::value::{AttributeValue, Item};
 
-/// A condition as a tree, whose simple recursive evaluation is the reference for `Condition::holds`.
+/// A condition as a tree, whose simple recursive evaluation is the reference for
+/// `Condition::holds`.
 #[derive(Clone, Debug)]
 enum Tree {
     /// Tests whether the attribute with this number (`a0` to `a4`) is true.
@@ -33,12 +34,14 @@ impl Tree {
         }
     }
 
-    /// The text with only the necessary parentheses. `level` is the precedence of the enclosing operator.
+    /// The text with only the necessary parentheses. `level` is the precedence of the enclosing
+    /// operator.
     fn text(&self, level: u8) -> String {
         let (own, text) = match self {
             Self::Leaf(leaf) => (3, format!("a{leaf} = :true")),
             Self::Not(tree) => (2, format!("NOT {}", tree.text(2))),
-            // AND and OR are left-associative, so the right side needs parentheses to keep the tree.
+            // AND and OR are left-associative, so the right side needs parentheses to keep the
+            // tree.
             Self::And(a, b) => (1, format!("{} AND {}", a.text(1), b.text(2))),
             Self::Or(a, b) => (0, format!("{} OR {}", a.text(0), b.text(1))),
         };
@@ -152,7 +155,8 @@ proptest! {
         prop_assert_eq!(update.touched(&after), touched);
     }
 
-    /// Random SET and REMOVE actions on a list, compared with a list that remembers the old index of each element.
+    /// Random SET and REMOVE actions on a list, compared with a list that remembers the old index
+    /// of each element.
     #[test]
     fn list_indexes_refer_to_the_old_item(
         len in 0u32..6,

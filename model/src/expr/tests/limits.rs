@@ -202,9 +202,11 @@ fn no_expression_needs_a_deep_stack() {
             right += usize::from(Update::parse(&text, &mut substitutions).is_ok());
             right += usize::from(Projection::parse(&text, &mut substitutions).is_ok());
         }
-        // Only one text is valid: the update with nested `if_not_exists` calls, which has fewer than 300 operators.
+        // Only one text is valid: the update with nested `if_not_exists` calls, which has fewer
+        // than 300 operators.
         assert_eq!(right, 1);
-        // Deeply nested expressions can also be evaluated, compared, formatted and dropped on a small stack.
+        // Deeply nested expressions can also be evaluated, compared, formatted and dropped on a
+        // small stack.
         let nested = format!("{}a<b{}", "NOT (a<b OR ".repeat(99), ")".repeat(99));
         let condition = given.filter(&nested).expect("298 operators");
         let _ = condition.holds(&item("{a: 1, b: 0}"));
@@ -260,7 +262,8 @@ fn repeated_comparisons_are_evaluated_once() {
         let condition = given.filter(&text.join(" OR ")).expect("under 300 operators");
         assert_eq!(condition.holds_with_cache_len(&twice(value)), (false, 1));
     }
-    // The two results of `size` are temporary values, so their comparisons must not share a cached result.
+    // The two results of `size` are temporary values, so their comparisons must not share a cached
+    // result.
     let item = item("{a: [1], b: [1, 2], c: [1]}");
     assert!(given.filter("size(a) <> size(b) AND size(a) = size(c)").unwrap().holds(&item));
 }

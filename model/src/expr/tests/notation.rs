@@ -1,5 +1,5 @@
-//! A short way to write values in tests: `1`, `"text"`, `x"00ff"` (binary), `true`, `null`, `<1, 2>` (a set),
-//! `[1, "two"]`, `{name: 1}`.
+//! A short way to write values in tests: `1`, `"text"`, `x"00ff"` (binary), `true`, `null`,
+//! `<1, 2>` (a set), `[1, "two"]`, `{name: 1}`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -18,13 +18,14 @@ pub(super) fn apply(actions: &[Action], old: &Item) -> Result<Item> {
     }
     let Changes { mut puts, mut removals, .. } = changes;
     let mut item = old.clone();
-    // Sort by path, so that elements set beyond the end of a list are appended in the order of their indexes.
+    // Sort by path, so that elements set beyond the end of a list are appended in the order of
+    // their indexes.
     puts.sort_by_key(|(path, _)| *path);
     for (path, value) in puts {
         store_value(&mut item, path, value)?;
     }
-    // Remove the last elements first, so that the other indexes remain valid. New elements cannot be affected,
-    // because the removed ones exist in the old item.
+    // Remove the last elements first, so that the other indexes remain valid. New elements cannot
+    // be affected, because the removed ones exist in the old item.
     removals.sort_unstable_by(|a, b| b.cmp(a));
     for path in removals {
         remove_value(&mut item, path);
@@ -34,8 +35,8 @@ pub(super) fn apply(actions: &[Action], old: &Item) -> Result<Item> {
 
 struct Changes<'u> {
     old: &'u Item,
-    /// The number of bytes that the update may still write before it exceeds the item size limit. This bounds memory use,
-    /// because one expression can copy a large value 500 times.
+    /// The number of bytes that the update may still write before it exceeds the item size limit.
+    /// This bounds memory use, because one expression can copy a large value 500 times.
     bytes_left: usize,
     puts: Vec<(&'u Path, AttributeValue)>,
     /// The paths to remove. All of them exist in the old item.
@@ -125,8 +126,8 @@ impl<'u> Changes<'u> {
         })
     }
 
-    /// Subtracts the approximate size of a value from the remaining bytes, and refuses a value that is nested too
-    /// deeply. `level` is its nesting level.
+    /// Subtracts the approximate size of a value from the remaining bytes, and refuses a value that
+    /// is nested too deeply. `level` is its nesting level.
     fn check_size_and_depth(&mut self, value: &AttributeValue, level: usize) -> Result<()> {
         self.spend(match value {
             AttributeValue::S(text) => text.len(),
@@ -159,7 +160,8 @@ impl<'u> Changes<'u> {
     }
 }
 
-/// Returns the next nesting level. DynamoDB's error message is shorter here than for a value in a request.
+/// Returns the next nesting level. DynamoDB's error message is shorter here than for a value in a
+/// request.
 fn deeper(level: usize) -> Result<usize> {
     let too_deep = |_| Error::validation("Nesting Levels have exceeded supported limits");
     limits::deeper(level).map_err(too_deep)
@@ -178,7 +180,8 @@ fn add(old: &AttributeValue, addend: &AttributeValue) -> Result<AttributeValue> 
     })
 }
 
-/// Removes elements from a set. Returns `None` if the set becomes empty, because empty sets are not allowed.
+/// Removes elements from a set. Returns `None` if the set becomes empty, because empty sets are not
+/// allowed.
 fn remove_elements(
     old: &AttributeValue,
     elements: &AttributeValue,

@@ -15,7 +15,8 @@ use crate::value::{AttributeType, AttributeValue};
 /// A resolved operand or function.
 enum Resolved {
     Operand(Operand),
-    /// The two arguments of a `list_append` call. Its result cannot be passed to another function or operator.
+    /// The two arguments of a `list_append` call. Its result cannot be passed to another function
+    /// or operator.
     List(Operand, Operand),
 }
 
@@ -25,8 +26,9 @@ impl From<Source> for Resolved {
     }
 }
 
-/// Resolves the placeholders of a parsed update and checks its actions from left to right. As in DynamoDB, a repeated
-/// section is reported after the errors within it, and overlapping paths only if every action is valid.
+/// Resolves the placeholders of a parsed update and checks its actions from left to right. As in
+/// DynamoDB, a repeated section is reported after the errors within it, and overlapping paths only
+/// if every action is valid.
 pub(super) fn update(raw: Vec<RawSection<'_>>, mut resolver: Resolver<'_, '_>) -> Result<Update> {
     let mut actions = Vec::new();
     let mut seen = Vec::new();

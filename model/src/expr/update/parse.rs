@@ -18,7 +18,8 @@ pub(super) struct RawAction<'a> {
     pub(super) path: RawPath<'a>,
     /// The operator in the value of a SET action, if any.
     pub(super) operator: Option<Operator>,
-    /// The action's operands: none for `REMOVE`, one for `ADD` and `DELETE`, and one or two for `SET`.
+    /// The action's operands: none for `REMOVE`, one for `ADD` and `DELETE`, and one or two for
+    /// `SET`.
     pub(super) terms: Vec<Term<'a>>,
 }
 
@@ -99,8 +100,8 @@ fn action<'a>(syntax: &mut Syntax<'a>, section: Section) -> Result<RawAction<'a>
     Ok(RawAction { path, operator, terms: std::mem::take(&mut syntax.terms) })
 }
 
-/// Parses the value of a SET action: one operand, or two with an operator between them. The operands and the whole
-/// value can be in parentheses.
+/// Parses the value of a SET action: one operand, or two with an operator between them. The
+/// operands and the whole value can be in parentheses.
 fn set_value(syntax: &mut Syntax<'_>) -> Result<Option<Operator>> {
     let mut open = 0;
     while syntax.cursor.take(TokenKind::Open) {
@@ -128,7 +129,8 @@ fn set_value(syntax: &mut Syntax<'_>) -> Result<Option<Operator>> {
     if open > 0 { Err(syntax.cursor.syntax_error()) } else { Ok(operator) }
 }
 
-/// Consumes up to `open` closing parentheses, and decreases `open` for each. Two in a row count as redundant.
+/// Consumes up to `open` closing parentheses, and decreases `open` for each. Two in a row count as
+/// redundant.
 fn close(syntax: &mut Syntax<'_>, open: &mut usize) {
     let mut closed = 0;
     while *open > 0 && syntax.cursor.take(TokenKind::Close) {

@@ -51,7 +51,8 @@ fn values() -> Values {
     texts.into_iter().chain([(":n".to_owned(), 0.into()), (":m".to_owned(), 7.into())]).collect()
 }
 
-/// Returns only the placeholder values that `text` uses, because a request with unused ones is refused.
+/// Returns only the placeholder values that `text` uses, because a request with unused ones is
+/// refused.
 fn used(text: &str) -> Values {
     values().into_iter().filter(|(name, _)| text.contains(name.as_str())).collect()
 }

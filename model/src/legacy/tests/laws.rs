@@ -1,4 +1,5 @@
-//! Tests random legacy parameters against a simple reference implementation of DynamoDB's documented behaviour.
+//! Tests random legacy parameters against a simple reference implementation of DynamoDB's
+//! documented behaviour.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +67,8 @@ fn begins_with(value: &AttributeValue, prefix: &AttributeValue) -> bool {
     }
 }
 
-/// Evaluates a legacy condition directly. `found` is the attribute's value, or `None` if it is missing.
+/// Evaluates a legacy condition directly. `found` is the attribute's value, or `None` if it is
+/// missing.
 fn is_true(Condition { operator, values }: &Condition, found: Option<&AttributeValue>) -> bool {
     use ComparisonOperator as Is;
     let Some(found) = found else { return matches!(operator, Is::Null | Is::NotEqual) };

@@ -50,7 +50,8 @@ fn invalid_encodings_are_refused() {
         assert_eq!(Number::decode_key(&mut input), None, "{bytes:?}");
         assert_eq!(input, *bytes);
     }
-    // Test the limit of 38 decimal digits. `pairs` decodes the base-100 digit `first`, followed by `middle` times 99, and `last`.
+    // Test the limit of 38 decimal digits. `pairs` decodes the base-100 digit `first`, followed by
+    // `middle` times 99, and `last`.
     let pairs = |first: u8, middle: usize, last: u8| {
         let mut bytes = vec![0xc1, 2 * first + 1];
         bytes.extend(std::iter::repeat_n(2 * 99 + 1, middle));

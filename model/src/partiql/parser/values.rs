@@ -10,7 +10,8 @@ use crate::partiql::lexer::TokenKind;
 use crate::value::AttributeValue;
 
 impl Parser<'_> {
-    /// Reads a value at this nesting level. Returns `None` and consumes nothing if the next token does not start a value.
+    /// Reads a value at this nesting level. Returns `None` and consumes nothing if the next token
+    /// does not start a value.
     pub(super) fn value(&mut self, level: usize) -> Result<Option<AttributeValue>> {
         let token = self.peek();
         let value = match token.kind {
@@ -48,7 +49,8 @@ impl Parser<'_> {
         Ok(Some(value))
     }
 
-    /// Returns the value for the next `?`. If no parameter is left, it returns null, and `parse` reports the error at the end.
+    /// Returns the value for the next `?`. If no parameter is left, it returns null, and `parse`
+    /// reports the error at the end.
     fn parameter(&mut self) -> AttributeValue {
         let parameter = self.parameters.get(self.parameters_used);
         self.parameters_used += 1;

@@ -134,7 +134,8 @@ impl<'a> Branch<'a> {
         self.range.is_some() || self.partition.iter().any(Option::is_some)
     }
 
-    /// Whether this only asks for a value that no sort key can have. Without a range, it would read all sort keys in vain.
+    /// Whether this only asks for a value that no sort key can have. Without a range, it would read
+    /// all sort keys in vain.
     fn is_impossible(&self, schema: &KeySchema) -> bool {
         let ([only], Some(sort)) = (&self.conditions[..], &schema.sort) else { return false };
         self.range.is_none() && only.value_of(&sort.name).is_some()

@@ -46,7 +46,8 @@ pub(super) fn select(
     let mut with = Substitutions::default();
 
     let key_condition = if is_item { None } else { with.condition(conditions.key)? };
-    // Some conditions must be applied after the read: GetItem has no filter, and a Query's filter cannot use key attributes.
+    // Some conditions must be applied after the read: GetItem has no filter, and a Query's filter
+    // cannot use key attributes.
     let is_key = |name: &str| order.own_keys().any(|attribute| attribute.name == name);
     let names_key = |condition: &Condition| condition.attributes().into_iter().any(is_key);
     let is_post_filter =
@@ -111,13 +112,15 @@ fn columns(select: &Select) -> Vec<(String, Path)> {
     select.paths.iter().map(|path| (column(path), path.clone())).collect()
 }
 
-/// Returns the selected paths with their result names if any path is nested. Otherwise returns nothing, because the request's projection is enough.
+/// Returns the selected paths with their result names if any path is nested. Otherwise returns
+/// nothing, because the request's projection is enough.
 fn nested_columns(select: &Select) -> Vec<(String, Path)> {
     let is_nested = select.paths.iter().any(|path| path.levels() > 1);
     if is_nested { columns(select) } else { Vec::new() }
 }
 
-/// Returns the key schema of the index that the `SELECT` reads, or of the table if it names no index.
+/// Returns the key schema of the index that the `SELECT` reads, or of the table if it names no
+/// index.
 fn read_schema(
     index: Option<&str>,
     schema: &KeySchema,
@@ -143,7 +146,8 @@ fn read_schema(
 
 /// The conditions of a `WHERE` clause, split into key conditions and filters.
 struct Conditions {
-    /// The conditions that form the Query's key condition. Empty unless every partition key attribute has an equality condition.
+    /// The conditions that form the Query's key condition. Empty unless every partition key
+    /// attribute has an equality condition.
     key: Vec<Condition>,
     /// The conditions that are not in `key`, and are applied as filters.
     rest: Vec<Condition>,
@@ -190,8 +194,8 @@ impl Conditions {
     }
 }
 
-/// Extracts a range condition on the sort key `name` from `rest`. A lower and an upper bound are merged into one `BETWEEN`,
-/// so that the Query reads only the items between them.
+/// Extracts a range condition on the sort key `name` from `rest`. A lower and an upper bound are
+/// merged into one `BETWEEN`, so that the Query reads only the items between them.
 fn take_range(name: &str, rest: &mut Vec<Condition>) -> Option<Condition> {
     let bound = |operators: [&str; 2]| {
         let mut comparisons = rest.iter().filter_map(|it| it.comparison_of(name));
@@ -206,10 +210,11 @@ fn take_range(name: &str, rest: &mut Vec<Condition>) -> Option<Condition> {
         && let (Some(lower), Some(upper)) = (lower, upper)
         && let Some(ordering) = order(&lower, &upper)
     {
-        // BETWEEN refuses reversed bounds, so use `lower` for both ends in that case. The original upper bound stays in
-        // `rest` and filters out every item.
+        // BETWEEN refuses reversed bounds, so use `lower` for both ends in that case. The original
+        // upper bound stays in `rest` and filters out every item.
         let upper = if ordering.is_gt() { lower.clone() } else { upper };
-        // Drop the `>=` and `<=` conditions that BETWEEN replaces. Keep `<` and `>` as filters, because BETWEEN includes its bounds.
+        // Drop the `>=` and `<=` conditions that BETWEEN replaces. Keep `<` and `>` as filters,
+        // because BETWEEN includes its bounds.
         let included = [Some((">=", &lower)), Some(("<=", &upper))];
         rest.retain(|it| !included.contains(&it.comparison_of(name)));
         let attribute = Operand::Path(Path::new(name.into(), Vec::new()));
@@ -223,7 +228,8 @@ fn take_range(name: &str, rest: &mut Vec<Condition>) -> Option<Condition> {
 /// The order that `ORDER BY` requests.
 struct Direction {
     is_given: bool,
-    /// Whether to read the partition keys in descending order. `None` if `ORDER BY` does not name them.
+    /// Whether to read the partition keys in descending order. `None` if `ORDER BY` does not name
+    /// them.
     partition: Option<bool>,
     sort_descends: bool,
 }
@@ -248,13 +254,15 @@ fn check_order(select: &Select, schema: &KeySchema) -> Result<Direction> {
     Ok(Direction {
         is_given,
         partition: partition.map(|order| order.descending),
-        // If `ORDER BY` does not name the sort key, the sort key uses the partition key's direction.
+        // If `ORDER BY` does not name the sort key, the sort key uses the partition key's
+        // direction.
         sort_descends: sort.or(partition).is_some_and(|order| order.descending),
     })
 }
 
 impl Direction {
-    /// Refuses `ORDER BY` if `WHERE` selects no partition key, or if it selects several and `ORDER BY` does not name the partition key.
+    /// Refuses `ORDER BY` if `WHERE` selects no partition key, or if it selects several and
+    /// `ORDER BY` does not name the partition key.
     fn check_keys(&self, has_partition_key: bool, keys: usize) -> Result<()> {
         if self.is_given && !has_partition_key {
             return Err(Error::validation(
@@ -270,8 +278,8 @@ impl Direction {
     }
 }
 
-/// Builds a projection expression with the selected attributes, plus the attributes needed to evaluate the `later` filters
-/// after the read. Returns `None` for `SELECT *`.
+/// Builds a projection expression with the selected attributes, plus the attributes needed to
+/// evaluate the `later` filters after the read. Returns `None` for `SELECT *`.
 fn projection(
     select: &Select,
     later: &[Condition],

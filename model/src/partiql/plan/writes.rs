@@ -29,7 +29,8 @@ pub(super) fn insert(insert: &Insert, schema: &KeySchema) -> Result<Plan> {
     }))
 }
 
-/// Converts an `UPDATE` to UpdateItem. It adds the condition that the item exists, because `UPDATE` must not create items.
+/// Converts an `UPDATE` to UpdateItem. It adds the condition that the item exists, because `UPDATE`
+/// must not create items.
 pub(super) fn update(update: &Update, schema: &KeySchema) -> Result<Plan> {
     let (key, mut conditions) = key_and_rest(update.condition.as_ref(), schema)?;
     let mut with = Substitutions::default();
@@ -48,7 +49,8 @@ pub(super) fn update(update: &Update, schema: &KeySchema) -> Result<Plan> {
     }))
 }
 
-/// Converts a `DELETE` to DeleteItem. Deleting a missing item succeeds, even if `WHERE` has conditions besides the key.
+/// Converts a `DELETE` to DeleteItem. Deleting a missing item succeeds, even if `WHERE` has
+/// conditions besides the key.
 pub(super) fn delete(delete: &Delete, schema: &KeySchema) -> Result<Plan> {
     let (key, conditions) = key_and_rest(delete.condition.as_ref(), schema)?;
     let mut with = Substitutions::default();

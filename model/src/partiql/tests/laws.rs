@@ -1,4 +1,5 @@
-//! Tests the results of random PartiQL statements against a simple reference evaluation of their conditions.
+//! Tests the results of random PartiQL statements against a simple reference evaluation of their
+//! conditions.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -13,7 +14,8 @@ enum Tree {
     Or(Box<Tree>, Box<Tree>),
 }
 
-/// A comparison of one attribute with up to two numbers. For the string attribute `album`, the numbers are converted to strings.
+/// A comparison of one attribute with up to two numbers. For the string attribute `album`, the
+/// numbers are converted to strings.
 #[derive(Clone, Debug)]
 struct Leaf {
     attribute: &'static str,
@@ -82,7 +84,8 @@ impl Tree {
 }
 
 fn leaf() -> impl Strategy<Value = Tree> {
-    // Favour equality tests on key attributes, so that the statements become GetItem and Query requests as well as Scans.
+    // Favour equality tests on key attributes, so that the statements become GetItem and Query
+    // requests as well as Scans.
     let attributes = vec!["album", "album", "track", "track", "year"];
     let tests = vec![
         "=",

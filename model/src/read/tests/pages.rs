@@ -111,7 +111,8 @@ fn a_page_projects_or_only_counts() {
 fn expired_items_count_as_read_but_are_hidden() {
     const YEARS: i64 = 365 * 24 * 60 * 60;
     let now = 50 * YEARS;
-    // Only the first two times count as expired. The third is in the future, and the fourth is ignored because it is over five years old.
+    // Only the first two times count as expired. The third is in the future, and the fourth is
+    // ignored because it is over five years old.
     let ends = [now - 1, now, now + 1, now - 6 * YEARS];
     let stored = |sk: i64, ends: AttributeValue| {
         let mut item = key("p", sk);

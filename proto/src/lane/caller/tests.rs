@@ -107,7 +107,8 @@ async fn a_silent_node_receives_a_ping_and_is_then_abandoned() {
         let ping = end.next().await;
         assert_eq!(ping.operation.map(|it| it as i32), Some(0));
         end.send(|out| lane::put_word(out, ping.number, Kind::Pong)).await;
-        // Delay the answer beyond `PING_TIMEOUT`, but keep answering pings. The lane must stay open.
+        // Delay the answer beyond `PING_TIMEOUT`, but keep answering pings. The lane must stay
+        // open.
         let until = Instant::now() + PING_TIMEOUT + 2 * PING_AFTER;
         while Instant::now() < until {
             let ping = end.next().await;

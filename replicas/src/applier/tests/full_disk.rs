@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// A failed engine must be reopened below `min_free`, because only its own compactions may be able to free space.
+/// A failed engine must be reopened below `min_free`, because only its own compactions may be able
+/// to free space.
 #[test]
 fn an_engine_on_a_nearly_full_disk_is_reopened_to_merge_files() {
     let free = Arc::new(AtomicUsize::new(0));

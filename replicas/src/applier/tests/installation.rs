@@ -20,8 +20,8 @@ fn installing(each: &[usize]) -> Fixture {
 
 #[test]
 fn an_engine_that_fails_at_the_same_step_of_each_installation_ends_the_node() {
-    // Fail either at the second chunk (write 4, after the start, the clearing and the first chunk), or at the first
-    // entry after the installation.
+    // Fail either at the second chunk (write 4, after the start, the clearing and the first chunk),
+    // or at the first entry after the installation.
     for each in [4, frames().1.len() + 3] {
         let fixture = installing(&[each]);
         eventually("it is tried again", || fixture.reopened() > 3);

@@ -5,10 +5,11 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use stator_storage::partition::{ChangePosition, Delivery, FeedPlace};
 
-/// One read of the change log, plus items during a backfill, shared by the feeds to all partitions of an index.
+/// One read of the change log, plus items during a backfill, shared by the feeds to all partitions
+/// of an index.
 ///
-/// A feed can use this read if it contains the next change that the feed needs. Sending the earlier changes again is
-/// harmless.
+/// A feed can use this read if it contains the next change that the feed needs. Sending the earlier
+/// changes again is harmless.
 pub(super) struct Shared {
     /// The key after which this read continued the backfill. `None` outside a backfill.
     pub(super) copied: Option<Bytes>,
@@ -26,14 +27,15 @@ impl Shared {
     pub(super) fn follows(&self, place: &FeedPlace) -> bool {
         self.copied == place.copying
             && match &self.copied {
-                // A backfill read may contain items but no changes (`first == next`), so the range includes its end.
+                // A backfill read may contain items but no changes (`first == next`), so the range
+                // includes its end.
                 Some(_) => (self.first..=self.next).contains(&place.next),
                 None => (self.first..self.next).contains(&place.next),
             }
     }
 
-    /// Returns the part of the delivery whose keys hash into `hashes`. Clears `is_all` if the applied index has
-    /// advanced since the read.
+    /// Returns the part of the delivery whose keys hash into `hashes`. Clears `is_all` if the
+    /// applied index has advanced since the read.
     pub(super) fn part(&self, hashes: &RangeInclusive<u64>, applied: u64) -> Delivery {
         let Delivery { versions, source, is_all, lags, has_passed, oldest_ms } = &self.delivery;
         let versions = versions.iter().filter(|version| hashes.contains(&version.key.hash()));

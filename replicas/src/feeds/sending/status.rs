@@ -18,13 +18,15 @@ impl Feeder {
         }
     }
 
-    /// Updates the lag after a feed fails, by recording the time of the oldest change that the receiver lacks.
+    /// Updates the lag after a feed fails, by recording the time of the oldest change that the
+    /// receiver lacks.
     pub(super) fn record_failure(&self) {
         let (engine, group) = (self.node.engine.as_ref(), self.replica.spec.group);
         let mut feeds = lock(&self.feeds.progress);
         let feed = feeds.entry((group, self.to.name.clone())).or_default();
         if feed.is_empty() {
-            // No receiving partition is known yet. Add a placeholder, so that the lag is still reported.
+            // No receiving partition is known yet. Add a placeholder, so that the lag is still
+            // reported.
             feed.insert(0, self.status(None, None));
         }
         for status in feed.values_mut().filter(|status| status.oldest_ms.is_none()) {
@@ -42,8 +44,8 @@ impl Feeder {
         }
     }
 
-    /// Records the feed position of `target`. Keeps the time of the oldest undelivered change until the target has
-    /// caught up.
+    /// Records the feed position of `target`. Keeps the time of the oldest undelivered change until
+    /// the target has caught up.
     pub(super) fn update_status(
         &self,
         target: &Target,
@@ -63,7 +65,8 @@ impl Feeder {
         feed.insert(target.group, FeedStatus { is_all, delivered: before.delivered, ..status });
     }
 
-    /// Records that `target` has all writes before `place`, and wakes the readers that wait for this.
+    /// Records that `target` has all writes before `place`, and wakes the readers that wait for
+    /// this.
     pub(super) fn record_delivered(&self, target: &Target, place: Option<&FeedPlace>) {
         let complete = place.filter(|place| place.copying.is_none());
         let name = (self.replica.spec.group, self.to.name.clone());

@@ -1,4 +1,5 @@
-//! Starts and stops feeds: one for each region and index that receives the writes of a partition that is led here.
+//! Starts and stops feeds: one for each region and index that receives the writes of a partition
+//! that is led here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,7 +94,8 @@ pub(super) struct FeedSpec {
     pub(super) name: Receiver,
     pub(super) epoch: u64,
     pub(super) follower: Follower,
-    /// The name by which the receiver knows the sender: this region's name, or [`ITEMS`] if the receiver is an index.
+    /// The name by which the receiver knows the sender: this region's name, or [`ITEMS`] if the
+    /// receiver is an index.
     pub(super) own: Region,
 }
 

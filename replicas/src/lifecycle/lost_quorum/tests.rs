@@ -44,7 +44,8 @@ async fn survivor() -> TestNode {
     survivor_with(None).await
 }
 
-/// Like [`survivor`]. With `new_voters`, the entry before the item is a committed joint configuration.
+/// Like [`survivor`]. With `new_voters`, the entry before the item is a committed joint
+/// configuration.
 async fn survivor_with(new_voters: Option<Vec<NodeId>>) -> TestNode {
     let node = TestNode::start_on(Arc::new(MemoryEngine::new()));
     node.create_replicas(vec![founding(spec())], false).await.expect("created");

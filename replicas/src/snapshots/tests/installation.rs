@@ -1,4 +1,5 @@
-//! Tests the installation of snapshots under crashes, engine failures, and damaged or missing files.
+//! Tests the installation of snapshots under crashes, engine failures, and damaged or missing
+//! files.
 
 use super::*;
 
@@ -189,7 +190,8 @@ fn an_installation_is_repeated_after_an_engine_failure() {
             receive(&files);
             let mut thread = Thread::start(&files, &reset_log());
             let fail = |thread: &Thread| {
-                // A `draw` of 100 makes the engine lose all unflushed writes, including the installed snapshot.
+                // A `draw` of 100 makes the engine lose all unflushed writes, including the
+                // installed snapshot.
                 let draw = if draw == 100 { thread.engine.unflushed() as u64 } else { draw };
                 thread.engine.fail_next_write(Error::Engine("it fails".into()), draw);
             };
@@ -230,7 +232,8 @@ fn a_missing_snapshot_is_reported_lost_and_the_next_one_is_installed() {
 fn a_pending_snapshot_is_installed_before_the_replica_starts() {
     let mut further = reset_log();
     further.push(Record::Reset { group: GROUP, mark: Mark { index: S + 10, term: TERM } });
-    // Three cases: the snapshot file is missing; it exists; it exists, but the log was reset to a later snapshot.
+    // Three cases: the snapshot file is missing; it exists; it exists, but the log was reset to a
+    // later snapshot.
     for (here, log, expected) in
         [(false, reset_log(), None), (true, reset_log(), Some((S, TERM))), (true, further, None)]
     {

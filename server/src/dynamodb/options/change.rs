@@ -14,7 +14,8 @@ use crate::dynamodb::tags::Tags;
 /// The options that a request sets or changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::dynamodb) struct OptionsChange {
-    /// Whether the requested `BillingMode` is `PAY_PER_REQUEST`. `None` if the request has no billing mode.
+    /// Whether the requested `BillingMode` is `PAY_PER_REQUEST`. `None` if the request has no
+    /// billing mode.
     pub(super) on_demand: Option<bool>,
     pub(super) table: CapacityChange,
     pub(super) indexes: BTreeMap<String, CapacityChange>,
@@ -25,7 +26,8 @@ pub(in crate::dynamodb) struct OptionsChange {
 }
 
 impl OptionsChange {
-    /// Removes and parses the table-level options of a request. `add_index` handles the options of indexes.
+    /// Removes and parses the table-level options of a request. `add_index` handles the options of
+    /// indexes.
     ///
     /// # Errors
     /// `ValidationException` if a value is invalid.
@@ -82,7 +84,8 @@ impl OptionsChange {
         change.is_some_and(CapacityChange::has_warm)
     }
 
-    /// Returns `Some(true)` if the request creates the index, `Some(false)` if it updates its capacity, and `None` otherwise.
+    /// Returns `Some(true)` if the request creates the index, `Some(false)` if it updates its
+    /// capacity, and `None` otherwise.
     pub(in crate::dynamodb) fn is_new_index(&self, name: &str) -> Option<bool> {
         self.indexes.contains_key(name).then(|| self.new_indexes.contains(name))
     }
@@ -100,7 +103,8 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity in the same update.
     ///
     /// # Errors
-    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too high.
+    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too
+    /// high.
     pub(in crate::dynamodb) fn check_update(&self) -> Result<()> {
         let problem = match (self.on_demand, self.table.provisioned) {
             (Some(true), Some(_)) => "cannot be specified when BillingMode is PAY_PER_REQUEST",
@@ -113,7 +117,8 @@ impl OptionsChange {
     /// Refuses a billing mode that contradicts the capacity of a new table.
     ///
     /// # Errors
-    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too high.
+    /// `ValidationException` if `ProvisionedThroughput` does not match the billing mode or is too
+    /// high.
     pub(in crate::dynamodb) fn check_billing(&self) -> Result<()> {
         match (self.on_demand == Some(true), self.table.provisioned) {
             (true, Some(_)) => {
@@ -129,7 +134,8 @@ impl OptionsChange {
     /// The options of a new table.
     ///
     /// # Errors
-    /// `ValidationException` if the capacity of the table or an index is out of range or does not match the billing mode.
+    /// `ValidationException` if the capacity of the table or an index is out of range or does not
+    /// match the billing mode.
     pub(in crate::dynamodb) fn create(&self, tags: Tags) -> Result<Options> {
         self.check_billing()?;
         let on_demand = self.on_demand == Some(true);

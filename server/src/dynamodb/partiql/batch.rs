@@ -1,4 +1,5 @@
-//! `BatchExecuteStatement`: each statement reads or writes one item, and can fail while the others succeed.
+//! `BatchExecuteStatement`: each statement reads or writes one item, and can fail while the others
+//! succeed.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,8 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Whether the batch only reads. Checking for any read is enough, because a batch cannot mix reads and writes.
+    /// Whether the batch only reads. Checking for any read is enough, because a batch cannot mix
+    /// reads and writes.
     pub(in crate::dynamodb) fn is_read(&self) -> bool {
         self.0.iter().flatten().any(Execution::is_read)
     }
@@ -64,7 +66,8 @@ impl Batch {
             limit_items(&mut outcomes, cx.answer_bytes_max());
         }
         let responses = outcomes.iter().map(Response::new).collect();
-        // As in DynamoDB, a table is left out of `ConsumedCapacity` if all its statements have failed.
+        // As in DynamoDB, a table is left out of `ConsumedCapacity` if all its statements have
+        // failed.
         let succeeded = outcomes.iter().filter(|outcome| outcome.item.is_ok());
         let tables: BTreeSet<_> = succeeded.map(|outcome| outcome.table_name).collect();
         let counted = outcomes.iter().filter(|outcome| tables.contains(&outcome.table_name));
@@ -140,7 +143,8 @@ async fn run<'a>(
             let answer = node.serve(&plan.request, &cx).await;
             let mut item = plan.answer(answer).map(|mut answer| answer.items.pop());
             let bytes = item.iter().flatten().map(|item| item.as_bytes().len()).sum();
-            // If the item does not fit into memory, fail only a read. A write has already been applied, so its result must be returned.
+            // If the item does not fit into memory, fail only a read. A write has already been
+            // applied, so its result must be returned.
             if !space.reserve(bytes) && matches!(plan.request, Request::GetItem(_)) {
                 item = Err(overloaded());
             }
@@ -151,7 +155,8 @@ async fn run<'a>(
     Outcome { table_name, item, consumed: cx.consumed_capacity(), _space: space }
 }
 
-/// Replaces items that exceed the answer's limit with errors. The first item is always returned, so that clients make progress.
+/// Replaces items that exceed the answer's limit with errors. The first item is always returned, so
+/// that clients make progress.
 fn limit_items(outcomes: &mut [Outcome<'_>], bytes_max: usize) {
     let mut bytes = 0;
     for outcome in outcomes {

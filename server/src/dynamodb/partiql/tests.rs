@@ -1,4 +1,5 @@
-//! Requests that are refused before a table is needed, the tokens of pages, and the size of answers.
+//! Requests that are refused before a table is needed, the tokens of pages, and the size of
+//! answers.
 
 use proptest::prelude::*;
 use serde_json::{Value, json};

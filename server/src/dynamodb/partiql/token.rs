@@ -1,7 +1,9 @@
 //! `NextToken`: where the next page of a statement starts.
 //!
-//! A token is Base64 of a CRC-32, the hash of the statement with its parameters, the [part](stator_model::partiql::Plan::parts) of the statement,
-//! and the last evaluated key. Every node accepts it, and only for the same statement and parameters. DynamoDB's model bounds its length.
+//! A token is Base64 of a CRC-32, the hash of the statement with its parameters, the
+//! [part](stator_model::partiql::Plan::parts) of the statement, and the last evaluated key. Every
+//! node accepts it, and only for the same statement and parameters. DynamoDB's model bounds its
+//! length.
 //!
 //! Version 0.1.1 has one part for each partition key. If a plan has more, its tokens contain the
 //! inverted hash, so that neither version continues at a part that the other has numbered.

@@ -1,4 +1,5 @@
-//! The descriptions that CreateTable, UpdateTable and DeleteTable return. They differ from those of DescribeTable.
+//! The descriptions that CreateTable, UpdateTable and DeleteTable return. They differ from those of
+//! DescribeTable.
 
 use serde_json::{Value, json};
 use stator_catalog::records::TableRecord;

@@ -1,4 +1,5 @@
-//! Errors of item requests, and which one wins if there are several. The expected texts are DynamoDB's.
+//! Errors of item requests, and which one wins if there are several. The expected texts are
+//! DynamoDB's.
 
 use super::order::{NOT_FOUND, check};
 

@@ -1,4 +1,5 @@
-//! Which fault of a request is reported first, before its table is looked up. The answers were recorded from DynamoDB.
+//! Which fault of a request is reported first, before its table is looked up. The answers were
+//! recorded from DynamoDB.
 
 use stator_model::{Error, ErrorKind};
 

@@ -47,7 +47,8 @@ pub(crate) async fn empty_node() -> Node {
     node
 }
 
-/// A node with the table `songs`: its key is `album` and `track`, its indexes have the attribute `mood` besides their keys.
+/// A node with the table `songs`: its key is `album` and `track`, its indexes have the attribute
+/// `mood` besides their keys.
 async fn node() -> Node {
     let node = empty_node().await;
     let attribute = |name, kind| json!({"AttributeName": name, "AttributeType": kind});

@@ -24,15 +24,19 @@ use crate::listener::connections::ConnectionState;
 
 /// The space that is reserved before a page is read. Few pages are larger.
 pub(super) const PAGE_SPACE: usize = PAGE_BYTES_MAX + ITEM_BYTES_MAX;
-/// The number of concurrent page reads per query thread. With two, a thread that finishes a page finds the next read already queued.
+/// The number of concurrent page reads per query thread. With two, a thread that finishes a page
+/// finds the next read already queued.
 pub(super) const PAGE_READS_PER_THREAD: usize = 2;
-/// How long the first attempt to read a page may take. The timeout doubles after each attempt that fails after using at least half of it.
+/// How long the first attempt to read a page may take. The timeout doubles after each attempt that
+/// fails after using at least half of it.
 const ATTEMPT_TIME: Duration = Duration::from_secs(2);
-/// The pause before a stream retries a page. It doubles after each temporary error of the node, but not while waiting for space.
+/// The pause before a stream retries a page. It doubles after each temporary error of the node, but
+/// not while waiting for space.
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
 /// The pause between retries of a page doubles up to this limit.
 const PAGE_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The first pause before a `Watch` stream polls for changes again. It doubles after each empty page.
+/// The first pause before a `Watch` stream polls for changes again. It doubles after each empty
+/// page.
 const WATCH_PAUSE: Duration = Duration::from_millis(10);
 /// The longest pause between two polls of a `Watch` stream.
 const WATCH_PAUSE_MAX: Duration = Duration::from_millis(320);
@@ -51,8 +55,8 @@ pub(super) enum Next {
 pub(super) type Pages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl ClientService {
-    /// Sends page after page, as fast as the client reads them and there is space. Each page has the whole timeout of
-    /// the call, so a stream can last longer than one request.
+    /// Sends page after page, as fast as the client reads them and there is space. Each page has
+    /// the whole timeout of the call, so a stream can last longer than one request.
     pub(super) fn pages<O>(
         &self,
         request: tonic::Request<O::RequestMessage>,
@@ -84,7 +88,8 @@ impl ClientService {
                 &metadata,
             ));
         }
-        // Pages are read when the client asks for them, so nothing is read for a client that is gone or does not read.
+        // Pages are read when the client asks for them, so nothing is read for a client that is
+        // gone or does not read.
         let (entry, page_reads) = (self.entry.clone(), self.page_reads.clone());
         let (metadata, request_id) = (Arc::new(metadata), cx.request_id.clone());
         let outgoing = Arc::new(Outgoing::stream(permits, kept.flatten()));
@@ -96,8 +101,9 @@ impl ClientService {
             let progress = pages.clone();
             async move {
                 let mut request = left?;
-                // Read the page in a separate task, because HTTP/2 stops polling this stream until the client has taken
-                // the previous page. A suspended read would hold a permit that other streams need.
+                // Read the page in a separate task, because HTTP/2 stops polling this stream until
+                // the client has taken the previous page. A suspended read would hold a permit that
+                // other streams need.
                 let mut task = JoinSet::new();
                 task.spawn(async move {
                     progress.set_unread(false);
@@ -137,15 +143,17 @@ impl ClientService {
     }
 }
 
-/// Reads a page once there is a permit and space for it. Returns the page, its reservation and the stream's next step.
-/// `request` is updated for the next page.
+/// Reads a page once there is a permit and space for it. Returns the page, its reservation and the
+/// stream's next step. `request` is updated for the next page.
 ///
-/// Permits are given in the order of requests. If there is no space, the node refuses the request, or the partition has
-/// no leader, the stream returns its permit, pauses, and queues for another one. So neither a client that does not read
-/// nor a partition without a leader blocks other streams.
+/// Permits are given in the order of requests. If there is no space, the node refuses the request,
+/// or the partition has no leader, the stream returns its permit, pauses, and queues for another
+/// one. So neither a client that does not read nor a partition without a leader blocks other
+/// streams.
 ///
 /// # Errors
-/// The read fails permanently, or retrying ends because the time is up, the node is stopping, or the client has stopped reading.
+/// The read fails permanently, or retrying ends because the time is up, the node is stopping, or
+/// the client has stopped reading.
 async fn page<O: WireOperation + Clone>(
     entry: &Entry,
     page_reads: &Semaphore,
@@ -176,8 +184,8 @@ async fn page<O: WireOperation + Clone>(
                     let more = next(&mut next_request, &answer);
                     let mut page: O::ResponseMessage = answer.into();
                     page.set_consumed_capacity(cx.consumed_capacity());
-                    // A page with many values of one or two bytes is larger than expected. Read it again once there is
-                    // space for its real size.
+                    // A page with many values of one or two bytes is larger than expected. Read it
+                    // again once there is space for its real size.
                     space = O::answer_bytes(&page);
                     let held = held.flatten().map(|held| held.complete(space));
                     if !matches!(held, Some(None)) {
@@ -187,8 +195,9 @@ async fn page<O: WireOperation + Clone>(
                     (Limit::UnreadAnswers, overloaded())
                 }
                 Err(error) if is_temporary(&error) => {
-                    // Double the timeout if the attempt used at least half of it: the search for a leader gives up a
-                    // little early. After an immediate refusal, more time would not help.
+                    // Double the timeout if the attempt used at least half of it: the search for a
+                    // leader gives up a little early. After an immediate refusal, more time would
+                    // not help.
                     if Duration::from_nanos(now() - began) >= time / 2 {
                         time *= 2;
                     }

@@ -271,7 +271,8 @@ async fn a_refused_page_is_retried_with_growing_pauses() {
     let mut stream = service.query_pages(request).await.expect("begun").into_inner();
     let status = stream.next().await.expect("an answer").expect_err("the node refuses requests");
     assert_eq!(from_status(&status, Effect::Read).error.kind(), ErrorKind::Throttling);
-    // The pauses are 20, 40, 80 ms and so on, so there are about six attempts in a second. The final failure adds one more to the counter.
+    // The pauses are 20, 40, 80 ms and so on, so there are about six attempts in a second. The
+    // final failure adds one more to the counter.
     assert!((2..=8).contains(&(refused() - before)), "{} times", refused() - before);
 
     let mut stream = service.query_pages(query(None)).await.expect("begun").into_inner();

@@ -14,9 +14,11 @@ use crate::dynamodb::Refusal;
 use crate::request_head::RequestHead;
 use crate::runtime::run_blocking;
 
-/// The minimum size of an answer to compress. For smaller ones, compression takes more time than it saves.
+/// The minimum size of an answer to compress. For smaller ones, compression takes more time than it
+/// saves.
 const COMPRESSED_MIN: usize = 4 << 10;
-/// An answer of more bytes than this is compressed on a blocking thread, so that it does not delay other requests.
+/// An answer of more bytes than this is compressed on a blocking thread, so that it does not delay
+/// other requests.
 const QUICK_MAX: usize = 64 << 10;
 
 /// The maximum number of bodies that are decompressed at the same time.

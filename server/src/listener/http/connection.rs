@@ -1,11 +1,12 @@
 //! Connections of HTTP/1.1, which SDKs keep open between requests.
 //!
-//! An idle connection uses little more memory than its socket. Soon after the last answer, its buffers are freed. They are created
-//! again for the next request.
+//! An idle connection uses little more memory than its socket. Soon after the last answer, its
+//! buffers are freed. They are created again for the next request.
 //!
 //! After each idle time, [`plain`] reads the requests, until one needs hyper.
 //!
-//! A connection is closed when it has been idle for ten minutes, or when a request's headers are too long or arrive too slowly.
+//! A connection is closed when it has been idle for ten minutes, or when a request's headers are
+//! too long or arrive too slowly.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ use crate::listener::admission::ClientAdmission;
 use crate::listener::incoming::Connection;
 use crate::listener::{HEADERS_MAX, HttpOptions};
 
-/// The interval between idle checks. A connection is idle if it had no request during a whole interval.
+/// The interval between idle checks. A connection is idle if it had no request during a whole
+/// interval.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(1);
 const IDLE_MAX: Duration = Duration::from_secs(600);
 /// How long the headers of a request may take to arrive.
@@ -161,16 +163,16 @@ async fn serve_requests(
             }
             () = sleep(IDLE_AFTER), if !is_idle && !is_stopping => {
                 let begun = requests.begun.load(Ordering::Relaxed);
-                // The connection is not idle while `begun` is 0: the first request's headers are still arriving, and
-                // `HEADERS_TIME` limits that.
+                // The connection is not idle while `begun` is 0: the first request's headers are
+                // still arriving, and `HEADERS_TIME` limits that.
                 is_idle = begun > 0 && begun == seen && begun == requests.ended.load(Ordering::Relaxed);
                 seen = begun;
                 if is_idle {
                     std::pin::Pin::new(&mut served).graceful_shutdown();
                 }
             }
-            // Check for shutdown after serving, so that a request that has arrived is still read. Use `unconstrained`,
-            // because a busy client can use up tokio's cooperative budget.
+            // Check for shutdown after serving, so that a request that has arrived is still read.
+            // Use `unconstrained`, because a busy client can use up tokio's cooperative budget.
             () = unconstrained(entry.state().stopping()), if !is_stopping => {
                 (is_stopping, is_idle) = (true, false);
                 std::pin::Pin::new(&mut served).graceful_shutdown();
@@ -182,7 +184,8 @@ async fn serve_requests(
     }
 }
 
-/// Closes a connection. It first reads what the client still sends: otherwise the client could lose the end of the answer.
+/// Closes a connection. It first reads what the client still sends: otherwise the client could lose
+/// the end of the answer.
 async fn hang_up(mut connection: Connection) {
     let rest = async {
         connection.shutdown().await?;

@@ -1,12 +1,13 @@
-//! Requests from web pages, which are accepted if the setting `cors` names the page's origin, or has `*`.
+//! Requests from web pages, which are accepted if the setting `cors` names the page's origin, or
+//! has `*`.
 //!
-//! Without this check, any web page could write to its visitor's database. Browsers send `Origin` with each request
-//! that can write, usually after an `OPTIONS` preflight request.
+//! Without this check, any web page could write to its visitor's database. Browsers send `Origin`
+//! with each request that can write, usually after an `OPTIONS` preflight request.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// The response headers that a web page may read. As in DynamoDB, `x-amz-crc32` is left out: it covers the compressed
-/// body, which the page never sees.
+/// The response headers that a web page may read. As in DynamoDB, `x-amz-crc32` is left out: it
+/// covers the compressed body, which the page never sees.
 const EXPOSED: &str = "x-amzn-requestid, date";
 /// How long a browser may cache the answer to `OPTIONS`, in seconds.
 const MAX_AGE: &str = "172800";
@@ -19,7 +20,8 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Removes the `Origin` header if the origin is in `accepted`. Admission control refuses every request that still has the header.
+    /// Removes the `Origin` header if the origin is in `accepted`. Admission control refuses every
+    /// request that still has the header.
     pub(super) fn take(headers: &mut HeaderMap, accepted: &[String]) -> Option<Self> {
         let origin = headers.get(header::ORIGIN)?;
         if !accepted

@@ -130,7 +130,8 @@ impl LaneService for ForwardLane {
     }
 
     async fn answer(&self, call: Call) -> wire::ForwardResponse {
-        // The sender may have been removed, or replaced by another data directory, since it connected (R8).
+        // The sender may have been removed, or replaced by another data directory, since it
+        // connected (R8).
         let (from, incarnation) = (self.sender.from, self.sender.incarnation);
         if self.peers.is_removed(from) || self.peers.incarnation(from) != Some(incarnation) {
             return response(Answered::NotHere(wire::NotHere::default()));

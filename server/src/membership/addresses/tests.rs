@@ -24,7 +24,8 @@ fn peers(node: &Node) -> &Peers {
 /// Waits until `node` is connected to `other`, and then gives it a wrong address for that node.
 async fn apply_outdated_record(node: &Node, other: &Node) {
     wait_until("the connection", || peers(node).is_connected(other.inner.id())).await;
-    // The node's own address is safe to use, because the node refuses calls that are for another one.
+    // The node's own address is safe to use, because the node refuses calls that are for another
+    // one.
     let address = node.inner.membership.record.address.clone();
     let record = KnownNode::from(&other.inner.membership.record);
     node.inner.membership.record_node(KnownNode { address, ..record });
@@ -52,7 +53,8 @@ async fn only_a_connected_node_itself_replaces_its_address() {
     run_blocking(move || drop(nodes)).await.expect("dropped");
 }
 
-/// The catalog cannot repair the address of its own leader, because a read of the catalog needs that address.
+/// The catalog cannot repair the address of its own leader, because a read of the catalog needs
+/// that address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_of_the_catalog_repairs_its_address_in_the_first_format() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,5 @@
-//! Restarts of two founders, including one with a data directory of an older version, and checks of the cluster's record.
+//! Restarts of two founders, including one with a data directory of an older version, and checks of
+//! the cluster's record.
 
 use std::path::Path;
 
@@ -42,7 +43,8 @@ async fn again<T, E: std::fmt::Display>(attempt: impl AsyncFn() -> std::result::
     }
 }
 
-/// Reads from `node.toml` the election and lease durations, and the incarnations of the catalog's nodes.
+/// Reads from `node.toml` the election and lease durations, and the incarnations of the catalog's
+/// nodes.
 fn known(node: &Node) -> (Option<Lengths>, Vec<Option<u64>>) {
     let identity = node.inner.dir.as_ref().expect("a directory").identity();
     let directories = identity.catalog.iter().map(|member| member.incarnation);
@@ -105,15 +107,15 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
         assert!(begun.elapsed() < PATIENCE, "the format does not rise to the one that both know");
     }
     assert_eq!(written(&nodes).await, [old, old]);
-    // Downgrade the first node and upgrade the second. The first node's catalog record is still the one that the newer
-    // version wrote.
+    // Downgrade the first node and upgrade the second. The first node's catalog record is still the
+    // one that the newer version wrote.
     for (place, newest) in [(0, old), (1, new)] {
         nodes.remove(place).shutdown().await;
         nodes.insert(place, restart(directory.path(), &addresses, place, newest).await);
     }
     assert_eq!(written(&nodes).await, [old, old]);
-    // Simulate an older node that started just after the poll, by raising the required format directly. The written
-    // format must not rise.
+    // Simulate an older node that started just after the poll, by raising the required format
+    // directly. The written format must not rise.
     let newer = &nodes[1].inner;
     let cx = newer.service.background_context(PATIENCE);
     newer.service.write(&raise_format(old), &cx.to_catalog()).await.expect("raised");
@@ -141,8 +143,8 @@ async fn the_format_rises_once_every_running_program_knows_the_next() {
     }
 }
 
-/// The second node's wall clock reads 0, which means unknown. So its messages carry no clock, like those of version
-/// 0.1.0.
+/// The second node's wall clock reads 0, which means unknown. So its messages carry no clock, like
+/// those of version 0.1.0.
 #[cfg(feature = "faults")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_that_is_not_sent_is_read_again() {
@@ -235,7 +237,8 @@ async fn an_older_directory_learns_from_the_catalog_alone() {
     });
     forgotten.expect("written");
     drop(dir);
-    // Without the other node, the catalog has no leader. But the local replica contains the other node's incarnation.
+    // Without the other node, the catalog has no leader. But the local replica contains the other
+    // node's incarnation.
     let serve = async |place| {
         let config = founder(directory.path(), &addresses, place);
         let sockets = Sockets::bind(&config).await?;

@@ -1,4 +1,5 @@
-//! A node announces its run without waiting for a message or a regular ping, so that an old copy is refused after a brief run, too (R34).
+//! A node announces its run without waiting for a message or a regular ping, so that an old copy is
+//! refused after a brief run, too (R34).
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ use crate::formats::FIRST;
 use crate::node::{Node, Sockets};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Shorter than the silence after which the receiver closes a lane, because the next connection announces the run, too.
+/// Shorter than the silence after which the receiver closes a lane, because the next connection
+/// announces the run, too.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -31,7 +33,8 @@ fn peers(node: &Node) -> &Peers {
     node.inner.peers.as_ref().expect("a node of a cluster")
 }
 
-/// Starts a founder and a second node. They share no group, because no replica moves in the first format. So their hosts exchange no messages.
+/// Starts a founder and a second node. They share no group, because no replica moves in the first
+/// format. So their hosts exchange no messages.
 async fn start_two(directory: &TempDir) -> (Node, Node) {
     let config = |name, join| NodeConfig {
         data_dir: directory.path().join(name),
@@ -51,7 +54,8 @@ async fn start_two(directory: &TempDir) -> (Node, Node) {
     (witness, node)
 }
 
-/// Waits until `witness` refuses a copy of `node` that lacks the current run. Keeps the link awake meanwhile, so that it sends no regular ping.
+/// Waits until `witness` refuses a copy of `node` that lacks the current run. Keeps the link awake
+/// meanwhile, so that it sends no regular ping.
 async fn wait_until_announced(node: &Node, witness: &Node) {
     let (own, current) = (peers(node).identity(), peers(node).runs.current().expect("stored"));
     let old_copy = [crate::dir::runs::Run { id: !current.id, ..current }];

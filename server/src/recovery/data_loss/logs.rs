@@ -24,7 +24,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The logs of all nodes, including this one.
 pub(super) type ClusterLogs = BTreeMap<NodeId, wire::DescribeLogsResponse>;
 
-/// The state of a node's replicas at its start. A node reports this for replicas that do not run yet.
+/// The state of a node's replicas at its start. A node reports this for replicas that do not run
+/// yet.
 #[derive(Default)]
 pub(crate) struct StoredLogs(BTreeMap<GroupId, StoredLog>);
 
@@ -59,7 +60,8 @@ impl StoredLogs {
 
 /// Reads the logs of all nodes, including those that joined after the copy was made.
 ///
-/// It also spreads the catalog's newest configuration, from which every node learns that table ids were lost (`serve::records::table_ids`).
+/// It also spreads the catalog's newest configuration, from which every node learns that table ids
+/// were lost (`serve::records::table_ids`).
 pub(super) async fn ask_all(node: &NodeRecovery, peers: &Peers) -> Result<ClusterLogs, String> {
     let ask = async |other| {
         let members = peers.describe_members(other, Default::default(), CALL_TIMEOUT).await?;
@@ -68,7 +70,8 @@ pub(super) async fn ask_all(node: &NodeRecovery, peers: &Peers) -> Result<Cluste
         peers.describe_logs(other, wire::DescribeLogsRequest { catalog }, CALL_TIMEOUT).await
     };
     let others = peers.nodes();
-    // One failure must not cancel the other calls: their rosters may show that the failing node was removed.
+    // One failure must not cancel the other calls: their rosters may show that the failing node was
+    // removed.
     let answers = join_all(others.iter().map(|other| ask(*other))).await;
     let answers: Result<Vec<_>, _> = answers.into_iter().collect();
     let answers = answers.map_err(|failure| failure.to_string())?;
@@ -133,7 +136,8 @@ fn read_records(
             Err(error) => return Err(error),
         }
     }
-    // Other nodes give up their data for a replica that has skipped indexes, so a crash must not undo that.
+    // Other nodes give up their data for a replica that has skipped indexes, so a crash must not
+    // undo that.
     if records
         .iter()
         .any(|(group, record)| log.last_index(*group).is_some_and(|last| last < record.mark.index))

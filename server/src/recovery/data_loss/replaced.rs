@@ -1,7 +1,9 @@
-//! Deletes the replicas of an old copy whose groups have left this node and returned with a later replica (R30).
+//! Deletes the replicas of an old copy whose groups have left this node and returned with a later
+//! replica (R30).
 //!
-//! The later replica has voted and acknowledged entries, so it must start from a repaired log and not from an empty one (R8). The log can hold its
-//! records only after the earlier replica is removed, and the engine must have lost that replica's data by then.
+//! The later replica has voted and acknowledged entries, so it must start from a repaired log and
+//! not from an empty one (R8). The log can hold its records only after the earlier replica is
+//! removed, and the engine must have lost that replica's data by then.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +32,8 @@ pub(super) async fn delete(
     if returned.is_empty() {
         return Ok(());
     }
-    // With a damaged record, the inventory may not delete the replica, and the old data would meet the new replica's log.
+    // With a damaged record, the inventory may not delete the replica, and the old data would meet
+    // the new replica's log.
     if let Some(damage) = inventory.failed.values().next() {
         return Err(format!("cannot accept the loss of data: {damage}; {JOIN_AGAIN}"));
     }

@@ -1,10 +1,11 @@
 //! Decides which groups skip the indexes of lost writes, and on which replica (R35). Does no IO.
 //!
-//! A group can have lost committed entries only if it needs recovering nodes for its quorum. Such a group commits nothing until one of them has
-//! finished, and none finishes before the group has skipped. So all recovering nodes see the same logs, and choose the same replica.
+//! A group can have lost committed entries only if it needs recovering nodes for its quorum. Such a
+//! group commits nothing until one of them has finished, and none finishes before the group has
+//! skipped. So all recovering nodes see the same logs, and choose the same replica.
 //!
-//! If the catalog is such a group, the serving nodes were probably restored too: nobody refuses the newest backup. Their only copies skip as well,
-//! which is safe at any time.
+//! If the catalog is such a group, the serving nodes were probably restored too: nobody refuses the
+//! newest backup. Their only copies skip as well, which is safe at any time.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub(super) struct Skip {
 /// The replicas of a group, with their nodes.
 type Replicas<'a> = Vec<(NodeId, &'a wire::GroupLog)>;
 
-/// Returns the pending skips. That of the catalog is the last one, because the others may depend on it.
+/// Returns the pending skips. That of the catalog is the last one, because the others may depend on
+/// it.
 pub(super) fn plan(own: NodeId, answers: &ClusterLogs) -> Vec<Skip> {
     let mut groups = by_group(answers);
     if old_version(answers).is_some() {
@@ -47,7 +49,8 @@ pub(super) fn plan(own: NodeId, answers: &ClusterLogs) -> Vec<Skip> {
 /// A position in a group's log: term and index.
 pub(super) type LogEnd = (u64, u64);
 
-/// The newest entry on a serving node, for each group that has a serving quorum. A recovering node may have helped to commit it.
+/// The newest entry on a serving node, for each group that has a serving quorum. A recovering node
+/// may have helped to commit it.
 pub(super) fn newest_entries(answers: &ClusterLogs) -> BTreeMap<u64, LogEnd> {
     let groups = by_group(answers).into_iter();
     let serving = groups.filter(|(_, replicas)| has_serving_quorum(replicas, answers));
@@ -58,7 +61,8 @@ pub(super) fn newest_entries(answers: &ClusterLogs) -> BTreeMap<u64, LogEnd> {
     newest.collect()
 }
 
-/// A group that has neither committed nor replaced its entry in `newest`. A group that has since lost its serving quorum, or was deleted, does not count.
+/// A group that has neither committed nor replaced its entry in `newest`. A group that has since
+/// lost its serving quorum, or was deleted, does not count.
 pub(super) fn undecided(newest: &BTreeMap<u64, LogEnd>, answers: &ClusterLogs) -> Option<u64> {
     let current = newest_entries(answers);
     by_group(answers).into_iter().find_map(|(group, replicas)| {
@@ -81,8 +85,8 @@ pub(super) fn is_serving(node: NodeId, answers: &ClusterLogs) -> bool {
     answers.get(&node).is_some_and(|answer| !answer.is_recovering)
 }
 
-/// Whether a group can commit without the recovering nodes. A voter of an outdated configuration counts only if it still has its replica. One of the
-/// newest may be about to create it.
+/// Whether a group can commit without the recovering nodes. A voter of an outdated configuration
+/// counts only if it still has its replica. One of the newest may be about to create it.
 fn has_serving_quorum(replicas: &Replicas<'_>, answers: &ClusterLogs) -> bool {
     let newest = configurations(replicas).map(|it| it.index).max();
     configurations(replicas).any(|it| {
@@ -120,7 +124,8 @@ fn is_alone_on(node: NodeId, replicas: &Replicas<'_>) -> bool {
     newest.is_some_and(|it| it.voters().map(|voter| voter.node).eq([node]))
 }
 
-/// The skip of the replica with the newest log. `None` if the group has just skipped, or no replica with data has all committed entries.
+/// The skip of the replica with the newest log. `None` if the group has just skipped, or no replica
+/// with data has all committed entries.
 fn pending_skip(replicas: &Replicas<'_>) -> Option<Skip> {
     let (commit, term) =
         replicas.iter().map(|(_, log)| (log.commit_index, log.commit_term)).max()?;
@@ -155,7 +160,8 @@ mod tests {
         }
     }
 
-    /// Three nodes with the catalog and the shared group 9. Each node has the only copy of the group with its id. Node 3 has the newest logs.
+    /// Three nodes with the catalog and the shared group 9. Each node has the only copy of the
+    /// group with its id. Node 3 has the newest logs.
     fn cluster(recovering: &[u64]) -> ClusterLogs {
         let answer = |node| wire::DescribeLogsResponse {
             groups: vec![

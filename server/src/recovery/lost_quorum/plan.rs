@@ -43,9 +43,11 @@ pub(super) enum CatalogQuorum {
     Lost,
 }
 
-/// Plans the restoration of a table's partitions that have no quorum without the `lost` nodes. `reports` are those of all other nodes.
+/// Plans the restoration of a table's partitions that have no quorum without the `lost` nodes.
+/// `reports` are those of all other nodes.
 ///
-/// The result depends only on the arguments, so two operators who run the command at once choose the same replica.
+/// The result depends only on the arguments, so two operators who run the command at once choose
+/// the same replica.
 ///
 /// # Errors
 /// A remaining voter cannot be read at the moment, or nothing is left of the catalog.
@@ -84,8 +86,8 @@ fn plan_partition<'a>(
         return None;
     }
     partition.update(&newest);
-    // Such a replica may have the only copy: it is being restored, it replays its log, or its engine
-    // is being reopened. One that waits for a leader never gets its data.
+    // Such a replica may have the only copy: it is being restored, it replays its log, or its
+    // engine is being reopened. One that waits for a leader never gets its data.
     let may_have_data = |(node, status): &&(NodeId, &wire::GroupStatus)| {
         let is_uncreated = status.role() == ReplicaRole::Lacking && status.replica_id == 0;
         let waits_in_vain = status.needs_leader || is_uncreated && catalog == CatalogQuorum::Lost;

@@ -1,6 +1,7 @@
 use super::*;
 
-/// Describes a cluster with one partition. Each replica has a node, a lag, and whether it lacks its data.
+/// Describes a cluster with one partition. Each replica has a node, a lag, and whether it lacks its
+/// data.
 fn description(replicas: &[(u64, Option<u64>, bool)]) -> v1::DescribeClusterResponse {
     let node = |id| v1::NodeDescription {
         node_id: id,

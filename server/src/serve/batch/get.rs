@@ -27,10 +27,11 @@ use crate::serve::Service;
 use crate::serve::item::stored_size;
 use crate::serve::pages::bytes_of;
 
-/// Up to this many items are read directly on the caller's task. Larger reads use a blocking thread.
+/// Up to this many items are read directly on the caller's task. Larger reads use a blocking
+/// thread.
 const INLINE_MAX: usize = 8;
-/// Reading from one partition stops at this many encoded bytes. Even with one item over the limit, the result fits into
-/// the smallest answer that a client accepts.
+/// Reading from one partition stops at this many encoded bytes. Even with one item over the limit,
+/// the result fits into the smallest answer that a client accepts.
 const SHARE_BYTES_MAX: usize = 2 << 20;
 
 impl Service {
@@ -93,15 +94,15 @@ impl Service {
                 };
                 let size = bytes_of(&items);
                 let found = answer.responses.entry(name.clone()).or_default();
-                // Always include the items of the first partition, which fit into any answer, so that a client that
-                // retries makes progress.
+                // Always include the items of the first partition, which fit into any answer, so
+                // that a client that retries makes progress.
                 if bytes == 0 || bytes + size <= bytes_max {
                     bytes += size;
                     found.extend(items);
                     cx.include(&part_cx);
                 } else {
-                    // The items do not fit. Return all keys of this partition as unprocessed, because it is not known
-                    // here which item belongs to which key.
+                    // The items do not fit. Return all keys of this partition as unprocessed,
+                    // because it is not known here which item belongs to which key.
                     left.clone_from(&part.keys);
                 }
                 done += part.keys.len().saturating_sub(left.len());
@@ -245,8 +246,8 @@ impl Left {
 }
 
 impl ShareItems {
-    /// Reads the items in the order of the request, until the size limit for one partition is reached or no memory can
-    /// be reserved.
+    /// Reads the items in the order of the request, until the size limit for one partition is
+    /// reached or no memory can be reserved.
     pub(super) fn read(
         prepared: &PreparedGets,
         space: AnswerSpace,

@@ -66,7 +66,8 @@ fn read_large(capacity: &Capacity, projection: Option<&str>) -> (ShareItems, usi
     read_all(capacity, projection, &EncodedItem::encode(&Item::from([("value".to_owned(), value)])))
 }
 
-/// Reads a batch of 100 keys that all return `item`. Returns the result and the number of items read.
+/// Reads a batch of 100 keys that all return `item`. Returns the result and the number of items
+/// read.
 fn read_all(
     capacity: &Capacity,
     projection: Option<&str>,
@@ -132,7 +133,8 @@ fn keys_stay_unprocessed_without_memory_for_their_items() {
     assert!(!sent.is_short && sent.items.len() == 1 && sent.left == Left::Keys(Vec::new()));
 }
 
-/// The timeout of a batch with an unavailable partition. It leaves ample time for the other partition.
+/// The timeout of a batch with an unavailable partition. It leaves ample time for the other
+/// partition.
 const TIME: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -140,7 +142,8 @@ fn item(id: &str) -> Item {
     Item::from([("id".to_owned(), AttributeValue::from(id))])
 }
 
-/// Starts a single node with a table of two partitions, and removes the second one's replica. Also returns ids in each partition.
+/// Starts a single node with a table of two partitions, and removes the second one's replica. Also
+/// returns ids in each partition.
 async fn with_half_a_table() -> (Node, [Vec<String>; 2]) {
     let config = NodeConfig { table_partitions: 2, ..NodeConfig::default() };
     let node = Node::embedded(config, true).await.expect("a node in memory");

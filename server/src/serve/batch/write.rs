@@ -33,8 +33,8 @@ struct Written {
     collections: Vec<ItemCollectionMetrics>,
 }
 
-/// The maximum size of an encoded key, which is counted for each delete. Escaping can double each byte, and each of the
-/// two key parts has a 2-byte terminator.
+/// The maximum size of an encoded key, which is counted for each delete. Escaping can double each
+/// byte, and each of the two key parts has a 2-byte terminator.
 pub(super) const KEY_BYTES_MAX: usize = 2 * (PARTITION_KEY_BYTES_MAX + SORT_KEY_BYTES_MAX) + 4;
 
 impl Service {
@@ -46,8 +46,8 @@ impl Service {
     ) -> Result<BatchWriteItemAnswer> {
         let mut answer = BatchWriteItemAnswer::default();
         let (mut failure, mut done) = (None, 0);
-        // Tracks whether any write may have been applied. If so, an error that fails the whole batch must report an
-        // unknown outcome.
+        // Tracks whether any write may have been applied. If so, an error that fails the whole
+        // batch must report an unknown outcome.
         let mut none_applied = true;
         let for_all = |none_applied: bool, error: Error| match none_applied {
             true => error,
@@ -98,7 +98,8 @@ impl Service {
         }
         match failure {
             Some(error) if done == 0 => Err(error),
-            // The unprocessed writes do not fit into the answer. Writing all of them again does no harm.
+            // The unprocessed writes do not fit into the answer. Writing all of them again does no
+            // harm.
             _ if unprocessed_bytes(&answer) > cx.answer_bytes_max() => {
                 let what = "Some writes of the batch were not done, and are too large for the answer: send the whole batch again";
                 Err(Error::new(ErrorKind::Throttling, what).with_applied(Applied::Unknown))
@@ -134,8 +135,8 @@ impl Service {
         Ok(shares)
     }
 
-    /// Validates a batch's puts against the table's global indexes before anything is written. The partitions check
-    /// each item too, but by then the batch may be partly written.
+    /// Validates a batch's puts against the table's global indexes before anything is written. The
+    /// partitions check each item too, but by then the batch may be partly written.
     async fn check_indexes(
         &self,
         name: &str,
@@ -151,8 +152,8 @@ impl Service {
                 if index.check_write(&write.key, None, item).is_ok() {
                     continue;
                 }
-                // An invalid index key may be accepted if the stored item already had it before the index was created.
-                // Read that item and check again.
+                // An invalid index key may be accepted if the stored item already had it before the
+                // index was created. Read that item and check again.
                 let read = GetItem {
                     table_name: name.to_owned(),
                     key: write.key.to_attributes(table.schema()),
@@ -166,8 +167,9 @@ impl Service {
         Ok(())
     }
 
-    /// Writes one partition's share of a batch. With `with_collections`, also returns the metrics of the items' collections. `None` if the
-    /// table has changed meanwhile: nothing was written then.
+    /// Writes one partition's share of a batch. With `with_collections`, also returns the metrics
+    /// of the items' collections. `None` if the table has changed meanwhile: nothing was written
+    /// then.
     async fn write_share(
         &self,
         share: &Share<Vec<WriteRequest>>,
@@ -202,7 +204,8 @@ impl Service {
         self.router.route(cx, || ready(Ok(share.located(()))), call).await
     }
 
-    /// Writes one partition's part of a batch on this node, in pieces that each fit into a log entry.
+    /// Writes one partition's part of a batch on this node, in pieces that each fit into a log
+    /// entry.
     async fn write_share_here(
         &self,
         replica: &Replica,
@@ -228,7 +231,8 @@ impl Service {
             let mut taken = piece.len();
             let done = outcome.and_then(|outcome| match cx.read_meter(name, outcome) {
                 PartitionOutcome::Writes(mut outcomes) => {
-                    // Writes that did not fit into the entry go into the next one. A write that does not fit into its own entry is refused.
+                    // Writes that did not fit into the entry go into the next one. A write that
+                    // does not fit into its own entry is refused.
                     let has_room = |outcome: &WriteOutcome| *outcome != Err(WriteError::NoRoom);
                     taken = outcomes.iter().take_while(|it| has_room(it)).count().max(1);
                     outcomes.truncate(taken);
@@ -300,7 +304,8 @@ fn write_bytes(write: &WriteRequest) -> usize {
     }
 }
 
-/// Returns the metrics of the collections if all writes were done. If only some were done, the error says that writes may have been applied.
+/// Returns the metrics of the collections if all writes were done. If only some were done, the
+/// error says that writes may have been applied.
 pub(super) fn all_done(outcomes: Vec<WriteOutcome>) -> Attempt<Vec<ItemCollectionMetrics>> {
     let any_done = outcomes.iter().any(std::result::Result::is_ok);
     let mut collections = Vec::new();

@@ -21,7 +21,8 @@ async fn node() -> Node {
     Node::embedded(NodeConfig::default(), true).await.expect("a node in memory")
 }
 
-/// A copy of the catalog's replica whose host never answers: it has no lease, and its reads are never confirmed.
+/// A copy of the catalog's replica whose host never answers: it has no lease, and its reads are
+/// never confirmed.
 fn silenced(node: &NodeParts) -> (Replica, Inbox<HostEvent>) {
     let real = node.resources.replicas.get(CATALOG_GROUP).expect("it should exist");
     let (host, inbox) = mailbox(16);
@@ -153,7 +154,8 @@ fn applied_by(node: &NodeParts) -> (Replica, PartitionApplier) {
     )
 }
 
-/// Reads, and runs a callback during each read of the engine. Returns the result and the number of engine reads.
+/// Reads, and runs a callback during each read of the engine. Returns the result and the number of
+/// engine reads.
 async fn read_while<F: Future<Output = ()> + Send>(
     node: &NodeParts,
     replica: &Replica,
@@ -274,7 +276,8 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
         let request = new_table(&format!("table-{n}"));
         node.call(&request.into(), "test".into(), Some(LONG / 10)).await.map(|_| ())
     };
-    // The followers only report full logs, and still accept entries. Choose them once, because the leader may change later.
+    // The followers only report full logs, and still accept entries. Choose them once, because the
+    // leader may change later.
     let followers = loop {
         let followers: Vec<_> =
             nodes.iter().filter(|node| !node.inner.service.leads_catalog()).collect();
@@ -308,7 +311,8 @@ async fn the_catalog_is_not_written_while_most_logs_are_full() {
     run_blocking(move || drop(nodes)).await.expect("dropped");
 }
 
-/// Each request in flight stores and moves its future, so the state of pages and batches must be boxed.
+/// Each request in flight stores and moves its future, so the state of pages and batches must be
+/// boxed.
 #[tokio::test]
 async fn the_future_of_a_single_item_request_is_small() {
     let node = node().await;

@@ -1,4 +1,5 @@
-//! Looks up tables: in the cache, then in the catalog, and if that has no leader, in the replica of the catalog on this node.
+//! Looks up tables: in the cache, then in the catalog, and if that has no leader, in the replica of
+//! the catalog on this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +51,8 @@ impl Service {
         self.catalog.own()
     }
 
-    /// Returns the table for a client's request. Requests of nodes to the catalog get the catalog's own table.
+    /// Returns the table for a client's request. Requests of nodes to the catalog get the catalog's
+    /// own table.
     async fn table_for(&self, name: &str, cx: &CallContext) -> Result<Arc<Table>> {
         if cx.of_catalog || cx.target.is_some_and(|target| target.group == CATALOG_GROUP) {
             return Ok(self.catalog_table());
@@ -71,7 +73,8 @@ impl Service {
         self.prepare_for_table(name, cx, |table| prepare(table.schema())).await
     }
 
-    /// Looks up the table for a client's request, and returns it with the result of calling `prepare` on it.
+    /// Looks up the table for a client's request, and returns it with the result of calling
+    /// `prepare` on it.
     ///
     /// # Errors
     /// The errors of [`Service::table`] and of `prepare`.
@@ -86,7 +89,8 @@ impl Service {
         self.prepare_with(self.table_for(name, cx).await?, cx, if_open).await
     }
 
-    /// Like `prepare_for_table`, but also accepts a table that is closed to clients' reads and writes.
+    /// Like `prepare_for_table`, but also accepts a table that is closed to clients' reads and
+    /// writes.
     pub(crate) async fn prepare_for_any_table<T>(
         &self,
         name: &str,
@@ -131,8 +135,9 @@ impl Service {
 
     /// Returns a table that accepts requests.
     ///
-    /// Only the catalog's leader can tell that a table does not exist. Without a leader, a cached record is used, or the local replica
-    /// of the catalog. That is safe, because a node that does not have a partition refuses the request.
+    /// Only the catalog's leader can tell that a table does not exist. Without a leader, a cached
+    /// record is used, or the local replica of the catalog. That is safe, because a node that does
+    /// not have a partition refuses the request.
     ///
     /// # Errors
     /// `ResourceNotFoundException`, or the error of reading the catalog.
@@ -147,8 +152,9 @@ impl Service {
         self.fetch_table(name, cached.as_ref(), timeout, cx).await
     }
 
-    /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than `timeout`.
-    /// The future is boxed here, so that requests which find their table cached do not pay for it.
+    /// Reads a table from the catalog, and caches it. Returns `cached` if that takes more than
+    /// `timeout`. The future is boxed here, so that requests which find their table cached do not
+    /// pay for it.
     #[inline(never)]
     fn fetch_table<'a>(
         &'a self,

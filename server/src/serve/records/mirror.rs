@@ -45,7 +45,8 @@ struct MirrorState {
 }
 
 impl Service {
-    /// Calls `read` on the records of all tables. They contain every write that ended before this call.
+    /// Calls `read` on the records of all tables. They contain every write that ended before this
+    /// call.
     ///
     /// # Errors
     /// The catalog cannot be read in time.

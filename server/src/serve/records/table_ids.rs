@@ -1,7 +1,8 @@
 //! Assigns the ids of tables.
 //!
-//! A catalog that has lost writes has forgotten ids, which clients, other regions and replicas may still know (R33, R35). Its group has skipped
-//! indexes then, so the index of its configuration shows the loss. The first new table after each loss leaves a gap in the ids.
+//! A catalog that has lost writes has forgotten ids, which clients, other regions and replicas may
+//! still know (R33, R35). Its group has skipped indexes then, so the index of its configuration
+//! shows the loss. The first new table after each loss leaves a gap in the ids.
 
 use stator_catalog::client::CatalogTransport as _;
 use stator_catalog::records::record_key;
@@ -36,7 +37,8 @@ impl Service {
         if read("era") >= era {
             return Ok(());
         }
-        // This comes first, because nodes delete the replicas of a table that has an assigned id and no record.
+        // This comes first, because nodes delete the replicas of a table that has an assigned id
+        // and no record.
         records.set_last_forgotten_table(read("given").saturating_add(GAP)).await?;
         let values = [(":gap", GAP), (":era", era)]
             .map(|(name, value)| (name.to_owned(), AttributeValue::N(value.into())));

@@ -3,7 +3,8 @@ use stator_proto::peer::v1 as wire;
 use super::*;
 use crate::status::testing::{cluster, table};
 
-/// The obstacles of draining node 3 of four, after `change`. The node has the catalog and one partition of a table.
+/// The obstacles of draining node 3 of four, after `change`. The node has the catalog and one
+/// partition of a table.
 fn blocked(change: impl FnOnce(&mut ClusterState)) -> Vec<(Obstacle, String)> {
     let mut cluster = cluster(4, &[table("music", 1, 3), table("small", 2, 1)]);
     cluster.set_state(3, NodeState::Draining);

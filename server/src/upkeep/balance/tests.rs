@@ -29,7 +29,8 @@ fn follower(replica_id: u64, applied_index: u64) -> GroupStatus {
     }
 }
 
-/// An in-memory node that appears to lead partitions with replicas on other nodes. The returned inbox gets their host's events.
+/// An in-memory node that appears to lead partitions with replicas on other nodes. The returned
+/// inbox gets their host's events.
 async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     node.wait_ready(Duration::from_secs(30)).await.expect("ready");
@@ -70,7 +71,8 @@ fn handed_over(inbox: &mut Inbox<HostEvent>) -> Vec<(u64, u64)> {
     handed_over.collect()
 }
 
-/// Runs a pass in which node 2 does not answer, and returns the polled nodes. Calls `then` at each poll.
+/// Runs a pass in which node 2 does not answer, and returns the polled nodes. Calls `then` at each
+/// poll.
 async fn asked(node: &Node, leaves: bool, then: impl Fn() + Send + Sync) -> Vec<u64> {
     let asked = Mutex::new(Vec::new());
     let get_status = |at: NodeId, group: u64| {

@@ -4,7 +4,8 @@ const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// Simulates a disk from pairs of sync time (ms) and number of checks. Returns the checks at which it became slow or healthy.
+/// Simulates a disk from pairs of sync time (ms) and number of checks. Returns the checks at which
+/// it became slow or healthy.
 fn transitions(own: &[(u64, u32)], others: &[u64]) -> Vec<(u32, bool)> {
     let others: Vec<Duration> = others.iter().map(|took| ms(*took)).collect();
     let mut judge = Judge::new();

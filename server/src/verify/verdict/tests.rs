@@ -8,8 +8,8 @@ fn sum(sum: u64, counted: u64) -> ChecksumResult {
     ChecksumResult::Sum(PartitionChecksum { index: 9, sum, counted: counters(counted), recorded })
 }
 
-/// `a`, `b` and `c` are replicas with different data. `-` could not be compared, `l` lacks an item that it has
-/// recorded, `!` is damaged.
+/// `a`, `b` and `c` are replicas with different data. `-` could not be compared, `l` lacks an item
+/// that it has recorded, `!` is damaged.
 fn checksums(replicas: &str) -> Vec<ChecksumResult> {
     let one = |replica| match replica {
         'a'..='c' => sum(replica.into(), 5),
@@ -20,8 +20,8 @@ fn checksums(replicas: &str) -> Vec<ChecksumResult> {
     replicas.chars().map(one).collect()
 }
 
-/// Returns the suspects; `None` if there is no result, because not all replicas could be compared and the others are
-/// equal.
+/// Returns the suspects; `None` if there is no result, because not all replicas could be compared
+/// and the others are equal.
 fn suspects_of(replicas: &str, is_whole: bool, before: u64) -> Option<u64> {
     let verdict = judge(&checksums(replicas), is_whole);
     assert!(

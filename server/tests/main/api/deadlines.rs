@@ -26,7 +26,8 @@ async fn a_write_that_expires_before_it_starts_is_reported_as_not_applied() {
         // A request with a zero timeout is never started.
         let now = node.call(&put.clone().into(), "test".into(), Some(Duration::ZERO)).await;
         assert_eq!(now.expect_err("too late").applied(), Applied::No);
-        // Some requests expire before the host sees them, some expire while being written, and some succeed.
+        // Some requests expire before the host sees them, some expire while being written, and some
+        // succeed.
         let time = Duration::from_micros(1 + 3 * n);
         match node.call(&put.into(), "test".into(), Some(time)).await {
             Err(error) if error.applied() == Applied::No => not_applied.push(id),

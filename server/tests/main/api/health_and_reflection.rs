@@ -1,4 +1,5 @@
-//! The standard gRPC services: health and reflection. Reflection also checks the names in the manual's client examples.
+//! The standard gRPC services: health and reflection. Reflection also checks the names in the
+//! manual's client examples.
 
 use h2::RecvStream;
 use prost::Message as _;

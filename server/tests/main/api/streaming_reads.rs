@@ -185,7 +185,8 @@ async fn an_error_ends_a_stream_and_earlier_pages_stay_valid() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_streams_leak_nothing() {
     let (_cluster, node, mut client) = songs().await;
-    // The node may not have accepted the connection yet. After this call it has, so the baseline counts it.
+    // The node may not have accepted the connection yet. After this call it has, so the baseline
+    // counts it.
     client.describe_cluster(v1::DescribeClusterRequest {}).await.expect("described");
     let baseline = Baseline::of(&node);
     // In total, this opens more streams than the limits per connection and per node allow at once.

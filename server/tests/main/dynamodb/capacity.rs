@@ -1,4 +1,5 @@
-//! `ConsumedCapacity` over HTTP: the same exact numbers from every node, whichever one leads the partition.
+//! `ConsumedCapacity` over HTTP: the same exact numbers from every node, whichever one leads the
+//! partition.
 
 use std::time::Duration;
 

@@ -82,7 +82,8 @@ impl Client {
         self.send(&head, body.to_string().as_bytes()).await
     }
 
-    /// Sends a request that must succeed, and returns the answer. Retries while the table is being changed.
+    /// Sends a request that must succeed, and returns the answer. Retries while the table is being
+    /// changed.
     pub(crate) async fn ok(&mut self, operation: &str, body: Value) -> Value {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
@@ -255,7 +256,8 @@ async fn answers_have_the_headers_that_sdks_check() {
     }
 }
 
-/// Browsers let any page send form-like requests without a CORS preflight. Such requests have an `Origin` header.
+/// Browsers let any page send form-like requests without a CORS preflight. Such requests have an
+/// `Origin` header.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn web_pages_are_refused() {
     let cluster = one_node(|_| {}).await;

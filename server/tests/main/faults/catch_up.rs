@@ -99,7 +99,8 @@ async fn a_lagging_node_catches_up_during_writes() {
     assert_eq!(get(&lagging, TABLE, "song-399").await, Some(value(399, 2)));
     cluster.wait_equal().await;
 
-    // The snapshot files are deleted once the engine is flushed, and the installed data survives a crash.
+    // The snapshot files are deleted once the engine is flushed, and the installed data survives a
+    // crash.
     let folder = cluster.config(2).data_dir.join("snapshots");
     wait_for("the deletion of the files", || {
         std::fs::read_dir(&folder).expect("a folder").count() == 0

@@ -27,7 +27,8 @@ fn key_of(id: &str) -> Item {
     Item::from([("id".to_owned(), AttributeValue::from(id))])
 }
 
-/// Flips a bit of a stored item in the engine of a stopped node. Returns the item's group and engine key.
+/// Flips a bit of a stored item in the engine of a stopped node. Returns the item's group and
+/// engine key.
 pub(crate) fn damage(cluster: &Cluster, number: usize, table: &str, id: &str) -> (GroupId, Bytes) {
     change(cluster, number, table, id, |_, value| {
         let mut value = value.to_vec();
@@ -156,7 +157,8 @@ async fn a_follower_whose_disk_is_full_is_caught_up_later() {
 /// The error when a majority of a partition's replicas are out of space.
 const MAJORITY_FULL: &str = "A majority of the partition's replicas cannot take writes: their disks or logs are nearly full. Reads continue.";
 
-/// Puts the value `n`, and returns whether that succeeded. A failure must be `MAJORITY_FULL`, with nothing applied.
+/// Puts the value `n`, and returns whether that succeeded. A failure must be `MAJORITY_FULL`, with
+/// nothing applied.
 async fn try_put(node: &stator_server::Node, n: usize) -> bool {
     let mut item = key_of("song");
     item.insert("value".to_owned(), AttributeValue::from(n.to_string()));
@@ -187,7 +189,8 @@ async fn a_leader_whose_followers_are_full_refuses_before_anything_is_proposed()
     let node = cluster.node(at);
     let [one, other] = [(at + 1) % 3, (at + 2) % 3];
 
-    // With less than half of `min_free` left, a follower accepts no entries. The other two nodes are a majority.
+    // With less than half of `min_free` left, a follower accepts no entries. The other two nodes
+    // are a majority.
     disks[one].fill_to(3 << 20);
     let until = Instant::now() + Duration::from_secs(1);
     let mut n = 0;
@@ -195,8 +198,8 @@ async fn a_leader_whose_followers_are_full_refuses_before_anything_is_proposed()
         assert!(try_put(&node, n).await, "a majority has space");
         n += 1;
     }
-    // With more than half of `min_free` left, a follower still accepts the entries sent before the leader learns that it is
-    // full.
+    // With more than half of `min_free` left, a follower still accepts the entries sent before the
+    // leader learns that it is full.
     disks[other].fill_to(6 << 20);
     let deadline = Instant::now() + TEST_TIMEOUT;
     while try_put(&node, n).await {

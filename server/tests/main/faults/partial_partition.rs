@@ -98,7 +98,8 @@ async fn a_third_node_forwards_requests_to_an_unreachable_leader() {
         }
         let leader_after = leader(&cluster, third).await;
         link.release();
-        // On a busy machine, leadership may have moved to a node that the follower reaches directly. Then repeat the test.
+        // On a busy machine, leadership may have moved to a node that the follower reaches
+        // directly. Then repeat the test.
         if leader_after == leader_before {
             let read = answers.pop().expect("two").expect("the third node forwards it");
             answers.pop().expect("two").expect("the third node forwards it");

@@ -239,7 +239,8 @@ fn damage(cluster: &Cluster) {
     assert!(damaged.count() > 0, "the engine has no sorted files");
 }
 
-/// Starts a cluster, writes enough for the engines to create sorted files, and crashes the last node.
+/// Starts a cluster, writes enough for the engines to create sorted files, and crashes the last
+/// node.
 async fn start_with_files() -> Cluster {
     let mut cluster = Cluster::start(3, |config| {
         truncate_early(config);
@@ -341,7 +342,8 @@ async fn a_rebuild_resumes_after_a_crash() {
     assert!(has_file(&cluster, "engine.aside-1") && !has_file(&cluster, "engine.aside-2"));
 }
 
-/// The first characters of an item's value, from an eventually consistent read. `None` if the read fails.
+/// The first characters of an item's value, from an eventually consistent read. `None` if the read
+/// fails.
 async fn read_eventual(node: &Node, id: &str) -> Option<Option<String>> {
     let key = Item::from([("id".to_owned(), AttributeValue::from(id))]);
     let read = GetItem { table_name: LONG.into(), key, ..GetItem::default() };

@@ -1,4 +1,5 @@
-//! A node accepts connections but never answers, as after SIGSTOP or when the network drops its packets.
+//! A node accepts connections but never answers, as after SIGSTOP or when the network drops its
+//! packets.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -138,7 +139,8 @@ async fn reads_find_the_new_leader_and_writes_report_an_unknown_outcome() {
                 others.iter().map(|node| node.call(&request, "test".into(), Some(CALL_TIMEOUT)));
             for error in futures::future::join_all(writes).await.into_iter().filter_map(Result::err)
             {
-                // The write was sent, so its outcome is unknown. The node reports this before the deadline.
+                // The write was sent, so its outcome is unknown. The node reports this before the
+                // deadline.
                 assert_eq!(error.kind(), ErrorKind::Uncertain, "{error}");
                 assert_eq!(error.applied(), Applied::Unknown);
             }

@@ -106,7 +106,8 @@ async fn an_altered_replica_is_identified_and_its_data_does_not_spread() {
         put(&cluster.node(0), TABLE, &n.to_string(), "sound").await;
     }
     cluster.wait_equal().await;
-    // Alter the preferred leader. It leads again after its restart, so reads and writes would use the wrong data.
+    // Alter the preferred leader. It leads again after its restart, so reads and writes would use
+    // the wrong data.
     let mut client = client(&cluster, 0).await;
     let group = groups(&mut client).await[0];
     let preferred = partition(&mut client, group).await.replicas[0].node_id;
@@ -152,7 +153,8 @@ async fn an_altered_replica_is_identified_and_its_data_does_not_spread() {
         assert_eq!(value.as_deref(), Some("sound"), "asked node {}", number + 1);
     }
 
-    // `DescribeCluster` reports the suspect replica, which gives up leadership although it is the preferred leader.
+    // `DescribeCluster` reports the suspect replica, which gives up leadership although it is the
+    // preferred leader.
     let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let partition = partition(&mut client, group).await;

@@ -364,7 +364,8 @@ async fn hold_open(mut stream: TcpStream) {
     let _ = stream.read_to_end(&mut received).await;
 }
 
-/// Sends pings without reading the replies, until the node closes. Counts the bytes sent in `written`.
+/// Sends pings without reading the replies, until the node closes. Counts the bytes sent in
+/// `written`.
 async fn ping_without_reading(stream: TcpStream, written: &AtomicUsize) {
     let mut pending = [PREFACE, &[0, 0, 0, 4, 0, 0, 0, 0, 0]].concat();
     loop {

@@ -225,7 +225,8 @@ async fn a_stream_waits_for_memory_for_its_pages() {
     let scan = Scan { table_name: "music".into(), limit: Some(1), ..Scan::default() };
     let mut streams = begin_streams(&raw_client, 3, &scan).await;
     assert_eq!(streams.len(), 3, "the streams start despite the full budget");
-    // Give the streams time to block on the memory budget. The assertions do not depend on this delay.
+    // Give the streams time to block on the memory budget. The assertions do not depend on this
+    // delay.
     sleep(Duration::from_millis(100)).await;
     held.truncate(held.len() / 2);
     for stream in streams.drain(..) {

@@ -39,8 +39,8 @@ async fn logs(cluster: &Cluster, caller: usize, node: &Node) -> wire::DescribeLo
     client.describe_logs(wire::DescribeLogsRequest::default()).await.expect("logs").into_inner()
 }
 
-/// Writes through the leader among the first two nodes, and crashes it before its follower learns that the write is committed.
-/// Returns the leader and the value.
+/// Writes through the leader among the first two nodes, and crashes it before its follower learns
+/// that the write is committed. Returns the leader and the value.
 async fn crash_after_write(cluster: &mut Cluster) -> (usize, String) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     let mut value = String::new();
@@ -71,7 +71,8 @@ async fn the_loss_is_not_accepted_until_the_other_nodes_have_committed_an_acknow
     cluster.stop(2).await;
     let (stale, value) = crash_after_write(&mut cluster).await;
 
-    // The third node lacks the write, and cannot reach the node that has it. The old copy could elect it.
+    // The third node lacks the write, and cannot reach the node that has it. The old copy could
+    // elect it.
     let nowhere = cluster.config(2).listen.to_string();
     let cut = PeerAddress { node: cluster.node(1 - stale).id(), address: nowhere };
     cluster.set_up(2, |config| config.peer_address = vec![cut]);
@@ -175,7 +176,8 @@ async fn a_node_that_was_removed_after_the_backup_is_not_awaited() {
     assert_eq!(get(&node, TABLE, "song").await.as_deref(), Some("new"));
 }
 
-/// Crashes a node whose replica of the table was replaced after its backup. Returns the cluster, the node's number and the backup.
+/// Crashes a node whose replica of the table was replaced after its backup. Returns the cluster,
+/// the node's number and the backup.
 async fn with_replaced_replica() -> (Cluster, usize, TempDir) {
     let mut cluster = start(|_| {}).await;
     write(&cluster, "old").await;

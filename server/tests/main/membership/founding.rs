@@ -68,7 +68,8 @@ async fn a_majority_that_lost_its_data_makes_no_second_cluster() {
     );
 }
 
-/// Deletes the catalog's applied record from a stopped node's engine, so that this replica cannot start.
+/// Deletes the catalog's applied record from a stopped node's engine, so that this replica cannot
+/// start.
 fn damage_catalog(cluster: &Cluster, number: usize) {
     let folder = cluster.config(number).data_dir.join("engine");
     let engine = open(&folder, EngineKind::Fjall, &EngineOptions::default()).expect("opens").engine;
@@ -101,7 +102,8 @@ async fn a_node_with_leases_of_another_length_does_not_start() {
     let why = cluster.start_error(2).await;
     assert!(why.contains("lease_us = ") && why.contains("and the directory"), "{why}");
 
-    // An older `node.toml` has no `[lengths]` section. Then the node detects the mismatch from the catalog.
+    // An older `node.toml` has no `[lengths]` section. Then the node detects the mismatch from the
+    // catalog.
     let file = cluster.config(2).data_dir.join("node.toml");
     let text = std::fs::read_to_string(&file).expect("read");
     let is_older = |line: &&str| {

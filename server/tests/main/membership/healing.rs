@@ -1,4 +1,5 @@
-//! The cluster gives every partition its copies: after nodes join, die or are drained, and after the number of copies changes.
+//! The cluster gives every partition its copies: after nodes join, die or are drained, and after
+//! the number of copies changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -221,7 +222,8 @@ async fn the_copies_of_a_table_in_use_are_lowered_and_raised() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fourth_node_takes_its_share_of_replicas_and_leaders() {
-    // All leaders must be in place at once, and a displaced one returns only after seconds. So a busy machine must not cause elections.
+    // All leaders must be in place at once, and a displaced one returns only after seconds. So a
+    // busy machine must not cause elections.
     let set_up = |config: &mut NodeConfig| {
         (config.table_partitions, config.timing.tick) = (8, Duration::from_millis(60));
     };

@@ -190,7 +190,8 @@ async fn wait_until_leads(cluster: &Cluster, number: usize) {
     }
 }
 
-/// Puts enough items to cover every partition, through the given nodes in turn. Reads each item back through the next node.
+/// Puts enough items to cover every partition, through the given nodes in turn. Reads each item
+/// back through the next node.
 async fn check_serving_through(cluster: &Cluster, numbers: &[usize], value: &str) {
     for n in 0..40 {
         let (id, at) = (n.to_string(), |n: usize| cluster.node(numbers[n % numbers.len()]));
@@ -289,8 +290,8 @@ async fn batches_return_items_without_a_quorum_as_unprocessed() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut cluster = with_a_joined_node(&directory.path().join("fourth")).await;
     let ids: Vec<String> = (0..24).map(|n| n.to_string()).collect();
-    // Nodes 3 and 4 will crash. The two partitions with replicas on both lose their quorum; the other two and the catalog keep
-    // it.
+    // Nodes 3 and 4 will crash. The two partitions with replicas on both lose their quorum; the
+    // other two and the catalog keep it.
     let placement = placement(&cluster).await;
     let is_lost = |id: &&String| {
         let hash = hash_of(id);
@@ -305,8 +306,8 @@ async fn batches_return_items_without_a_quorum_as_unprocessed() {
     cluster.crash(2).await;
     cluster.crash(3).await;
     for node in [cluster.node(0), cluster.node(1)] {
-        // Retry: a leader accepts writes until it notices that its quorum is lost, and other partitions may still be electing
-        // one.
+        // Retry: a leader accepts writes until it notices that its quorum is lost, and other
+        // partitions may still be electing one.
         let deadline = Instant::now() + crate::support::cluster::TEST_TIMEOUT;
         loop {
             let unprocessed = put_batch(&node, &ids).await.map(sorted);

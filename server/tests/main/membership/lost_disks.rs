@@ -19,7 +19,8 @@ async fn wipe(cluster: &mut Cluster, number: usize, count: usize) {
     });
 }
 
-/// Waits until the catalog and the only table have a complete replica on each of three running nodes, and no other.
+/// Waits until the catalog and the only table have a complete replica on each of three running
+/// nodes, and no other.
 async fn wait_for_three_copies(cluster: &Cluster) {
     let running: BTreeSet<u64> = (0..3).map(|number| cluster.node(number).id()).collect();
     let deadline = Instant::now() + TEST_TIMEOUT;

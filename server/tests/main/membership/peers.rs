@@ -133,7 +133,8 @@ async fn calls_with_a_wrong_identity_are_refused_with_a_reason() {
         ),
     ];
     let group = node.checksums().await.expect("checksums").last().expect("a replica").group;
-    // Until the node has read the first node's record from the catalog, it refuses a second incarnation as a `twin`.
+    // Until the node has read the first node's record from the catalog, it refuses a second
+    // incarnation as a `twin`.
     let mut twin = valid.clone().with(PEER_INCARNATION, "1").client(&node).await;
     let deadline = Instant::now() + TEST_TIMEOUT;
     while refusal(twin.forward(wire::ForwardRequest::default()).await).1 == "twin" {
@@ -181,7 +182,8 @@ async fn the_stream_of_a_replaced_founder_is_closed() {
         ..NodeConfig::default()
     };
     let bound = stator_server::Sockets::bind(&any).await.expect("a port");
-    // The other two founders never start, so the cluster is not created yet and the latest incarnation of a founder wins.
+    // The other two founders never start, so the cluster is not created yet and the latest
+    // incarnation of a founder wins.
     let own = bound.address().expect("an address").to_string();
     let list = [own, "127.0.0.1:1".into(), "127.0.0.1:2".into()];
     let node = founder(directory.path(), bound, &list).await;

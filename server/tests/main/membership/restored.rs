@@ -1,4 +1,5 @@
-//! All nodes are restored from backups of different moments. Nothing that was lost shares a position or an id with something new (R35).
+//! All nodes are restored from backups of different moments. Nothing that was lost shares a
+//! position or an id with something new (R35).
 
 use std::time::Duration;
 
@@ -203,7 +204,8 @@ async fn the_only_copy_on_the_node_that_nobody_refuses_reuses_no_position() {
 async fn no_position_is_reused_if_every_node_is_refused() {
     let mut cluster = start().await;
     let backups = back_up_in_turn(&mut cluster, [0, 1, 2]).await;
-    // A later backup of the first node refuses the third one, and is then replaced by the earlier backup.
+    // A later backup of the first node refuses the third one, and is then replaced by the earlier
+    // backup.
     let [witness] = back_up(&mut cluster, [0]).await;
     let consumer = Consumer::after_lost_writes(&cluster.any()).await;
     for (number, backup) in &backups {

@@ -1,4 +1,5 @@
-//! When one node's address leads to another node of the cluster, that node does not answer in its place.
+//! When one node's address leads to another node of the cluster, that node does not answer in its
+//! place.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::membership::joining::describe_cluster;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 use crate::tables::lifecycle::delete_table;
 
-/// Forwards connections to another address, as if the address had been reassigned to another machine.
+/// Forwards connections to another address, as if the address had been reassigned to another
+/// machine.
 struct Redirect {
     accepted: Arc<AtomicUsize>,
     task: JoinHandle<()>,
@@ -71,7 +73,8 @@ async fn a_node_does_not_answer_for_one_whose_address_it_has() {
     let [from, to] = [1, 2].map(|number| cluster.config(number).listen);
     let redirect = Redirect::new(from, to).await;
     redirect.wait_for(2).await;
-    // Describing the cluster polls the crashed node's address. The node behind it must not report its own replicas.
+    // Describing the cluster polls the crashed node's address. The node behind it must not report
+    // its own replicas.
     for number in [0, 2, 0, 2] {
         let seen = describe_cluster(&cluster, number).await;
         assert_ne!(seen.nodes[1].liveness(), Liveness::Alive, "{seen:?}");
@@ -81,8 +84,8 @@ async fn a_node_does_not_answer_for_one_whose_address_it_has() {
     put(&cluster.node(2), "music", "song", "second").await;
     assert_eq!(get(&cluster.node(0), "music", "song").await.as_deref(), Some("second"));
 
-    // The running nodes remove the table's replicas. This must not count for the crashed node, which has to remove its own after
-    // the restart.
+    // The running nodes remove the table's replicas. This must not count for the crashed node,
+    // which has to remove its own after the restart.
     delete_table(&cluster, "music").await;
     redirect.wait_for(8).await;
     redirect.end().await;

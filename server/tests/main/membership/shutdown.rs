@@ -21,7 +21,8 @@ pub(super) async fn replica_statuses(
     groups.into_iter().map(|status| (status.group, status)).collect()
 }
 
-/// Waits until `nodes` lead all groups and agree on the terms. Returns each group's leader and term.
+/// Waits until `nodes` lead all groups and agree on the terms. Returns each group's leader and
+/// term.
 async fn wait_for_leaders(
     cluster: &Cluster,
     nodes: &[usize],
@@ -47,7 +48,8 @@ async fn wait_for_leaders(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_graceful_shutdown_transfers_all_leaderships() {
-    // Use the longest election timeout, so that a new leader results from a transfer and not from a timeout.
+    // Use the longest election timeout, so that a new leader results from a transfer and not from a
+    // timeout.
     let mut cluster = Cluster::start(3, |config| {
         config.table_partitions = 8;
         config.timing.election_ticks = 50;

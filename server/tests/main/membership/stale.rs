@@ -17,7 +17,8 @@ use super::peers::{self, Sender};
 use super::shutdown::replica_statuses;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
-/// Starts three nodes with small logs, which are quick to copy. The table `music` has the item `song`.
+/// Starts three nodes with small logs, which are quick to copy. The table `music` has the item
+/// `song`.
 async fn start() -> Cluster {
     let cluster = Cluster::start(3, |_| {}).await;
     cluster.create_table("music").await;

@@ -58,7 +58,8 @@ impl Baseline {
         Self { panics, tasks: tasks(), gauges: gauges(node) }
     }
 
-    /// Like [`Baseline::of`] for a node of three, once all have opened their connections to each other: a stream, a lane and one for calls.
+    /// Like [`Baseline::of`] for a node of three, once all have opened their connections to each
+    /// other: a stream, a lane and one for calls.
     pub(crate) async fn of_connected(cluster: &Cluster, node: &Node) -> Self {
         let deadline = Instant::now() + TEST_TIMEOUT;
         let connections = || [0, 1, 2].map(|number| metric(&cluster.node(number), GAUGES[0]));
@@ -69,7 +70,8 @@ impl Baseline {
         Self::of(node)
     }
 
-    /// Waits until usage is back at the baseline. Asserts that nothing panicked and that the node is ready.
+    /// Waits until usage is back at the baseline. Asserts that nothing panicked and that the node
+    /// is ready.
     pub(crate) async fn assert_restored(&self, node: &Node) {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {

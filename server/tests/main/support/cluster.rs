@@ -1,4 +1,5 @@
-//! A cluster in one process. Its nodes listen on loopback, have their own directories, and can be stopped and restarted.
+//! A cluster in one process. Its nodes listen on loopback, have their own directories, and can be
+//! stopped and restarted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,8 +112,8 @@ impl Cluster {
         }
     }
 
-    /// Drops a node without a graceful shutdown; its threads still finish their current work. The test must hold no other `Arc`
-    /// of it.
+    /// Drops a node without a graceful shutdown; its threads still finish their current work. The
+    /// test must hold no other `Arc` of it.
     pub(crate) async fn crash(&mut self, number: usize) {
         let node = self.nodes[number].take().expect("the node runs");
         let node = Arc::into_inner(node).expect("no other reference to the node");
@@ -120,7 +121,8 @@ impl Cluster {
         tokio::task::spawn_blocking(move || drop(node)).await.expect("dropped");
     }
 
-    /// Deletes the directory of a node that has crashed. Its last task may still write a file, so this waits for the directory's lock.
+    /// Deletes the directory of a node that has crashed. Its last task may still write a file, so
+    /// this waits for the directory's lock.
     pub(crate) async fn wipe(&self, number: usize) {
         let directory = &self.configs[number].data_dir;
         let lock = std::fs::File::open(directory.join("lock")).expect("a lock file");
@@ -166,7 +168,8 @@ impl Cluster {
                     self.nodes[number] = Some(Arc::new(node));
                     return;
                 }
-                // Connections of the previous run may still hold the port and the directory lock for a moment.
+                // Connections of the previous run may still hold the port and the directory lock
+                // for a moment.
                 Err(error) if Instant::now() >= deadline => {
                     panic!("cannot restart the node: {error}")
                 }
@@ -194,7 +197,8 @@ impl Cluster {
             global_indexes: Vec::new(),
         };
         let deadline = Instant::now() + TEST_TIMEOUT;
-        // The catalog may be between two leaders. An attempt that failed may still have created the table.
+        // The catalog may be between two leaders. An attempt that failed may still have created the
+        // table.
         let mut is_retry = false;
         while let Err(error) = call(&self.node(nodes[0]), request.clone()).await {
             match error.kind() {
@@ -229,7 +233,8 @@ impl Cluster {
         self.nodes.iter().flatten().next().expect("a node runs").clone()
     }
 
-    /// Waits until the replicas on all running nodes have equal checksums at the same applied index.
+    /// Waits until the replicas on all running nodes have equal checksums at the same applied
+    /// index.
     pub(crate) async fn wait_equal(&self) -> Vec<ReplicaChecksum> {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {

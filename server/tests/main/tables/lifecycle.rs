@@ -37,7 +37,8 @@ async fn a_name_that_is_used_again_is_another_table_on_every_node() {
         put(&cluster.node(round % 3), "music", "song", "of this round").await;
         delete_table(&cluster, "music").await;
     }
-    // A node that is down does not block reuse of the name, and removes its old replicas after the restart.
+    // A node that is down does not block reuse of the name, and removes its old replicas after the
+    // restart.
     cluster.create_table("music").await;
     put(&cluster.node(0), "music", "song", "old").await;
     cluster.crash(2).await;

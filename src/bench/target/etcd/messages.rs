@@ -59,7 +59,8 @@ pub(super) struct TxnRequest {
     pub(super) success: Vec<RequestOp>,
 }
 
-/// One operation of a transaction. etcd defines it as a protobuf `oneof`; the benchmark needs only the put variant.
+/// One operation of a transaction. etcd defines it as a protobuf `oneof`; the benchmark needs only
+/// the put variant.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RequestOp {
     #[prost(message, optional, tag = "2")]

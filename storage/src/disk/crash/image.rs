@@ -1,4 +1,5 @@
-//! The content of a simulated file: the bytes that reads see, the synced bytes, and the unsynced changes.
+//! The content of a simulated file: the bytes that reads see, the synced bytes, and the unsynced
+//! changes.
 
 use crate::disk::Crash;
 
@@ -53,7 +54,8 @@ impl Content {
         }
     }
 
-    /// Simulates a failed sync: the unsynced changes stay visible, but no later sync makes them durable.
+    /// Simulates a failed sync: the unsynced changes stay visible, but no later sync makes them
+    /// durable.
     pub(super) fn drop_unsynced(&mut self) {
         self.changes.clear();
     }
@@ -91,7 +93,8 @@ impl Content {
             change.apply(bytes);
         }
         if let Some(Change::Write { offset, data }) = self.changes.get(keep) {
-            // Tear the next write: keep it only up to a random sector boundary, counted from the start of the file.
+            // Tear the next write: keep it only up to a random sector boundary, counted from the
+            // start of the file.
             let sectors = (offset + data.len()) / SECTOR - offset / SECTOR;
             let cut = (offset / SECTOR + rng.below(sectors as u64 + 1) as usize) * SECTOR;
             let len = cut.saturating_sub(*offset).min(data.len());

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use crate::disk::{Disk, RealDisk};
 
-/// The bytes that `read` reads from the disk on this thread. `None` if the system does not count them, or if the
-/// directory is not on a disk.
+/// The bytes that `read` reads from the disk on this thread. `None` if the system does not count
+/// them, or if the directory is not on a disk.
 pub(crate) fn read_from_disk(dir: &Path, read: impl FnOnce()) -> Option<u64> {
     let bytes_read = || {
         let counts = std::fs::read_to_string("/proc/thread-self/io").ok()?;
@@ -59,7 +59,8 @@ fn names_stay_in_the_directory() {
     }
 }
 
-/// Opening a file must drop its page cache, which may contain data that a failed sync did not write.
+/// Opening a file must drop its page cache, which may contain data that a failed sync did not
+/// write.
 #[test]
 fn the_first_read_is_from_the_disk() {
     let dir = tempfile::tempdir().unwrap();

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Writes batches one after another while some threads read. The first batch is written before they start.
+/// Writes batches one after another while some threads read. The first batch is written before they
+/// start.
 fn read_during_writes(
     engine: &dyn Engine,
     mut batches: impl Iterator<Item = Batch> + Send,
@@ -26,8 +27,8 @@ fn read_during_writes(
     });
 }
 
-/// The writer gives many keys the same value in each batch, and two of the values are large. Readers compare two
-/// values.
+/// The writer gives many keys the same value in each batch, and two of the values are large.
+/// Readers compare two values.
 pub(super) fn isolated_reads_never_see_half_of_a_batch(fixture: &mut Fixture) {
     const KEYS: u8 = 40;
     const BATCHES: u8 = 120;
@@ -53,14 +54,15 @@ pub(super) fn isolated_reads_never_see_half_of_a_batch(fixture: &mut Fixture) {
     assert_eq!(engine.get(&[1, 7]).unwrap().unwrap()[0], BATCHES);
 }
 
-/// If one kind of read has shown a value, later reads of the other kinds show it, too, even while a batch is being
-/// written.
+/// If one kind of read has shown a value, later reads of the other kinds show it, too, even while a
+/// batch is being written.
 pub(super) fn no_read_is_older_than_one_before_it(fixture: &mut Fixture) {
     const KEYS: u16 = 600;
     const BATCHES: u8 = 60;
     let engine = fixture.engine();
     let batch = |n: u8| (0..KEYS).map(move |key| (key.to_be_bytes().to_vec(), vec![n; 20]));
-    // Read the first key of each batch, which could become visible while the rest is still being written.
+    // Read the first key of each batch, which could become visible while the rest is still being
+    // written.
     let key = 0u16.to_be_bytes();
     let only = KeyRange {
         start: Bytes::copy_from_slice(&key),

@@ -8,7 +8,8 @@ use super::faults::read_fault;
 use crate::engine::Damage;
 use crate::error::{Error, Result};
 
-/// Reads the sorted files, newest first, and returns the first damage. Bypasses the block cache, as a compaction does.
+/// Reads the sorted files, newest first, and returns the first damage. Bypasses the block cache, as
+/// a compaction does.
 pub(super) fn find_damage(open: &OpenDatabase) -> Result<Option<Damage>> {
     let version = open.keyspace.tree.current_version();
     for table in version.iter_tables() {

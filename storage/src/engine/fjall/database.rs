@@ -1,4 +1,5 @@
-//! The open database: opening it, commits and the snapshots after them, and waits for flushes and compaction.
+//! The open database: opening it, commits and the snapshots after them, and waits for flushes and
+//! compaction.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,19 +22,19 @@ use crate::engine::EngineOptions;
 use crate::engine::failed_sync::FailedSync;
 use crate::error::{Error, Result};
 
-/// The name of the only keyspace. fjall stores the keyspace's options with it. This file ignores the stored memtable
-/// size.
+/// The name of the only keyspace. fjall stores the keyspace's options with it. This file ignores
+/// the stored memtable size.
 const KEYSPACE: &str = "node";
 
-/// Whether the files of each level have a partitioned index, which saves memory during merges (see `fjall.rs`). The
-/// last entry applies to all further levels.
+/// Whether the files of each level have a partitioned index, which saves memory during merges (see
+/// `fjall.rs`). The last entry applies to all further levels.
 const PARTITIONED_INDEXES: [bool; 2] = [false, true];
 
 /// The smallest journal limit that fjall accepts.
 const MIN_JOURNAL_BYTES: u64 = 64 << 20;
 
-/// Writes wait if more memtables than this are sealed, or if level 0 has `RUNS_MAX` runs. fjall's own limits are 4 and
-/// 30, where a commit may block forever.
+/// Writes wait if more memtables than this are sealed, or if level 0 has `RUNS_MAX` runs. fjall's
+/// own limits are 4 and 30, where a commit may block forever.
 const SEALED_MAX: usize = 2;
 const RUNS_MAX: usize = 24;
 /// fjall recomputes the oldest open snapshot each time this many snapshots have been closed.
@@ -58,9 +59,11 @@ pub(super) struct OpenDatabase {
     pub(super) memtable_bytes: u64,
     pub(super) slow_scans: SlowScans,
     pub(super) journal_files: JournalFiles,
-    /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only when it flushes a memtable.
+    /// Whether fjall may have started a journal that `journal_files` lacks. It starts journals only
+    /// when it flushes a memtable.
     may_have_new_journal: AtomicBool,
-    /// Whether the last commit found no flush in progress, space in the memtable, and few runs to merge.
+    /// Whether the last commit found no flush in progress, space in the memtable, and few runs to
+    /// merge.
     had_room: AtomicBool,
     /// Locked during a sync, because only one of two concurrent syncs would get an error.
     syncing: Mutex<()>,
@@ -69,8 +72,8 @@ pub(super) struct OpenDatabase {
 }
 
 impl OpenDatabase {
-    /// Opens the database. If fjall rejects the newest journal, truncates it to its valid part and tries again. Also
-    /// returns the number of journal bytes removed.
+    /// Opens the database. If fjall rejects the newest journal, truncates it to its valid part and
+    /// tries again. Also returns the number of journal bytes removed.
     pub(super) fn new(dir: &Path, options: &EngineOptions) -> Result<(Self, u64)> {
         let data = dir.join("data");
         remove_interrupted(&data)?;
@@ -78,8 +81,8 @@ impl OpenDatabase {
         let lost_bytes = journal::cut_at_damage(dir, &data)?;
         let error = match Self::attempt(&data, options) {
             Ok(open) => return Ok((open, lost_bytes)),
-            // Cutting the journal does not help with an IO error, a full disk, or a database that another process has
-            // open.
+            // Cutting the journal does not help with an IO error, a full disk, or a database that
+            // another process has open.
             Err(error @ (Error::Io { .. } | Error::Full(_))) => return Err(error),
             Err(error) => error,
         };
@@ -108,7 +111,8 @@ impl OpenDatabase {
                 .index_block_partitioning_policy(PartitioningPolicy::new(PARTITIONED_INDEXES))
         };
         let keyspace = db.keyspace(KEYSPACE, create).map_err(|e| fault("opening", e))?;
-        // Four memtables share the buffer: the active one, and up to three sealed ones that wait for their flush.
+        // Four memtables share the buffer: the active one, and up to three sealed ones that wait
+        // for their flush.
         let memtable_bytes = options.buffer_bytes / 4;
         let view = RwLock::new(Arc::new(db.snapshot()));
         let (in_use_snapshots, commits, merging, slow_scans, failed) = Default::default();
@@ -147,8 +151,8 @@ impl OpenDatabase {
             let mut view = self.view.write().unwrap_or_else(PoisonError::into_inner);
             std::mem::replace(&mut *view, new)
         };
-        // Track the old snapshot if readers still use it. The reference count is reliable, because no new reader can
-        // get this snapshot.
+        // Track the old snapshot if readers still use it. The reference count is reliable, because
+        // no new reader can get this snapshot.
         if Arc::strong_count(&old) > 1 {
             self.in_use_snapshots.add(&old);
         }
@@ -191,7 +195,8 @@ impl OpenDatabase {
         self.failed.record(self.journal_files.sync())
     }
 
-    /// Whether a small commit would probably not wait. This takes none of fjall's locks, because its threads sync files while they hold them.
+    /// Whether a small commit would probably not wait. This takes none of fjall's locks, because
+    /// its threads sync files while they hold them.
     pub(super) fn has_room(&self) -> bool {
         self.had_room.load(Ordering::Relaxed) && self.commits.try_lock().is_ok()
     }
@@ -210,13 +215,14 @@ impl OpenDatabase {
         Ok(())
     }
 
-    /// Opens and closes enough snapshots to make fjall recompute the oldest open one. Takes about a millisecond.
+    /// Opens and closes enough snapshots to make fjall recompute the oldest open one. Takes about a
+    /// millisecond.
     pub(super) fn close_snapshots(&self) {
         (0..SNAPSHOTS_CLOSED).for_each(|_| drop(self.db.snapshot()));
     }
 
-    /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside fjall, which has no
-    /// timeout.
+    /// Waits until flushes and compactions have caught up. Otherwise, the commit would stall inside
+    /// fjall, which has no timeout.
     pub(super) fn wait_for_room(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         for _ in 0..STALLS {
@@ -224,8 +230,8 @@ impl OpenDatabase {
             if tree.sealed_memtable_count() <= SEALED_MAX && runs < RUNS_MAX {
                 return Ok(());
             }
-            // Fail if a background thread of fjall has died. `persist` is the only call besides a write that reports
-            // this.
+            // Fail if a background thread of fjall has died. `persist` is the only call besides a
+            // write that reports this.
             self.db.persist(PersistMode::Buffer).map_err(|e| fault("waiting", e))?;
             if runs >= RUNS_MAX {
                 let strategy = Arc::clone(&self.keyspace.config.compaction_strategy);
@@ -239,7 +245,8 @@ impl OpenDatabase {
     }
 }
 
-/// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on damaged data.
+/// Opens the database. Converts a panic to an error, because fjall's debug assertions panic on
+/// damaged data.
 pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Database> {
     let open = || {
         Database::builder(data)
@@ -254,8 +261,8 @@ pub(super) fn open_database(data: &Path, options: &EngineOptions) -> Result<Data
     }
 }
 
-/// Removes the remains of an interrupted creation, which fjall refuses to continue. fjall writes its version marker
-/// last, so without a marker, there was never any data.
+/// Removes the remains of an interrupted creation, which fjall refuses to continue. fjall writes
+/// its version marker last, so without a marker, there was never any data.
 fn remove_interrupted(data: &Path) -> Result<()> {
     let is_created = fs::metadata(data.join("version")).is_ok_and(|version| version.len() > 0);
     if is_created || !data.exists() {

@@ -1,9 +1,9 @@
 //! Syncs sorted files while fjall writes them.
 //!
-//! fjall leaves a new file in the page cache and syncs it when it is complete: tens of megabytes at once, while the
-//! small syncs of a log on the same disk have to wait. So a thread syncs such files after every megabyte or two, and
-//! sleeps when none grows any more. Nothing relies on these syncs for durability: fjall syncs the files again, and gets
-//! all errors that occurred here.
+//! fjall leaves a new file in the page cache and syncs it when it is complete: tens of megabytes at
+//! once, while the small syncs of a log on the same disk have to wait. So a thread syncs such files
+//! after every megabyte or two, and sleeps when none grows any more. Nothing relies on these syncs
+//! for durability: fjall syncs the files again, and gets all errors that occurred here.
 
 use std::collections::BTreeSet;
 use std::fs::{File, read_dir};
@@ -16,8 +16,8 @@ use std::time::Duration;
 const PIECE_BYTES: u64 = 1 << 20;
 /// The interval between two checks for growing files.
 const INTERVAL: Duration = Duration::from_millis(10);
-/// After this many checks without growth, a file counts as complete. After this many checks without any new file, the
-/// thread sleeps.
+/// After this many checks without growth, a file counts as complete. After this many checks without
+/// any new file, the thread sleeps.
 const IDLE_CHECKS_MAX: u32 = 50;
 
 /// A thread that syncs the growing files of a directory. It ends after this handle is dropped.
@@ -25,7 +25,8 @@ const IDLE_CHECKS_MAX: u32 = 50;
 pub(super) struct EarlySync(SyncSender<(PathBuf, BTreeSet<u64>)>);
 
 impl EarlySync {
-    /// Starts the thread now, because a thread that a later write starts would inherit the writer's priority.
+    /// Starts the thread now, because a thread that a later write starts would inherit the writer's
+    /// priority.
     pub(super) fn new() -> Self {
         let (sender, requests) = sync_channel::<(PathBuf, _)>(0);
         let thread = std::thread::Builder::new().name("stator-pace".to_owned());
@@ -36,8 +37,8 @@ impl EarlySync {
         Self(sender)
     }
 
-    /// Makes the thread sync new files in `dir`, and skip those whose ids are in `complete`. Returns false if the thread is already
-    /// running; it then finds the new files by itself.
+    /// Makes the thread sync new files in `dir`, and skip those whose ids are in `complete`.
+    /// Returns false if the thread is already running; it then finds the new files by itself.
     pub(super) fn start(&self, dir: PathBuf, complete: &BTreeSet<u64>) -> bool {
         self.0.try_send((dir, complete.clone())).is_ok()
     }

@@ -1,8 +1,9 @@
 //! Converts errors of fjall and its trees to storage errors.
 //!
-//! If a reader finds damaged bytes, its replica stops, and other replicas serve. All other errors may be temporary, or
-//! disappear when the engine is opened again. A writer may get an error because compaction has found damage in any
-//! file, which says nothing about the replica that it writes. So for writers, all errors are errors of the engine.
+//! If a reader finds damaged bytes, its replica stops, and other replicas serve. All other errors
+//! may be temporary, or disappear when the engine is opened again. A writer may get an error
+//! because compaction has found damage in any file, which says nothing about the replica that it
+//! writes. So for writers, all errors are errors of the engine.
 
 use std::io;
 

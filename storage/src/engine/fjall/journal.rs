@@ -1,22 +1,26 @@
-//! Makes fjall read its journals from the disk, and cuts the newest journal if its unsynced end has lost a page (R17).
+//! Makes fjall read its journals from the disk, and cuts the newest journal if its unsynced end has
+//! lost a page (R17).
 //!
-//! After a failed sync of a journal, some pages in the cache look as if they were written, but are not. If fjall read
-//! them when it is opened again, its next flush would succeed and the log would be truncated, although the data is not
-//! on the disk. So the cached pages are dropped first.
+//! After a failed sync of a journal, some pages in the cache look as if they were written, but are
+//! not. If fjall read them when it is opened again, its next flush would succeed and the log would
+//! be truncated, although the data is not on the disk. So the cached pages are dropped first.
 //!
-//! fjall reads its newest journal up to the first incomplete batch. If the file ends there, it ignores that batch. If
-//! there is more data and the batch's checksum does not match, it refuses to open (with debug assertions, it panics).
-//! This is what a machine leaves when it dies: some of the unsynced pages are written and some are not, so there are
-//! whole pages of zeros between others. Nothing in this part was reported as durable, and the node's log has all of it.
+//! fjall reads its newest journal up to the first incomplete batch. If the file ends there, it
+//! ignores that batch. If there is more data and the batch's checksum does not match, it refuses to
+//! open (with debug assertions, it panics). This is what a machine leaves when it dies: some of the
+//! unsynced pages are written and some are not, so there are whole pages of zeros between others.
+//! Nothing in this part was reported as durable, and the node's log has all of it.
 //!
-//! fjall itself finds out how much of the journal is valid, so this code does not depend on the journal's format. It
-//! opens prefixes of the journal as the journal of an empty scratch database. fjall then checks every batch, before it
-//! finds that it does not know their keyspace. If a prefix opens, every shorter one does, too. So a binary search finds
-//! the longest one, in about twenty steps. Opening it also removes the incomplete batch at its end.
+//! fjall itself finds out how much of the journal is valid, so this code does not depend on the
+//! journal's format. It opens prefixes of the journal as the journal of an empty scratch database.
+//! fjall then checks every batch, before it finds that it does not know their keyspace. If a prefix
+//! opens, every shorter one does, too. So a binary search finds the longest one, in about twenty
+//! steps. Opening it also removes the incomplete batch at its end.
 //!
-//! The sealed journals were synced: see `sealed.rs` for damage there. Damage in the synced part of the newest journal
-//! looks like a lost end here. It is noticed later, because the applied mark is then before the start of the node's
-//! log. The original of the last journal that was cut is kept next to the data.
+//! The sealed journals were synced: see `sealed.rs` for damage there. Damage in the synced part of
+//! the newest journal looks like a lost end here. It is noticed later, because the applied mark is
+//! then before the start of the node's log. The original of the last journal that was cut is kept
+//! next to the data.
 
 mod sealed;
 
@@ -32,8 +36,9 @@ use crate::engine::EngineOptions;
 use crate::engine::open::{remove, sync_dir};
 use crate::error::{Error, Result};
 
-/// Bytes of trailing zeros to include when a journal is tested. If an item is incomplete, fjall reads these zeros as
-/// its remaining fields and its key (at most 64 KiB), and only then detects the damage.
+/// Bytes of trailing zeros to include when a journal is tested. If an item is incomplete, fjall
+/// reads these zeros as its remaining fields and its key (at most 64 KiB), and only then detects
+/// the damage.
 const ZEROS_READ: u64 = 128 << 10;
 
 /// Makes sure that the journals are read from the disk and not from the page cache.
@@ -60,7 +65,8 @@ pub(super) struct JournalCut {
 }
 
 impl JournalCut {
-    /// Finds the complete batches of the newest journal. `None` if the whole journal is valid, or there is none.
+    /// Finds the complete batches of the newest journal. `None` if the whole journal is valid, or
+    /// there is none.
     pub(super) fn prepare(dir: &Path, data: &Path) -> Result<Option<Self>> {
         let Some(journal) = newest(data)? else { return Ok(None) };
         let before = written(&journal).map_err(|e| context("reading", &journal, &e))?;
@@ -69,7 +75,8 @@ impl JournalCut {
         if scratch.opens(&journal, complete)? {
             return Ok(None);
         }
-        // Binary search for the longest prefix that opens. The empty prefix opens, and the complete journal does not.
+        // Binary search for the longest prefix that opens. The empty prefix opens, and the complete
+        // journal does not.
         let (mut opens, mut refused) = (0, complete);
         while refused - opens > 1 {
             let middle = opens + (refused - opens) / 2;
@@ -144,8 +151,8 @@ impl Scratch {
         Ok(Self { dir, journal, options })
     }
 
-    /// Whether the first `len` bytes of a journal open in the scratch database. If so, its journal then contains their
-    /// complete batches.
+    /// Whether the first `len` bytes of a journal open in the scratch database. If so, its journal
+    /// then contains their complete batches.
     fn opens(&self, journal: &Path, len: u64) -> Result<bool> {
         let copy = || {
             let mut to = File::create(&self.journal)?;

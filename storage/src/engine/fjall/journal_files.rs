@@ -1,9 +1,9 @@
 //! File descriptors of the journals that are reliably notified of failed writes.
 //!
-//! fjall's threads sync the journals, too. The operating system reports a failed write once to each descriptor that was
-//! open at the time. If one of these threads gets the report, the next sync through fjall's own descriptor succeeds,
-//! and the thread poisons the database only later, after it has written a log line. A descriptor that nobody else syncs
-//! gets a report of its own.
+//! fjall's threads sync the journals, too. The operating system reports a failed write once to each
+//! descriptor that was open at the time. If one of these threads gets the report, the next sync
+//! through fjall's own descriptor succeeds, and the thread poisons the database only later, after
+//! it has written a log line. A descriptor that nobody else syncs gets a report of its own.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -40,8 +40,8 @@ impl JournalFiles {
         self.data.join(format!("{number}.jnl"))
     }
 
-    /// Opens the journal that fjall has started, if there is a new one. Call this after a write, before much of the
-    /// new journal is synced.
+    /// Opens the journal that fjall has started, if there is a new one. Call this after a write,
+    /// before much of the new journal is synced.
     pub(super) fn open_new(&self) -> Result<()> {
         let mut files = self.files();
         loop {
@@ -59,7 +59,8 @@ impl JournalFiles {
     /// Syncs every journal that may have been written to since the last call.
     ///
     /// # Errors
-    /// A journal write has failed since the last call, even if fjall has already received that error.
+    /// A journal write has failed since the last call, even if fjall has already received that
+    /// error.
     pub(super) fn sync(&self) -> Result<()> {
         self.open_new()?;
         // Commits need the lock, so do not hold it while the disk works.

@@ -1,7 +1,8 @@
 //! Frees flushed memtables outside of fjall's locks.
 //!
-//! Freeing a memtable takes tens of milliseconds. fjall would do it during a commit, and under a lock that all reads need. So this list keeps the last
-//! reference to each sealed memtable, and the thread that flushes the engine drops it.
+//! Freeing a memtable takes tens of milliseconds. fjall would do it during a commit, and under a
+//! lock that all reads need. So this list keeps the last reference to each sealed memtable, and the
+//! thread that flushes the engine drops it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,7 +1,8 @@
 //! How much free disk space merges need.
 //!
-//! fjall writes the merged files first and then removes the old ones. It does not check whether there is enough space,
-//! and fails without it. So the node keeps [`OpenDatabase::bytes_to_merge`] free.
+//! fjall writes the merged files first and then removes the old ones. It does not check whether
+//! there is enough space, and fails without it. So the node keeps [`OpenDatabase::bytes_to_merge`]
+//! free.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +11,8 @@ use fjall::AbstractTree;
 
 use super::OpenDatabase;
 
-/// fjall merges a level into the next one when it is larger than this, or than ten times the level above it.
+/// fjall merges a level into the next one when it is larger than this, or than ten times the level
+/// above it.
 const LEVEL_BYTES: u64 = 256 << 20;
 /// fjall merges at most 50 files of the lower level.
 const OVERLAP_BYTES_MAX: u64 = 51 * (64 << 20);
@@ -23,8 +25,8 @@ struct Level {
 }
 
 impl OpenDatabase {
-    /// Estimates the additional disk space that merges may need before they free any. Subtracts the bytes that running
-    /// merges have already written.
+    /// Estimates the additional disk space that merges may need before they free any. Subtracts the
+    /// bytes that running merges have already written.
     pub(super) fn bytes_to_merge(&self) -> u64 {
         let version = self.keyspace.tree.current_version();
         let levels = version
@@ -37,7 +39,8 @@ impl OpenDatabase {
         all.saturating_sub(self.bytes_after(newest.unwrap_or_default()))
     }
 
-    /// Bytes of the files that are still being written: those with an id above `newest` that are not in the tree yet.
+    /// Bytes of the files that are still being written: those with an id above `newest` that are
+    /// not in the tree yet.
     fn bytes_after(&self, newest: u64) -> u64 {
         if self.db.active_compactions() == 0 && self.merging.try_lock().is_ok() {
             return 0;
@@ -53,17 +56,17 @@ impl OpenDatabase {
     }
 }
 
-/// Maximum bytes that parallel merges read, and so may write, with memtables of this size. Two merges never share a
-/// level.
+/// Maximum bytes that parallel merges read, and so may write, with memtables of this size. Two
+/// merges never share a level.
 fn parallel_merges(memtable_bytes: u64, levels: &[Level]) -> u64 {
     let [first, others @ ..] = levels else { return 0 };
     let others: Vec<_> = others.iter().filter(|level| level.files > 0).collect();
-    // A merge reads the whole first level, and what overlaps with it in the next level that has files. If that level is
-    // large, fjall starts a new level above it instead.
+    // A merge reads the whole first level, and what overlaps with it in the next level that has
+    // files. If that level is large, fjall starts a new level above it instead.
     let below = others.first().map_or(0, |level| level.bytes.min(2 * LEVEL_BYTES));
     let from_first = memtable_bytes + first.bytes + below;
-    // A merge from a deeper level reads one file and the overlapping files of the next level. fjall selects the file
-    // with the least overlap.
+    // A merge from a deeper level reads one file and the overlapping files of the next level. fjall
+    // selects the file with the least overlap.
     let pairs = others.windows(2).map(|pair| match pair[0] {
         level if level.bytes > LEVEL_BYTES => {
             (level.bytes + pair[1].bytes).div_euclid(level.files).min(OVERLAP_BYTES_MAX)

@@ -1,18 +1,21 @@
 //! Frees the disk space of deleted data.
 //!
-//! fjall frees the space of a deleted key when compaction moves its tombstone to the last level, and it compacts only
-//! after flushes have created enough new files. Without further writes, a deleted table would keep its space. So:
+//! fjall frees the space of a deleted key when compaction moves its tombstone to the last level,
+//! and it compacts only after flushes have created enough new files. Without further writes, a
+//! deleted table would keep its space. So:
 //!
-//! - [`OpenDatabase::discard`] removes the files that are completely within a discarded range. This needs no free disk space.
-//!   The journal does not record it: after a crash, fjall may replay keys that were in those files, but no others. It
-//!   also replays the caller's later deletes.
+//! - [`OpenDatabase::discard`] removes the files that are completely within a discarded range. This
+//!   needs no free disk space. The journal does not record it: after a crash, fjall may replay keys
+//!   that were in those files, but no others. It also replays the caller's later deletes.
 //! - [`Reclaim::step`] merges the tombstones down, in small steps, once enough bytes are dead.
-//! - [`OpenDatabase::unblock`] makes further merges possible. fjall merges a file into the next level only if the keys there
-//!   reach as far as those of the file. Until then, it merges nothing above it, either.
-//! - [`OpenDatabase::release`] drops versions of the tree that nobody reads. Each of them keeps the files that compaction has
-//!   replaced.
-//! - [`OpenDatabase::remove_orphans`] removes the output of failed flushes and compactions, which mostly fail on a full disk.
-//!   fjall does that only when it is opened, and a failed engine is reopened only when there is space.
+//! - [`OpenDatabase::unblock`] makes further merges possible. fjall merges a file into the next
+//!   level only if the keys there reach as far as those of the file. Until then, it merges nothing
+//!   above it, either.
+//! - [`OpenDatabase::release`] drops versions of the tree that nobody reads. Each of them keeps the
+//!   files that compaction has replaced.
+//! - [`OpenDatabase::remove_orphans`] removes the output of failed flushes and compactions, which
+//!   mostly fail on a full disk. fjall does that only when it is opened, and a failed engine is
+//!   reopened only when there is space.
 //!
 //! A snapshot that is read for a long time keeps its files until it is dropped.
 
@@ -33,16 +36,18 @@ use crate::engine::{Batch, Change, KeyRange, bounds};
 use crate::error::{Error, Result};
 use crate::key::ENGINE_TAG;
 
-/// The minimum bytes of deleted data that start a run of compactions. They must also be at least `1 / DEAD_PART` of the
-/// size of the engine's files.
+/// The minimum bytes of deleted data that start a run of compactions. They must also be at least
+/// `1 / DEAD_PART` of the size of the engine's files.
 const DEAD_BYTES_MIN: u64 = 16 << 20;
 const DEAD_PART: u64 = 4;
 /// The minimum bytes of deleted data that start a run of compactions if the disk is short of space.
 const DEAD_BYTES_MIN_SHORT: u64 = 1 << 20;
-/// The target size of merged files, as in fjall. On a nearly full disk, it shrinks down to `MERGED_FILE_BYTES_MIN`.
+/// The target size of merged files, as in fjall. On a nearly full disk, it shrinks down to
+/// `MERGED_FILE_BYTES_MIN`.
 const FILE_BYTES: u64 = 64 << 20;
 const MERGED_FILE_BYTES_MIN: u64 = 4 << 20;
-/// The first level is split into at least this many files, so that each overlaps with little of the last level.
+/// The first level is split into at least this many files, so that each overlaps with little of the
+/// last level.
 const PARTS_MIN: u64 = 16;
 const PART_BYTES_MIN: u64 = 16 << 10;
 /// A run of compactions ends after this many steps in a row that merge nothing.
@@ -53,14 +58,16 @@ const STEPS_MIN: usize = 64;
 /// Counts dead bytes, and runs the compactions that free them.
 #[derive(Default)]
 pub(super) struct Reclaim {
-    /// Estimated bytes of values deleted since the last run started. Each counts with the average size in its file.
+    /// Estimated bytes of values deleted since the last run started. Each counts with the average
+    /// size in its file.
     dead_bytes: AtomicU64,
     /// Whether `dead_bytes` includes the deletes from before the engine was opened.
     has_counted_earlier: AtomicBool,
     run: Mutex<Option<Run>>,
 }
 
-/// A series of compactions. Its number of steps is limited, so that it ends even if deletes keep arriving.
+/// A series of compactions. Its number of steps is limited, so that it ends even if deletes keep
+/// arriving.
 struct Run {
     /// The estimated bytes of deleted data when the run started.
     dead_bytes: u64,
@@ -90,7 +97,8 @@ impl Reclaim {
             let Change::Delete(key) = change else { continue };
             let version = version.get_or_insert_with(|| open.keyspace.tree.current_version());
             let runs = version.iter_levels().flat_map(|level| level.iter());
-            // Uses the deepest file whose range contains the key, because most of the data is there.
+            // Uses the deepest file whose range contains the key, because most of the data is
+            // there.
             if let Some(table) = runs.filter_map(|run| run.get_for_key(key)).last() {
                 dead_bytes += table.metadata.file_size / table.metadata.item_count.max(1);
             }
@@ -117,8 +125,8 @@ impl Reclaim {
         let is_alive = open.db.persist(PersistMode::Buffer).map_err(|e| fault("reclaiming", e));
         let stepped = is_alive.and_then(|()| self.advance(&mut run, open, is_disk_short, prepare));
         if let Err(error) = &stepped {
-            // After a full disk, the run is repeated later. After any other failure, the next run starts only when more
-            // is deleted.
+            // After a full disk, the run is repeated later. After any other failure, the next run
+            // starts only when more is deleted.
             if let Some(run) = run.take()
                 && matches!(error, Error::Full(_))
             {
@@ -137,13 +145,15 @@ impl Reclaim {
         prepare: impl FnOnce(),
     ) -> Result<bool> {
         let tree = &open.keyspace.tree;
-        // Delete the files that the last merge has replaced, because the next merge may need their space.
+        // Delete the files that the last merge has replaced, because the next merge may need their
+        // space.
         if tree.version_free_list_len() > 0 {
             open.release()?;
         }
         let Some(run) = current else {
             if !self.has_counted_earlier.load(Ordering::Relaxed) {
-                // Wait for running flushes, because `count_earlier` does not see the tombstones in sealed memtables.
+                // Wait for running flushes, because `count_earlier` does not see the tombstones in
+                // sealed memtables.
                 if tree.sealed_memtable_count() > 0 {
                     return Ok(true);
                 }
@@ -154,8 +164,8 @@ impl Reclaim {
             }
             open.rotate(&open.commits.lock().unwrap_or_else(PoisonError::into_inner))?;
             let dead_bytes = self.dead_bytes.swap(0, Ordering::Relaxed);
-            // Limit the steps by the number of files, including the small ones that merges may create. A merge attempt
-            // counts as a step even if it changes no file.
+            // Limit the steps by the number of files, including the small ones that merges may
+            // create. A merge attempt counts as a step even if it changes no file.
             let files = 2 * tree.table_count() as u64 + tree.disk_space() / MERGED_FILE_BYTES_MIN;
             let steps_left = usize::try_from(files).unwrap_or(usize::MAX).max(STEPS_MIN);
             *current = Some(Run { dead_bytes, steps_left, idle_steps: 0 });
@@ -194,8 +204,8 @@ impl OpenDatabase {
             let Some(bounds) = bounds(&range) else { continue };
             let version = tree.current_version();
             let is_within = |key: &[u8]| range.contains(key);
-            // Call `drop_range` only if a file lies within the range, because each call creates a new version of the
-            // tree.
+            // Call `drop_range` only if a file lies within the range, because each call creates a
+            // new version of the tree.
             let drops = version.iter_tables().any(|table| {
                 let keys = &table.metadata.key_range;
                 is_within(keys.min()) && is_within(keys.max())
@@ -226,8 +236,8 @@ impl OpenDatabase {
         let version = self.keyspace.tree.current_version();
         let level_bytes: Vec<_> = version.iter_levels().map(|level| level.size()).collect();
         let file_bytes = merged_file_bytes(&level_bytes, free_bytes);
-        // With a threshold of zero, every level but the last counts as too large, so fjall merges the deepest of them
-        // that has files.
+        // With a threshold of zero, every level but the last counts as too large, so fjall merges
+        // the deepest of them that has files.
         self.compact(Leveled::default().with_l0_threshold(0).with_table_target_size(file_bytes))
     }
 
@@ -239,9 +249,10 @@ impl OpenDatabase {
         tree.compact(Arc::new(strategy), oldest).map_err(|e| read_fault("reclaiming", e.into()))
     }
 
-    /// Runs one step to extend the key range of the last level, because fjall merges a file down only if the level
-    /// below covers its keys. The steps write a sentinel key above all others to a file of its own, and move that file
-    /// to the last level. No low sentinel is needed, because a node never rewrites its first keys.
+    /// Runs one step to extend the key range of the last level, because fjall merges a file down
+    /// only if the level below covers its keys. The steps write a sentinel key above all others to
+    /// a file of its own, and move that file to the last level. No low sentinel is needed, because
+    /// a node never rewrites its first keys.
     fn unblock(&self) -> Result<()> {
         let tree = &self.keyspace.tree;
         let version = tree.current_version();
@@ -250,8 +261,8 @@ impl OpenDatabase {
         }
         let highest: Vec<_> =
             version.iter_tables().map(|table| table.metadata.key_range.max()).collect();
-        // Files are listed by level. If the last one has the highest key, the last level covers all keys and needs no
-        // sentinel.
+        // Files are listed by level. If the last one has the highest key, the last level covers all
+        // keys and needs no sentinel.
         let (Some(last), Some(all)) = (highest.last(), highest.iter().max()) else { return Ok(()) };
         if last == all {
             return Ok(());
@@ -278,14 +289,15 @@ impl OpenDatabase {
         let tree = &self.keyspace.tree;
         let dir = self.tables_dir();
         let failed = |e: &io::Error| Error::io(format!("cleaning {}", dir.display()), e);
-        // List the files before checking for running flushes and compactions, so that a file created later is not
-        // mistaken for an orphan.
+        // List the files before checking for running flushes and compactions, so that a file
+        // created later is not mistaken for an orphan.
         let listed = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let listed = listed.map_err(|e| failed(&e))?;
         self.release()?;
         let _merging = self.merging.lock().unwrap_or_else(PoisonError::into_inner);
         let _flushing = tree.get_flush_lock();
-        // Remove nothing while a compaction writes files, or while a reader may open the files of an old tree version.
+        // Remove nothing while a compaction writes files, or while a reader may open the files of
+        // an old tree version.
         if self.db.active_compactions() > 0 || tree.version_free_list_len() > 0 {
             return Ok(());
         }
@@ -303,16 +315,16 @@ impl OpenDatabase {
     /// Drops old versions of the tree, and the files that only they contain.
     pub(super) fn release(&self) -> Result<()> {
         let commits = self.commits.lock().unwrap_or_else(PoisonError::into_inner);
-        // Advance the sequence number, so that the new snapshot reads the latest tree version and does not keep an
-        // older one alive.
+        // Advance the sequence number, so that the new snapshot reads the latest tree version and
+        // does not keep an older one alive.
         let supervisor = &self.db.supervisor;
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         self.renew_view(&commits);
         self.drop_versions(&commits)?;
         drop(commits);
         self.sealed.free_unused();
-        // Syncing closes the journals that fjall has deleted, which frees their disk space. If it fails, the next write
-        // or flush reports the error.
+        // Syncing closes the journals that fjall has deleted, which frees their disk space. If it
+        // fails, the next write or flush reports the error.
         let _ = self.sync_journals();
         Ok(())
     }
@@ -326,8 +338,8 @@ fn merged_file_bytes(level_bytes: &[u64], free_bytes: u64) -> u64 {
     if between.iter().any(|&bytes| bytes > 0) {
         return file_bytes;
     }
-    // Split the first level into small files. A file that overlaps more of the last level than one merge reads could
-    // never be merged down.
+    // Split the first level into small files. A file that overlaps more of the last level than one
+    // merge reads could never be merged down.
     let parts = PARTS_MIN.max(last / (10 * file_bytes));
     (first / parts).clamp(PART_BYTES_MIN, MERGED_FILE_BYTES_MIN)
 }
@@ -348,7 +360,8 @@ pub(super) fn bytes_on_disk(dir: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// Sorts the ranges, and joins those that adjoin or overlap, because a file may extend over several.
+/// Sorts the ranges, and joins those that adjoin or overlap, because a file may extend over
+/// several.
 fn join_ranges(ranges: &[KeyRange]) -> Vec<KeyRange> {
     let ordered: BTreeSet<(&Bytes, Option<&Bytes>)> =
         ranges.iter().map(|range| (&range.start, range.end.as_ref())).collect();

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use crate::clock::now;
 
-/// Only scans of at least `SCAN_ITEMS_MIN` items count. A scan is slow if it takes `SCAN_SLOW` of processor time per item,
-/// which is ten times the normal value, and `SCAN_SLOW_KIB` for each KiB.
+/// Only scans of at least `SCAN_ITEMS_MIN` items count. A scan is slow if it takes `SCAN_SLOW` of
+/// processor time per item, which is ten times the normal value, and `SCAN_SLOW_KIB` for each KiB.
 const SCAN_ITEMS_MIN: u32 = 16;
 pub(super) const SCAN_SLOW: Duration = Duration::from_micros(4);
 const SCAN_SLOW_KIB: Duration = Duration::from_micros(2);
-/// After this many slow scans in a row, the memtable is rotated early. It must have at least `MEMTABLE_BYTES_MIN`, and
-/// early rotations are at least `ROTATED_EVERY` apart.
+/// After this many slow scans in a row, the memtable is rotated early. It must have at least
+/// `MEMTABLE_BYTES_MIN`, and early rotations are at least `ROTATED_EVERY` apart.
 pub(super) const SLOW_SCANS: u64 = 3;
 const MEMTABLE_BYTES_MIN: u64 = 128 << 10;
 const ROTATED_EVERY: Duration = Duration::from_millis(500);
-/// The most data that one merge is assumed to rewrite. Every four early memtable rotations cause a merge, so they are
-/// spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
+/// The most data that one merge is assumed to rewrite. Every four early memtable rotations cause a
+/// merge, so they are spaced out to stay within `REWRITTEN_BYTES_PER_SECOND`.
 const MERGED_BYTES_MAX: u64 = 256 << 20;
 const REWRITTEN_BYTES_PER_SECOND: u64 = 16 << 20;
 
@@ -32,7 +32,8 @@ pub(super) fn thread_cpu_time() -> Duration {
 pub(super) struct SlowScans {
     /// The number of slow scans in a row.
     slow_scans: AtomicU64,
-    /// The number of early rotations since the last fast scan. Each doubles the pause before the next, up to 256 times.
+    /// The number of early rotations since the last fast scan. Each doubles the pause before the
+    /// next, up to 256 times.
     useless_rotations: AtomicU32,
     /// When slow scans last caused a rotation.
     rotated: Mutex<Option<Instant>>,
@@ -50,7 +51,8 @@ impl SlowScans {
         }
     }
 
-    /// Whether slow scans justify rotating the memtable now. `sorted_bytes` returns the size of the sorted files.
+    /// Whether slow scans justify rotating the memtable now. `sorted_bytes` returns the size of the
+    /// sorted files.
     pub(super) fn needs_rotation(
         &self,
         memtable_bytes: u64,
@@ -65,8 +67,8 @@ impl SlowScans {
         let mut rotated = self.rotated.lock().unwrap_or_else(PoisonError::into_inner);
         let rewritten = sorted_bytes().min(MERGED_BYTES_MAX) / 4;
         let pause = Duration::from_millis(1000 * rewritten / REWRITTEN_BYTES_PER_SECOND);
-        // Scans may be slow for another reason, such as an expensive filter. So the pause gets longer if rotations do
-        // not help.
+        // Scans may be slow for another reason, such as an expensive filter. So the pause gets
+        // longer if rotations do not help.
         let pause =
             pause.max(ROTATED_EVERY) * (1 << self.useless_rotations.load(Ordering::Relaxed).min(8));
         let is_due = rotated.is_none_or(|then| then.elapsed() >= pause);

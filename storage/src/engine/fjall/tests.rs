@@ -1,5 +1,5 @@
-//! Tests beyond the conformance suite: copies of the directory as after a crash, and the caveats that this engine
-//! handles.
+//! Tests beyond the conformance suite: copies of the directory as after a crash, and the caveats
+//! that this engine handles.
 
 use std::fs;
 use std::path::Path;
@@ -20,7 +20,8 @@ const PAGE: usize = 4_096;
 const FLUSHED: u8 = 4;
 const BATCHES: u8 = 8;
 
-/// Copies a directory, to simulate a crash that loses no page. Keeps only one page of each journal's trailing zeros.
+/// Copies a directory, to simulate a crash that loses no page. Keeps only one page of each
+/// journal's trailing zeros.
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -94,7 +95,8 @@ impl Crash {
         (self.ends.iter().filter(|&&end| end <= position).count() - 1) as u8
     }
 
-    /// Opens a copy with a damaged journal. Returns the number of its batches, and the number of bytes that were cut.
+    /// Opens a copy with a damaged journal. Returns the number of its batches, and the number of
+    /// bytes that were cut.
     fn open_damaged(&self, damage: impl FnOnce(&mut Vec<u8>)) -> (u8, u64) {
         let copy = TempDir::new().unwrap();
         copy_dir(self.dir.path(), copy.path());
@@ -188,8 +190,8 @@ fn the_journal_is_read_from_the_disk() {
     }
 }
 
-/// Simulates a sync error that only the engine's own descriptor reports, because a thread of fjall has consumed fjall's
-/// report.
+/// Simulates a sync error that only the engine's own descriptor reports, because a thread of fjall
+/// has consumed fjall's report.
 #[test]
 fn a_failed_sync_is_not_repaired_by_the_next_one() {
     let dir = TempDir::new().unwrap();
@@ -201,7 +203,8 @@ fn a_failed_sync_is_not_repaired_by_the_next_one() {
     engine.slot.get().unwrap().journal_files.files().insert(99, device.into());
     engine.write(&batch(2)).unwrap();
     let failed = engine.flush().unwrap_err();
-    // Remove the failing file, because the kernel reports a write error only once. The engine must keep failing.
+    // Remove the failing file, because the kernel reports a write error only once. The engine must
+    // keep failing.
     engine.slot.get().unwrap().journal_files.files().remove(&99);
     assert_eq!(engine.flush(), Err(failed.clone()));
     assert_eq!(engine.write(&batch(3)), Err(failed), "it would never be flushed");

@@ -1,9 +1,9 @@
 //! Drops versions of the tree that nobody reads.
 //!
-//! A version is a list of memtables and files. Each flush and compaction creates a new one, and fjall keeps all
-//! versions since the oldest open snapshot. So flushed memtables stay in memory, and merged files stay on the disk. But
-//! a reader only needs the last version before its snapshot. So this file records which snapshots are being read, and
-//! drops the versions in between.
+//! A version is a list of memtables and files. Each flush and compaction creates a new one, and
+//! fjall keeps all versions since the oldest open snapshot. So flushed memtables stay in memory,
+//! and merged files stay on the disk. But a reader only needs the last version before its snapshot.
+//! So this file records which snapshots are being read, and drops the versions in between.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -20,7 +20,8 @@ impl ReadSnapshots {
     /// Adds a snapshot, and removes those that nobody reads any more.
     pub(super) fn add(&self, snapshot: &Arc<fjall::Snapshot>) {
         let mut in_use_snapshots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Remove closed snapshots before the vector has to grow. Most are open for only microseconds.
+        // Remove closed snapshots before the vector has to grow. Most are open for only
+        // microseconds.
         if in_use_snapshots.len() == in_use_snapshots.capacity() {
             in_use_snapshots.retain(|old| old.strong_count() > 0);
         }
@@ -40,7 +41,8 @@ impl ReadSnapshots {
 }
 
 impl OpenDatabase {
-    /// Drops the versions of the tree that no reader needs. The guard proves that no new snapshot is being opened.
+    /// Drops the versions of the tree that no reader needs. The guard proves that no new snapshot
+    /// is being opened.
     pub(in crate::engine::fjall) fn drop_versions(&self, _: &MutexGuard<'_, ()>) -> Result<()> {
         let path = self.keyspace.path();
         let current = self.view().seqno();
@@ -50,16 +52,16 @@ impl OpenDatabase {
         for seqno in in_use_snapshots.into_iter().chain([current]) {
             // Drop the tree versions that are older than the one that this snapshot reads.
             dropped = versions.maintenance(path, seqno);
-            // Never add the latest version to `read`. It would be listed twice, and dropping the duplicate would delete
-            // the engine's manifest.
+            // Never add the latest version to `read`. It would be listed twice, and dropping the
+            // duplicate would delete the engine's manifest.
             if dropped.is_err() || versions.len() == 1 {
                 break;
             }
             read.push(versions.get_version_for_snapshot(seqno));
         }
         let dropped = dropped.and_then(|()| versions.maintenance(path, SeqNo::MAX));
-        // fjall can only drop the oldest versions. So the versions that are being read are dropped, too, and put back
-        // before the latest one.
+        // fjall can only drop the oldest versions. So the versions that are being read are dropped,
+        // too, and put back before the latest one.
         let latest = versions.latest_version();
         let mut read = read.into_iter();
         if let Some(first) = read.next() {

@@ -1,8 +1,9 @@
 //! Detects whether the machine died while a sled engine was open (R16).
 //!
-//! While an engine is open, a file next to the data contains the boot id of the machine. If the next start finds the id
-//! of another boot, the machine died in between, and sled may have lost flushed data. The file then records this, until
-//! the directory is created again or an operator trusts it.
+//! While an engine is open, a file next to the data contains the boot id of the machine. If the
+//! next start finds the id of another boot, the machine died in between, and sled may have lost
+//! flushed data. The file then records this, until the directory is created again or an operator
+//! trusts it.
 
 use std::fs;
 use std::io;
@@ -26,8 +27,8 @@ impl Boot {
         Self::begin_at(dir, current())
     }
 
-    /// Like `begin`, with the boot id `current`. If the system provides no id (`None`), every unclean shutdown counts
-    /// as a machine crash.
+    /// Like `begin`, with the boot id `current`. If the system provides no id (`None`), every
+    /// unclean shutdown counts as a machine crash.
     pub(super) fn begin_at(dir: &Path, current: Option<String>) -> Result<Self> {
         let path = dir.join(BOOT);
         let trusted = match fs::read_to_string(&path) {

@@ -17,7 +17,8 @@ pub(super) fn fault(what: &str, error: sled::Error) -> Error {
     }
 }
 
-/// Converts the error of a call that reads. Lost or changed bytes are damage, and not a temporary fault.
+/// Converts the error of a call that reads. Lost or changed bytes are damage, and not a temporary
+/// fault.
 pub(super) fn read_fault(what: &str, error: sled::Error) -> Error {
     const PLACE: &str = "a file of sled";
     match error {

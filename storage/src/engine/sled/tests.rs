@@ -1,4 +1,5 @@
-//! Tests beyond the conformance suite: pieces, blobs, the record of the boot, and copies of the directory.
+//! Tests beyond the conformance suite: pieces, blobs, the record of the boot, and copies of the
+//! directory.
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -65,8 +66,8 @@ fn a_missing_piece_is_corruption_and_names_the_key() {
 fn no_blob_is_ever_written() {
     let dir = TempDir::new().unwrap();
     let engine = engine(dir.path());
-    // Values just below and far above the size of a piece, next to each other and overwritten, so that full leaves are
-    // written.
+    // Values just below and far above the size of a piece, next to each other and overwritten, so
+    // that full leaves are written.
     for n in 0..90u32 {
         let len = if n % 2 == 0 { PIECE_BYTES - 1 } else { 2 * PIECE_BYTES };
         let key = (n % 40).to_be_bytes().to_vec();

@@ -1,13 +1,14 @@
 //! Fills the next segment with zeros while the current one is being written.
 //!
-//! The first write to preallocated space makes the file system update its journal, which delays all concurrent syncs.
-//! So the next segment is filled with zeros in advance, in pieces, in parallel with the log's writes. Filling starts
-//! when an eighth of the current segment is full, so a nearly idle log skips it.
+//! The first write to preallocated space makes the file system update its journal, which delays all
+//! concurrent syncs. So the next segment is filled with zeros in advance, in pieces, in parallel
+//! with the log's writes. Filling starts when an eighth of the current segment is full, so a nearly
+//! idle log skips it.
 //!
 //! # Invariants
 //! - A segment that is being filled is not a spare one, so zeros never overwrite records.
-//! - Only segments without needed records are filled, and never their headers. A crash may leave any part of a write,
-//!   and a segment that has records but no header is refused as damaged.
+//! - Only segments without needed records are filled, and never their headers. A crash may leave
+//!   any part of a write, and a segment that has records but no header is refused as damaged.
 
 use crate::log::core::{DiskOp, LogCore, Spare};
 use crate::log::format::HEADER_BYTES;
@@ -55,8 +56,8 @@ impl LogCore {
         Some(Fill { spare, offset, bytes })
     }
 
-    /// Call this when a fill has ended. If it failed, the segment is used without further filling, and later writes
-    /// report any disk error.
+    /// Call this when a fill has ended. If it failed, the segment is used without further filling,
+    /// and later writes report any disk error.
     pub fn filled(&mut self, fill: Fill, is_written: bool) {
         let Fill { mut spare, offset, bytes } = fill;
         spare.zeroed = if is_written { offset + bytes } else { self.options.segment_bytes };

@@ -11,20 +11,21 @@ use crate::log::read::{Source, read_within};
 use crate::log::{LogEntry, Position};
 use crate::machine::GroupId;
 
-/// A segment that was not zeroed in advance is zeroed ahead of its records, in steps of this size. Steps are large,
-/// because the first write to preallocated space makes a sync 50% slower.
+/// A segment that was not zeroed in advance is zeroed ahead of its records, in steps of this size.
+/// Steps are large, because the first write to preallocated space makes a sync 50% slower.
 const ZERO_AHEAD_BYTES: u64 = 1 << 20;
-/// Maximum bytes of small records (hard states, marks and tombstones) that one write copies out of old segments.
+/// Maximum bytes of small records (hard states, marks and tombstones) that one write copies out of
+/// old segments.
 const REWRITE_BYTES: u64 = 256 << 10;
 /// Maximum bytes of entries that one write copies out of the oldest segment.
 const REWRITE_ENTRIES_BYTES: u64 = 4 << 20;
-/// Maximum disk reads to fetch the entries that one write copies. An uncached read takes 0.1 to 1 ms, and the log syncs
-/// nothing meanwhile.
+/// Maximum disk reads to fetch the entries that one write copies. An uncached read takes 0.1 to 1
+/// ms, and the log syncs nothing meanwhile.
 const REWRITE_READS: usize = 256;
 
 impl LogCore {
-    /// The next write: a new spare segment if one is missing, otherwise everything that is staged. `None` if there is
-    /// nothing to do, a write is in flight, or the log has failed.
+    /// The next write: a new spare segment if one is missing, otherwise everything that is staged.
+    /// `None` if there is nothing to do, a write is in flight, or the log has failed.
     pub fn flush(&mut self) -> Option<Write> {
         if self.in_flight || self.failed.is_some() {
             return None;
@@ -34,8 +35,8 @@ impl LogCore {
         Some(write)
     }
 
-    /// Like [`LogCore::flush`], but always writes a head, which records that everything before it is synced. `None`
-    /// also if there is no room for it.
+    /// Like [`LogCore::flush`], but always writes a head, which records that everything before it
+    /// is synced. `None` also if there is no room for it.
     pub fn flush_mark(&mut self) -> Option<Write> {
         self.stage_head();
         self.flush()
@@ -64,8 +65,8 @@ impl LogCore {
     fn write_pending(&mut self) -> Option<Write> {
         self.rewrite_ahead();
         if !self.unfit.is_empty() && self.is_short() {
-            // Force a write, which deletes the `unfit` files. They count against the size limit until then, and a full
-            // log may get no more batches.
+            // Force a write, which deletes the `unfit` files. They count against the size limit
+            // until then, and a full log may get no more batches.
             self.stage_head();
         }
         if self.pending.is_empty() {
@@ -112,7 +113,8 @@ impl LogCore {
     /// Rewrites small records if nothing else keeps the oldest segments from being released.
     fn rewrite_ahead(&mut self) {
         if self.pending.is_empty() && !self.is_short() {
-            // Space is not short, so copy the records with the next batch instead of starting a write for them.
+            // Space is not short, so copy the records with the next batch instead of starting a
+            // write for them.
             return;
         }
         let mut budget = REWRITE_BYTES;
@@ -141,9 +143,9 @@ impl LogCore {
         }
     }
 
-    /// The entries to rewrite with the next write, because they keep the oldest segment from being released. The list
-    /// is empty unless they are few, or the log is running out of space and much of it is not needed. It is also empty
-    /// while a write is in flight.
+    /// The entries to rewrite with the next write, because they keep the oldest segment from being
+    /// released. The list is empty unless they are few, or the log is running out of space and much
+    /// of it is not needed. It is also empty while a write is in flight.
     #[must_use]
     pub fn stranded(&self) -> Vec<(GroupId, Source)> {
         let oldest = self.chain.front().map_or(0, |segment| segment.incarnation);
@@ -164,8 +166,8 @@ impl LogCore {
         found
     }
 
-    /// Stages the entries that [`LogCore::stranded`] listed, to write them again. Skips those that were dropped
-    /// meanwhile.
+    /// Stages the entries that [`LogCore::stranded`] listed, to write them again. Skips those that
+    /// were dropped meanwhile.
     pub fn rewrite(&mut self, stranded: &[(GroupId, Source)], entries: &[LogEntry]) {
         if self.in_flight {
             return;
@@ -182,8 +184,8 @@ impl LogCore {
         }
     }
 
-    /// Call this if reading the entries from [`LogCore::stranded`] failed. Corruption stops the log, because synced
-    /// data is lost. After other errors, the driver can try again.
+    /// Call this if reading the entries from [`LogCore::stranded`] failed. Corruption stops the
+    /// log, because synced data is lost. After other errors, the driver can try again.
     pub fn unreadable(&mut self, error: &Error) {
         if matches!(error, Error::Corruption { .. }) {
             self.failed = Some(error.to_string());
@@ -217,8 +219,8 @@ impl LogCore {
         }
     }
 
-    /// Call this when an operation of a write has failed. The log stops, unless the write only created a spare segment,
-    /// which can be retried.
+    /// Call this when an operation of a write has failed. The log stops, unless the write only
+    /// created a spare segment, which can be retried.
     pub fn failed(&mut self, write: &Write, error: &Error) {
         self.in_flight = false;
         self.retries_spare = false;
@@ -253,8 +255,8 @@ impl LogCore {
             self.chain.pop_front();
             self.index.live.forget(oldest.incarnation);
             self.end_shortage();
-            // Delete the file instead of reusing it if the log has grown into the space that is reserved for opening
-            // it.
+            // Delete the file instead of reusing it if the log has grown into the space that is
+            // reserved for opening it.
             let files_max = self.options.budget_bytes - self.options.segment_bytes;
             let is_reserve = self.file_bytes() + oldest.file_bytes > files_max;
             if oldest.file_bytes == self.options.segment_bytes && !is_reserve {

@@ -1,20 +1,23 @@
 //! How much space the log has, and which records may use it.
 //!
-//! Free space is what is certain to fit: the rest of the current segment, and the spare segments. At each change of
-//! segment, up to the size of the largest record may stay unused, so this is subtracted. Segments that are not created
-//! yet do not count, because the disk may refuse them.
+//! Free space is what is certain to fit: the rest of the current segment, and the spare segments.
+//! At each change of segment, up to the size of the largest record may stay unused, so this is
+//! subtracted. Segments that are not created yet do not count, because the disk may refuse them.
 //!
-//! The last part of the space is reserved for records that free space. As the log fills up, it first refuses entries,
-//! then hard states and empty entries. It accepts truncations, tombstones and resets of known groups ([`LogCore::releases`]) until only
-//! the space is left that rewriting all small records would take.
+//! The last part of the space is reserved for records that free space. As the log fills up, it
+//! first refuses entries, then hard states and empty entries. It accepts truncations, tombstones
+//! and resets of known groups ([`LogCore::releases`]) until only the space is left that rewriting
+//! all small records would take.
 //!
 //! # Why a full log does not stay full
-//! A segment is released once nothing in it is needed, the oldest first. Two kinds of records can keep it:
-//! - Entries that will be truncated soon. Space is reserved for the truncation, and it may overtake all waiting records
-//!   ([`LogQueue`](crate::log::LogQueue)).
-//! - Small records, and entries that nobody can truncate for now (not committed, or of a replica that stopped). They
-//!   are rewritten. The space that is refused to new entries is enough to rewrite three eighths of a segment, even if
-//!   this starts only when the log is full. For more than that, the segment that is reserved for opening the log is used.
+//! A segment is released once nothing in it is needed, the oldest first. Two kinds of records can
+//! keep it:
+//! - Entries that will be truncated soon. Space is reserved for the truncation, and it may overtake
+//!   all waiting records ([`LogQueue`](crate::log::LogQueue)).
+//! - Small records, and entries that nobody can truncate for now (not committed, or of a replica
+//!   that stopped). They are rewritten. The space that is refused to new entries is enough to
+//!   rewrite three eighths of a segment, even if this starts only when the log is full. For more
+//!   than that, the segment that is reserved for opening the log is used.
 
 use crate::error::{Error, Result};
 use crate::log::core::{LogCore, Pressure};
@@ -23,7 +26,8 @@ use crate::log::scrub::Sealed;
 use crate::log::{LogOptions, LogStats, Record};
 use crate::mutation::{Mutation, planted};
 
-/// Entries that fill at most `1 / FEW` of the oldest segment are copied out of it even if the log has enough space.
+/// Entries that fill at most `1 / FEW` of the oldest segment are copied out of it even if the log
+/// has enough space.
 const FEW: u64 = 64;
 /// Maximum bytes of a small record: a hard state, a mark, a tombstone or an empty entry.
 pub(super) const SMALL_RECORD_BYTES: u64 = 41;
@@ -81,8 +85,8 @@ impl LogCore {
         batch.iter().map(record_bytes).sum()
     }
 
-    /// Splits records into batches that the log accepts, in order. A crash between two of them leaves a prefix of the
-    /// records, like a crash in the middle of a write.
+    /// Splits records into batches that the log accepts, in order. A crash between two of them
+    /// leaves a prefix of the records, like a crash in the middle of a write.
     #[must_use]
     pub fn in_pieces(records: Vec<Record>, bytes_max: u64) -> Vec<Vec<Record>> {
         if Self::weight(&records) <= bytes_max {
@@ -112,11 +116,13 @@ impl LogCore {
         }
     }
 
-    /// Whether a host may accept more entries. Turns false before the log is full, because a refused entry blocks all
-    /// later records, including the votes and snapshot requests that may be needed to truncate the log.
+    /// Whether a host may accept more entries. Turns false before the log is full, because a
+    /// refused entry blocks all later records, including the votes and snapshot requests that may
+    /// be needed to truncate the log.
     ///
-    /// The margin is a quarter of a segment, so the log may still refuse a larger turn. Poll this while it returns false: each call makes the next flush try again
-    /// to create a missing segment.
+    /// The margin is a quarter of a segment, so the log may still refuse a larger turn. Poll this
+    /// while it returns false: each call makes the next flush try again to create a missing
+    /// segment.
     pub fn accepts_entries(&mut self) -> bool {
         if !self.is_short() || self.is_filling || planted(Mutation::SnapshotBlocked) {
             return true;
@@ -139,9 +145,9 @@ impl LogCore {
         self.no_room.is_some()
     }
 
-    /// Bytes that new records must leave free for copying entries out of the oldest segment. Zero if the copies do not
-    /// fit while a spare segment remains: they then need the reserve segment, which is created only after new records
-    /// have used up the spares.
+    /// Bytes that new records must leave free for copying entries out of the oldest segment. Zero
+    /// if the copies do not fit while a spare segment remains: they then need the reserve segment,
+    /// which is created only after new records have used up the spares.
     fn rewrite_reservation(&self) -> u64 {
         let bytes = self.stranded_bytes();
         if self.spare_count() == 0 || self.fits_again(bytes) { bytes } else { 0 }
@@ -152,8 +158,8 @@ impl LogCore {
         let (bytes, largest) = self.measure(batch)?;
         let keep = batch.iter().map(|record| match record {
             record if self.releases(record) => 0,
-            // Small records may use more of the reserve. They include a new leader's empty entry, which would block the
-            // votes of other groups if it were refused.
+            // Small records may use more of the reserve. They include a new leader's empty entry,
+            // which would block the votes of other groups if it were refused.
             record if record_bytes(record) <= SMALL_RECORD_BYTES => self.options.capacity() / 4,
             _ => self.options.capacity() / 2,
         });
@@ -186,7 +192,8 @@ impl LogCore {
         Ok((bytes, largest))
     }
 
-    /// Returns the error for a batch that does not fit: `LogBusy` if a segment is being prepared, otherwise `LogFull`.
+    /// Returns the error for a batch that does not fit: `LogBusy` if a segment is being prepared,
+    /// otherwise `LogFull`.
     fn full(&mut self) -> Error {
         if let Some(message) = self.no_room.clone() {
             self.begin_shortage();
@@ -219,22 +226,23 @@ impl LogCore {
             && (!self.may_grow() || self.is_disk_full())
     }
 
-    /// Whether the size limit allows another segment, besides the one that opening the log may need.
+    /// Whether the size limit allows another segment, besides the one that opening the log may
+    /// need.
     pub(super) fn may_grow(&self) -> bool {
         let segments = if self.needs_reserve() { 1 } else { 2 };
         self.file_bytes() + segments * self.options.segment_bytes <= self.options.budget_bytes
     }
 
-    /// Whether the log must use the segment reserved for opening it, because the entries to copy out of the oldest
-    /// segment fit nowhere else.
+    /// Whether the log must use the segment reserved for opening it, because the entries to copy
+    /// out of the oldest segment fit nowhere else.
     fn needs_reserve(&self) -> bool {
         self.spare_count() == 0
             && self.is_much_unneeded()
             && !self.fits_again(self.oldest_entry_bytes())
     }
 
-    /// Whether the log has space to copy `bytes` of old entries. Space must remain for all small records, plus an
-    /// eighth of a segment for truncations.
+    /// Whether the log has space to copy `bytes` of old entries. Space must remain for all small
+    /// records, plus an eighth of a segment for truncations.
     pub(super) fn fits_again(&self, bytes: u64) -> bool {
         let small = self.index.live.small_bytes();
         bytes + small + self.options.capacity() / 8 <= self.room(self.options.record_bytes_max())
@@ -246,8 +254,8 @@ impl LogCore {
         oldest.map_or(0, |oldest| self.index.live.entry_bytes_in(oldest.incarnation))
     }
 
-    /// Whether the needed records would fill at most three quarters of the full segments, so that copying them frees
-    /// space.
+    /// Whether the needed records would fill at most three quarters of the full segments, so that
+    /// copying them frees space.
     fn is_much_unneeded(&self) -> bool {
         let live = &self.index.live;
         let sealed = (self.chain.len() as u64 - 1) * self.options.capacity();
@@ -260,27 +268,29 @@ impl LogCore {
         chain + unfit + self.spare_count() as u64 * self.options.segment_bytes
     }
 
-    /// Whether to copy small records out of old segments that hold nothing else of use. True if all small records fit
-    /// in half a segment, or if space is short and much of the log is obsolete.
+    /// Whether to copy small records out of old segments that hold nothing else of use. True if all
+    /// small records fit in half a segment, or if space is short and much of the log is obsolete.
     pub(super) fn wants_rewriting(&self) -> bool {
         self.index.live.small_bytes() <= self.options.capacity() / 2
             || self.is_short() && self.is_much_unneeded()
     }
 
-    /// Bytes of entries to copy so that the oldest segment can be released, or zero if copying is not worthwhile. A few
-    /// entries are copied once three segments are in use, which speeds up the next start. More are copied only if space
-    /// is short and much of the log is obsolete.
+    /// Bytes of entries to copy so that the oldest segment can be released, or zero if copying is
+    /// not worthwhile. A few entries are copied once three segments are in use, which speeds up the
+    /// next start. More are copied only if space is short and much of the log is obsolete.
     pub(super) fn stranded_bytes(&self) -> u64 {
         let bytes = self.oldest_entry_bytes();
         let are_few = self.chain.len() > 2 && bytes <= self.options.capacity() / FEW;
         if are_few || self.is_short() && self.is_much_unneeded() { bytes } else { 0 }
     }
 
-    /// The groups to truncate, and how far, to reduce the log to half of its size limit. Empty if it is not larger.
-    /// Followers that need the entries do not matter: they get a snapshot. If the log is full because the disk is, its current size is the limit.
+    /// The groups to truncate, and how far, to reduce the log to half of its size limit. Empty if
+    /// it is not larger. Followers that need the entries do not matter: they get a snapshot. If the
+    /// log is full because the disk is, its current size is the limit.
     ///
-    /// If the log is still full after [`LogCore::request_truncation`], it is truncated as far as possible. Its oldest segment may contain entries that
-    /// cannot be truncated, and they are rewritten only once much of the log is not needed.
+    /// If the log is still full after [`LogCore::request_truncation`], it is truncated as far as
+    /// possible. Its oldest segment may contain entries that cannot be truncated, and they are
+    /// rewritten only once much of the log is not needed.
     #[must_use]
     pub fn pressure(&self) -> Vec<Pressure> {
         let mut used: u64 = self.chain.iter().map(|segment| segment.file_bytes).sum();
@@ -303,7 +313,8 @@ impl LogCore {
         held.map(|(group, truncate_to)| Pressure { group, truncate_to }).collect()
     }
 
-    /// Returns [`LogCore::pressure`], and records that the groups are asked to truncate. Give them time for that before the next call.
+    /// Returns [`LogCore::pressure`], and records that the groups are asked to truncate. Give them
+    /// time for that before the next call.
     pub fn request_truncation(&mut self) -> Vec<Pressure> {
         let pressure = self.pressure();
         if self.shortage == Shortage::Full {

@@ -58,8 +58,9 @@ pub enum DiskOp {
     },
 }
 
-/// A write for the driver. It must run the operations in order, each one after the previous one has succeeded, and none
-/// after a failure. Then it must call [`LogCore::completed`](super::LogCore::completed) or
+/// A write for the driver. It must run the operations in order, each one after the previous one has
+/// succeeded, and none after a failure. Then it must call
+/// [`LogCore::completed`](super::LogCore::completed) or
 /// [`LogCore::failed`](super::LogCore::failed).
 #[derive(Debug)]
 pub struct Write {
@@ -69,8 +70,9 @@ pub struct Write {
 }
 
 impl Write {
-    /// The number of the write, if it contains batches. Once it is completed, all batches are durable that were staged
-    /// while [`LogCore::staging`](super::LogCore::staging) returned this number.
+    /// The number of the write, if it contains batches. Once it is completed, all batches are
+    /// durable that were staged while [`LogCore::staging`](super::LogCore::staging) returned this
+    /// number.
     #[must_use]
     pub const fn number(&self) -> Option<u64> {
         match self.kind {
@@ -106,7 +108,8 @@ impl Part {
         self.start + self.buffer.len() as u64
     }
 
-    /// Completes the head, pads the data with zeros up to `padded_end`, and adds the operations to `ops`.
+    /// Completes the head, pads the data with zeros up to `padded_end`, and adds the operations to
+    /// `ops`.
     pub(super) fn into_ops(self, head: Head, seed: u32, padded_end: u64, ops: &mut Vec<DiskOp>) {
         let Self { file, start, header, mut buffer, .. } = self;
         if let Some(header) = header {
@@ -116,7 +119,8 @@ impl Part {
         let mut bytes = Vec::with_capacity(HEAD_BYTES as usize);
         encode_head(&mut bytes, seed, &Head { len: buffer.len() as u64, ..head });
         buffer[..bytes.len()].copy_from_slice(&bytes);
-        // Pad with zeros to a page boundary, because the kernel would have to read a partly written page first.
+        // Pad with zeros to a page boundary, because the kernel would have to read a partly written
+        // page first.
         buffer.resize((padded_end - start) as usize, 0);
         ops.push(DiskOp::Write { file, offset: start, data: buffer });
         ops.push(DiskOp::Sync { file });

@@ -10,7 +10,8 @@ use crate::log::format::{
 use crate::log::index::{Index, Place};
 use crate::machine::GroupId;
 
-/// Decodes any bytes as a segment file, and returns the recovered state of each group. Must never panic.
+/// Decodes any bytes as a segment file, and returns the recovered state of each group. Must never
+/// panic.
 ///
 /// Checksums are ignored, because hardly any input would pass them.
 pub fn fuzz_segment(bytes: &[u8]) -> BTreeMap<GroupId, GroupRecovery> {

@@ -64,8 +64,8 @@ proptest! {
     fn a_record_of_another_incarnation_is_refused(record in record(), a: u64, b: u64, salt: u64) {
         prop_assume!(a != b);
         let bytes = encoded(&record, seed(a, salt));
-        // Different incarnations may have the same seed, with a probability of one in four billion, but successive ones
-        // never do.
+        // Different incarnations may have the same seed, with a probability of one in four billion,
+        // but successive ones never do.
         prop_assume!(seed(a, salt) != seed(b, salt));
         prop_assert_eq!(decode(&bytes, seed(b, salt)), Err(DecodeError::Unwritten));
     }

@@ -15,7 +15,8 @@ struct GroupState {
     exists: bool,
     added_at: u64,
     removed: bool,
-    /// True until the batch appends to or resets this group. After that, the terms in the index may be outdated.
+    /// True until the batch appends to or resets this group. After that, the terms in the index may
+    /// be outdated.
     untouched: bool,
 }
 
@@ -23,7 +24,8 @@ impl Index {
     /// Checks that the batch can be staged, in this order.
     ///
     /// # Errors
-    /// A record contradicts the log, for example by leaving a gap. The text names the problem and the group.
+    /// A record contradicts the log, for example by leaving a gap. The text names the problem and
+    /// the group.
     pub(crate) fn check<'a>(&self, batch: impl Iterator<Item = &'a Record>) -> Result<(), String> {
         let mut states = BTreeMap::new();
         for record in batch {

@@ -37,8 +37,8 @@ impl Live {
         self.small
     }
 
-    /// Whether the segment can be released: none of its records is needed, and the writes that made them obsolete are
-    /// completed.
+    /// Whether the segment can be released: none of its records is needed, and the writes that made
+    /// them obsolete are completed.
     pub(crate) fn is_released(&self, segment: u64, completed_write: u64) -> bool {
         self.segments.get(&segment).is_none_or(|segment_use| {
             let keeps_small = segment_use.small > 0 && !planted(Mutation::HardStateFreed);

@@ -71,7 +71,8 @@ fn the_records_that_overtake_fit_into_one_batch() {
     assert_eq!(left(&queue), marks[4..]);
 }
 
-/// Writes the waiting turns, like a host. Returns the last complete turn, and whether the log is full.
+/// Writes the waiting turns, like a host. Returns the last complete turn, and whether the log is
+/// full.
 fn write(node: &mut Node, queue: &mut LogQueue) -> (u64, bool) {
     let mut complete = 0;
     while let Some((turn, records)) = queue.front() {
@@ -97,8 +98,9 @@ fn write(node: &mut Node, queue: &mut LogQueue) -> (u64, bool) {
     (complete, false)
 }
 
-/// A replica without data fills the log before its snapshot arrives, and the log must record the snapshot first. This
-/// works whatever is waiting, and also if the node was restarted with the full log. The replica's votes survive.
+/// A replica without data fills the log before its snapshot arrives, and the log must record the
+/// snapshot first. This works whatever is waiting, and also if the node was restarted with the full
+/// log. The replica's votes survive.
 #[test]
 fn a_snapshot_frees_a_log_that_its_own_group_has_filled() {
     let options = LogOptions { budget_bytes: 4 * small().segment_bytes, ..small() };

@@ -20,11 +20,12 @@ pub(super) struct Scan {
     pub(super) torn: bool,
 }
 
-/// Reads a segment: up to `end` if the next segment's header gives one, otherwise as far as there are valid records.
+/// Reads a segment: up to `end` if the next segment's header gives one, otherwise as far as there
+/// are valid records.
 ///
 /// # Errors
-/// `Corruption` for an invalid record in the synced part: before `end`, or before a synced position that a head record
-/// stores.
+/// `Corruption` for an invalid record in the synced part: before `end`, or before a synced position
+/// that a head record stores.
 pub(super) fn scan(
     files: &Files,
     file: SegmentFile,
@@ -71,8 +72,8 @@ pub(super) fn scan(
     Ok(Scan { bytes, end: found_end, last_head, torn: write_end > at as u64 })
 }
 
-/// Whether a later head record shows that the log was synced beyond `end`. If so, the invalid bytes at `end` are
-/// corruption and not a torn tail.
+/// Whether a later head record shows that the log was synced beyond `end`. If so, the invalid bytes
+/// at `end` are corruption and not a torn tail.
 fn is_below_synced(bytes: &[u8], mut at: usize, seed: u32, end: Position) -> bool {
     while let Some((found, head)) = find_head(bytes, at, seed) {
         if head.synced > end {

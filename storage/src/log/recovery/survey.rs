@@ -25,8 +25,8 @@ impl Survey {
     /// Reads all headers.
     ///
     /// # Errors
-    /// `Version` for a header of a newer version. `Corruption` for a damaged one: a header is written completely or not
-    /// at all, so no crash can damage it.
+    /// `Version` for a header of a newer version. `Corruption` for a damaged one: a header is
+    /// written completely or not at all, so no crash can damage it.
     pub(super) fn read(files: &Files) -> Result<Self> {
         let mut survey = Self::default();
         for file in files.list()? {

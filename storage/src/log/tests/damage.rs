@@ -1,5 +1,5 @@
-//! Flipped bits: damage to data that is needed and known to be synced is reported with its position, and never read as
-//! valid.
+//! Flipped bits: damage to data that is needed and known to be synced is reported with its
+//! position, and never read as valid.
 
 use std::io;
 
@@ -55,8 +55,8 @@ fn every_flipped_bit_is_refused_or_has_no_effect() {
                 }
                 Err(Error::Corruption { place, offset: at, .. }) => {
                     assert_eq!(place, name);
-                    // The error names the start of the record, and no record here is longer than this. For a file that was never used, it names
-                    // the start of the file.
+                    // The error names the start of the record, and no record here is longer than
+                    // this. For a file that was never used, it names the start of the file.
                     let is_named = at <= offset && offset < at + 2600;
                     assert!(is_named || at == 0, "{name}: {at} for {offset}");
                     refused += 1;
@@ -85,10 +85,12 @@ fn a_record_damaged_while_the_log_is_open_is_not_read() {
 
 #[test]
 fn files_of_a_killed_process_are_made_durable_before_they_are_used() {
-    // Use the smallest budget, so that the log creates no more files. That would sync the directory and hide the bug.
+    // Use the smallest budget, so that the log creates no more files. That would sync the directory
+    // and hide the bug.
     let options = LogOptions { budget_bytes: 4 * small().segment_bytes, ..small() };
     let disk = CrashDisk::new();
-    // The process is killed after it has created its last spare segment, and before it syncs the directory.
+    // The process is killed after it has created its last spare segment, and before it syncs the
+    // directory.
     disk.fail(Fault { op: FaultOp::SyncDir, after: 2, times: 1, kind: io::ErrorKind::Other });
     drop(Node::open(&disk, &options).unwrap());
     disk.heal();
@@ -113,6 +115,7 @@ fn a_missing_segment_is_noticed() {
         Node::open(&damaged, &small()).map(|_| ())
     });
     let missed = opened.filter(|opened| matches!(opened, Err(Error::Corruption { .. }))).count();
-    // Recovery detects the loss of any used segment except the last, which then looks as if it had never been written.
+    // Recovery detects the loss of any used segment except the last, which then looks as if it had
+    // never been written.
     assert_eq!(missed, SEGMENTS - 1);
 }

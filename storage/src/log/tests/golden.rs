@@ -1,4 +1,5 @@
-//! Golden scripts: commands, `---`, and all disk operations that they cause. `UPDATE_GOLDEN=1` updates them.
+//! Golden scripts: commands, `---`, and all disk operations that they cause. `UPDATE_GOLDEN=1`
+//! updates them.
 //!
 //! ```text
 //! open                            opens the log on the disk as it is

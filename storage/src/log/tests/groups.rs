@@ -16,8 +16,8 @@ fn options() -> LogOptions {
     }
 }
 
-/// A thousand groups, half of them removed, in a log whose segments are reused many times. Small records are rewritten
-/// to newer segments.
+/// A thousand groups, half of them removed, in a log whose segments are reused many times. Small
+/// records are rewritten to newer segments.
 #[test]
 fn small_records_of_many_groups_are_rewritten() {
     let disk = CrashDisk::new();
@@ -52,7 +52,8 @@ fn small_records_of_many_groups_are_rewritten() {
     assert_eq!(node.entries(1, 211..300).unwrap().len(), 1);
 }
 
-/// The log names the replica of a group for as long as it exists, and accepts only later ones after it (R30).
+/// The log names the replica of a group for as long as it exists, and accepts only later ones after
+/// it (R30).
 #[test]
 fn added_replicas_and_their_tombstones_outlive_their_segments() {
     let group = GroupId(2);
@@ -91,17 +92,19 @@ fn repeated_restarts_take_no_space() {
         assert_eq!(terms, n - 1);
         node.core.stage(&[entry(1, n, n, vec![0; 50]), hard(1, n, 1, 0)]).unwrap();
         node.flush().unwrap();
-        // Allow a few segments, because the records accumulate and a restart seals a segment that is half full.
+        // Allow a few segments, because the records accumulate and a restart seals a segment that
+        // is half full.
         assert!(node.core.stats().segments <= 4, "{:?}", node.core.stats());
         disk = node.crash(Crash::Pages(n));
     }
 }
 
-/// The segment that is being filled may contain records from before the last start, and a crash may leave any page of
-/// it.
+/// The segment that is being filled may contain records from before the last start, and a crash may
+/// leave any page of it.
 #[test]
 fn a_crash_while_a_segment_is_filled_loses_no_records() {
-    // With only four segments, the next segment after a restart reuses a file that still has old records.
+    // With only four segments, the next segment after a restart reuses a file that still has old
+    // records.
     let options = LogOptions { budget_bytes: 4 * (16 << 10), ..small() };
     for seed in 0..64 {
         let (mut node, _) = Node::open(&CrashDisk::new(), &options).unwrap();
@@ -131,7 +134,8 @@ fn a_crash_while_a_segment_is_filled_loses_no_records() {
     }
 }
 
-/// A log that is opened with other options keeps its segments, and replaces them as they are released.
+/// A log that is opened with other options keeps its segments, and replaces them as they are
+/// released.
 #[test]
 fn segments_of_another_length_are_replaced() {
     let disk = CrashDisk::new();
@@ -153,8 +157,8 @@ fn segments_of_another_length_are_replaced() {
     assert!(node.core.stats().segments > 0);
 }
 
-/// If a group is created and removed between two writes, this is one batch. Its tombstone follows all its other
-/// records.
+/// If a group is created and removed between two writes, this is one batch. Its tombstone follows
+/// all its other records.
 #[test]
 fn a_group_can_be_created_and_removed_in_one_batch() {
     let disk = CrashDisk::new();

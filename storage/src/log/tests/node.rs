@@ -55,7 +55,8 @@ impl Node {
         Ok(())
     }
 
-    /// Runs only the first `ops` disk operations of the next batch write, to simulate an interrupted write.
+    /// Runs only the first `ops` disk operations of the next batch write, to simulate an
+    /// interrupted write.
     pub(crate) fn flush_part(&mut self, ops: usize) -> Result<usize> {
         while let Some(write) = self.next_write()? {
             if write.number().is_some() {

@@ -1,5 +1,5 @@
-//! Random runs with crashes, compared with a model. After every crash, the log contains the result of all completed
-//! records, and of a prefix of the others.
+//! Random runs with crashes, compared with a model. After every crash, the log contains the result
+//! of all completed records, and of a prefix of the others.
 
 use std::collections::BTreeMap;
 
@@ -318,7 +318,8 @@ impl Run {
         self.node.core.completed(write);
     }
 
-    /// Starts to fill the next segment, runs the steps in `then` meanwhile, and ends the fill as `ends` specifies.
+    /// Starts to fill the next segment, runs the steps in `then` meanwhile, and ends the fill as
+    /// `ends` specifies.
     fn fill_while(&mut self, then: &[Step], ends: Ending) {
         let Some(fill) = self.node.core.fill() else { return };
         self.is_writing = true;

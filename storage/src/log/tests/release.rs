@@ -7,8 +7,9 @@ use crate::log::tests::{entry, hard, small, truncate};
 use crate::log::{LogOptions, Record};
 use crate::machine::GroupId;
 
-/// A truncation that makes the oldest segment obsolete is staged during an earlier write. Completing that write must
-/// not release the segment, because a crash could still lose the truncation.
+/// A truncation that makes the oldest segment obsolete is staged during an earlier write.
+/// Completing that write must not release the segment, because a crash could still lose the
+/// truncation.
 #[test]
 fn a_segment_is_kept_until_the_records_that_replace_it_are_synced() {
     let disk = CrashDisk::new();
@@ -49,14 +50,14 @@ fn fill(node: &mut Node, mut batch: impl FnMut(u64) -> Record) -> u64 {
     0
 }
 
-/// A group that never truncates, like one whose replica has stopped, keeps its entries in a log that others fill again
-/// and again. A power cut at any time leaves all of them.
+/// A group that never truncates, like one whose replica has stopped, keeps its entries in a log
+/// that others fill again and again. A power cut at any time leaves all of them.
 #[test]
 fn a_group_that_cannot_truncate_does_not_fill_the_log() {
     let disk = CrashDisk::new();
     let (mut node, _) = Node::open(&disk, &small()).unwrap();
-    // Interleave the entries of groups 1 and 2, so that those of group 1 are copied in several steps and end up out of
-    // order.
+    // Interleave the entries of groups 1 and 2, so that those of group 1 are copied in several
+    // steps and end up out of order.
     let (mut last, mut rewritten) = (0, 0);
     for index in 1..=12 {
         node.core.stage(&[entry(1, index, 1, vec![index as u8; 400])]).unwrap();
@@ -100,8 +101,8 @@ fn a_group_that_cannot_truncate_does_not_fill_the_log() {
     assert!(rewritten > 100, "{rewritten}");
 }
 
-/// The smallest log has two segments besides the current one. Entries that nobody can truncate do not keep it full,
-/// even if they are found only when it is full.
+/// The smallest log has two segments besides the current one. Entries that nobody can truncate do
+/// not keep it full, even if they are found only when it is full.
 #[test]
 fn the_smallest_log_recovers_although_one_group_cannot_truncate() {
     // Keep up to ten entries, one fewer than fit in a segment.
@@ -135,8 +136,8 @@ fn recovers_with(kept: u64) {
     assert_eq!(entries.len() as u64, kept);
 }
 
-/// A few old entries of an idle group must not keep all later segments in use, because a restart would have to read
-/// them all.
+/// A few old entries of an idle group must not keep all later segments in use, because a restart
+/// would have to read them all.
 #[test]
 fn an_idle_group_does_not_keep_old_segments() {
     let disk = CrashDisk::new();
@@ -160,8 +161,8 @@ fn an_idle_group_does_not_keep_old_segments() {
     assert!(node.core.stats().rewritten < 200, "too many rewrites");
 }
 
-/// A temporary error, such as too many open files, does not stop the log: its data is complete, and the segment is
-/// created later.
+/// A temporary error, such as too many open files, does not stop the log: its data is complete, and
+/// the segment is created later.
 #[test]
 fn a_segment_that_cannot_be_created_does_not_stop_the_log() {
     for op in [FaultOp::Create, FaultOp::Sync] {
@@ -234,7 +235,8 @@ fn truncate_as_requested(node: &mut Node) {
     node.flush().unwrap();
 }
 
-/// Two empty logs that can grow to five segments. The budget limits the first, and the disk limits the second.
+/// Two empty logs that can grow to five segments. The budget limits the first, and the disk limits
+/// the second.
 fn limited_logs() -> [Node; 2] {
     let disk = CrashDisk::new();
     let kind = std::io::ErrorKind::StorageFull;
@@ -243,7 +245,8 @@ fn limited_logs() -> [Node; 2] {
     [Node::open(&CrashDisk::new(), &small()).unwrap().0, Node::open(&disk, &large).unwrap().0]
 }
 
-/// `accepts_entries` must turn false early, because a refused entry would block later records, such as votes.
+/// `accepts_entries` must turn false early, because a refused entry would block later records, such
+/// as votes.
 #[test]
 fn a_log_stops_accepting_entries_before_it_refuses_them() {
     for bytes in [100, 1000, 2500, 3000] {
@@ -281,7 +284,8 @@ fn a_log_that_stays_full_is_truncated_as_far_as_possible() {
     }
 }
 
-/// A host appends nothing but truncations to a full log, so these alone must free it, however full the current segment is.
+/// A host appends nothing but truncations to a full log, so these alone must free it, however full
+/// the current segment is.
 #[test]
 fn a_log_accepts_entries_again_although_one_group_cannot_truncate() {
     for (segments, kept) in [(4, 1), (4, 5), (4, 8), (4, 11), (6, 5), (6, 9), (6, 11), (6, 20)] {
@@ -310,8 +314,9 @@ fn a_log_accepts_entries_again_although_one_group_cannot_truncate() {
     }
 }
 
-/// A full log still accepts hard states and empty entries for a while, and truncations after that, even if it was opened again. Its files
-/// stay within the size limit. After a truncation, it accepts entries.
+/// A full log still accepts hard states and empty entries for a while, and truncations after that,
+/// even if it was opened again. Its files stay within the size limit. After a truncation, it
+/// accepts entries.
 #[test]
 fn a_full_log_can_always_be_truncated() {
     for restarts in 0..3 {

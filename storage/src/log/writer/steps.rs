@@ -10,14 +10,15 @@ use crate::log::read::read_sources;
 use crate::log::{DiskOp, Write};
 use crate::mutation::{Mutation, planted};
 
-/// After a failed read of old entries to copy, the writer retries only after this many writes (about a second on a fast
-/// disk).
+/// After a failed read of old entries to copy, the writer retries only after this many writes
+/// (about a second on a fast disk).
 const PASSED_OVER: u32 = 1024;
 
 /// The result of a step of the writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriterStep {
-    /// The writer has started a write, done one of its operations, or run callbacks. There is more to do.
+    /// The writer has started a write, done one of its operations, or run callbacks. There is more
+    /// to do.
     Worked,
     /// A write is synced or has failed, and the callbacks of its batches have run.
     Written {
@@ -39,10 +40,11 @@ pub struct LogWriter {
     shared: Arc<Shared>,
     /// The write in progress, and how many of its operations are done.
     write: Option<(Write, usize)>,
-    /// Whether the writer has issued the final head record, which confirms all earlier writes when the log closes.
+    /// Whether the writer has issued the final head record, which confirms all earlier writes when
+    /// the log closes.
     is_marked: bool,
-    /// The number of writes left until the writer retries a failed read of old entries. This avoids reading a failing
-    /// disk before every write.
+    /// The number of writes left until the writer retries a failed read of old entries. This avoids
+    /// reading a failing disk before every write.
     pass_over: u32,
 }
 
@@ -67,7 +69,8 @@ impl LogWriter {
         matches!(next, Some(DiskOp::Sync { .. }))
     }
 
-    /// Does the next step like [`LogWriter::step`], but instead of returning `Idle`, wakes the task when there is work again.
+    /// Does the next step like [`LogWriter::step`], but instead of returning `Idle`, wakes the task
+    /// when there is work again.
     pub fn poll_step(&mut self, cx: &Context<'_>) -> Poll<WriterStep> {
         let step = match &self.write {
             Some(_) => self.step(),
@@ -126,7 +129,8 @@ impl LogWriter {
             self.write = Some((write, 0));
             return WriterStep::Worked;
         }
-        // A batch that changes nothing needs no write, because everything staged before it is synced.
+        // A batch that changes nothing needs no write, because everything staged before it is
+        // synced.
         let done = state.unwritten();
         if !done.is_empty() {
             drop(shared.complete(state, done));
@@ -146,8 +150,8 @@ impl LogWriter {
         let (number, is_failed) = (write.number(), result.is_err());
         let mut state = self.shared.state();
         let done = state.finish(write, result);
-        // Check for waiting batches before the callbacks run. Otherwise, a lone caller's next batch would count as
-        // load, and be delayed.
+        // Check for waiting batches before the callbacks run. Otherwise, a lone caller's next batch
+        // would count as load, and be delayed.
         let has_more = !state.waiting.is_empty();
         if state.core.wants_filling() {
             self.shared.wake_filling.notify_one();
@@ -157,7 +161,8 @@ impl LogWriter {
     }
 }
 
-/// Fills the next segment with zeros, one piece in each step, so that writes to it do not change the file system's metadata.
+/// Fills the next segment with zeros, one piece in each step, so that writes to it do not change
+/// the file system's metadata.
 pub struct SegmentFiller {
     shared: Arc<Shared>,
 }
@@ -167,7 +172,8 @@ impl SegmentFiller {
         Self { shared }
     }
 
-    /// Writes zeros to the next part of a spare segment, and syncs it. Returns false if no segment is due for zeroing.
+    /// Writes zeros to the next part of a spare segment, and syncs it. Returns false if no segment
+    /// is due for zeroing.
     pub fn step(&mut self) -> bool {
         let Some(fill) = self.shared.state().core.fill() else { return false };
         let filled = fill.ops().iter().try_for_each(|op| self.shared.files.perform(op));
@@ -197,7 +203,8 @@ impl SegmentFiller {
     }
 }
 
-/// Reads the entries that keep the oldest segment from being released, and stages them again. Returns whether they could be read.
+/// Reads the entries that keep the oldest segment from being released, and stages them again.
+/// Returns whether they could be read.
 fn rewrite_stranded<'a>(
     shared: &'a Shared,
     state: MutexGuard<'a, State>,

@@ -147,7 +147,8 @@ fn append(log: &Log, batch: &[Record]) -> Result<()> {
     wait.recv().unwrap()
 }
 
-/// The callback of a batch without effect must not wait for the next write, which may come much later.
+/// The callback of a batch without effect must not wait for the next write, which may come much
+/// later.
 #[test]
 fn a_batch_that_changes_nothing_is_done_without_a_write() {
     let (log, _) = Log::open(Arc::new(CrashDisk::new()), &small()).unwrap();
@@ -329,7 +330,8 @@ fn a_log_on_a_real_disk_can_be_reopened() {
     );
 }
 
-/// The thread rewrites the entries that keep old segments from being released. They can still be read after a restart.
+/// The thread rewrites the entries that keep old segments from being released. They can still be
+/// read after a restart.
 #[test]
 fn a_group_that_cannot_truncate_does_not_stop_the_others() {
     let disk = CrashDisk::new();

@@ -1,7 +1,8 @@
 //! Runs the log's writer on real threads: on its own, or on that of a caller who may block.
 //!
-//! Waking a thread costs as much as a put. So while the disk is fast, the thread that writes also runs the [`LogUser`] between two writes, and
-//! events for that user wait for the end of the write instead of waking it.
+//! Waking a thread costs as much as a put. So while the disk is fast, the thread that writes also
+//! runs the [`LogUser`] between two writes, and events for that user wait for the end of the write
+//! instead of waking it.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,21 +11,24 @@ use super::steps::{LogWriter, WriterStep};
 use super::{Log, Shared, StopOnPanic};
 use crate::clock::now;
 
-/// Minimum time between the starts of two writes under load. It combines batches into fewer writes. A single caller that waits for each batch
-/// is not delayed.
+/// Minimum time between the starts of two writes under load. It combines batches into fewer writes.
+/// A single caller that waits for each batch is not delayed.
 const WRITE_EVERY: Duration = Duration::from_millis(1);
-/// The log is under load if it writes more than this many records in a `LOAD_WINDOW`: about 2,000 entries a second. With fewer, a pause would combine
-/// little.
+/// The log is under load if it writes more than this many records in a `LOAD_WINDOW`: about 2,000
+/// entries a second. With fewer, a pause would combine little.
 const LOAD_RECORDS: u64 = 128;
 const LOAD_WINDOW: Duration = Duration::from_millis(32);
 /// A disk is fast while its writes take less than this on average.
 const FAST_WRITE: Duration = Duration::from_millis(2);
-/// How many steps of the writer's loop a caller runs at most: for a spare segment, for its own batch, and to find the log idle.
+/// How many steps of the writer's loop a caller runs at most: for a spare segment, for its own
+/// batch, and to find the log idle.
 const CALLER_ROUNDS: usize = 3;
 
-/// The code that stages batches and handles their callbacks. None of these methods may wait for the log.
+/// The code that stages batches and handles their callbacks. None of these methods may wait for the
+/// log.
 pub trait LogUser: Send + 'static {
-    /// Keeps the user's own thread asleep, if possible. [`LogUser::step`] or [`LogUser::release`] follows soon, unless the disk stalls.
+    /// Keeps the user's own thread asleep, if possible. [`LogUser::step`] or [`LogUser::release`]
+    /// follows soon, unless the disk stalls.
     fn hold(&mut self);
     /// Does a little of the user's waiting work, if it is held. Returns whether there was any.
     fn step(&mut self) -> bool;
@@ -108,7 +112,8 @@ impl WriterLoop {
             end = self.writer.step();
         }
         self.write_time = (self.write_time * 7 + begun.elapsed()) / 8;
-        // A lone caller gets its answer at the end of this step, so its next batch does not count as load.
+        // A lone caller gets its answer at the end of this step, so its next batch does not count
+        // as load.
         let has_staged = self.user.step() && !shared.state().waiting.is_empty();
         let has_more = has_staged || matches!(end, WriterStep::Written { has_more: true, .. });
         if has_more { Round::Followed(begun) } else { Round::Worked }
@@ -193,7 +198,8 @@ impl Log {
         }
     }
 
-    /// Calls `stage`. If the log is idle and its disk is fast, the calling thread then writes and syncs the staged batches itself.
+    /// Calls `stage`. If the log is idle and its disk is fast, the calling thread then writes and
+    /// syncs the staged batches itself.
     pub fn write_on_this_thread(&self, stage: impl FnOnce()) {
         // `StopOnPanic` would mistake the caller's panic for a panic in the log.
         if std::thread::panicking() {

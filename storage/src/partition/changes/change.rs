@@ -1,8 +1,9 @@
 //! Changes of items, as the change log stores them.
 //!
-//! If a write must be logged, the leader adds a [`Note`] to it in the entry, with the data that the write itself does
-//! not contain. Every replica creates the [`ItemChange`] from the two, without reading anything else, and stores it in
-//! the same batch as the write. So an item goes through the Raft log once, however often it is stored.
+//! If a write must be logged, the leader adds a [`Note`] to it in the entry, with the data that the
+//! write itself does not contain. Every replica creates the [`ItemChange`] from the two, without
+//! reading anything else, and stores it in the same batch as the write. So an item goes through the
+//! Raft log once, however often it is stored.
 //!
 //! ```text
 //! note     flags 1 · wall clock 8 · stamp: time 8, region · [length 4 · old item]
@@ -36,7 +37,8 @@ const STAMP_ONLY: u8 = 32;
 const CONFLICT: u8 = 64;
 const WINS_CONFLICT: u8 = 128;
 
-/// The position of a change in its partition's change log (R10). Positions are in the order of the changes.
+/// The position of a change in its partition's change log (R10). Positions are in the order of the
+/// changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChangePosition {
     /// The index of the entry with the write.
@@ -45,7 +47,8 @@ pub struct ChangePosition {
     pub ordinal: u32,
 }
 
-/// Data that the leader attaches to a write, so that each replica can build the write's change log record.
+/// Data that the leader attaches to a write, so that each replica can build the write's change log
+/// record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     /// Whether the item existed before.
@@ -56,13 +59,14 @@ pub struct Note {
     pub by_itself: bool,
     /// Whether only the stamp changes. Other regions get this change, but streams do not.
     pub is_silent: bool,
-    /// Whether this only records a conflict: a version from another region has lost to the current item. `old` holds
-    /// the losing version.
+    /// Whether this only records a conflict: a version from another region has lost to the current
+    /// item. `old` holds the losing version.
     pub is_conflict: bool,
-    /// Whether this write from another region wins a conflict: it replaces a local version that its region had not
-    /// received.
+    /// Whether this write from another region wins a conflict: it replaces a local version that its
+    /// region had not received.
     pub beats: bool,
-    /// The leader's wall clock, in milliseconds since the Unix epoch. Hybrid time may run ahead of it for a long time.
+    /// The leader's wall clock, in milliseconds since the Unix epoch. Hybrid time may run ahead of
+    /// it for a long time.
     pub wall_ms: u64,
     /// When and where the item was written.
     pub stamp: Stamp,
@@ -83,15 +87,17 @@ pub struct ItemChange {
     pub by_itself: bool,
     /// Whether only the stamp changed. Streams skip such changes.
     pub is_silent: bool,
-    /// Whether this only records a conflict. The item is unchanged, and `old` and `stamp` describe the losing version.
+    /// Whether this only records a conflict. The item is unchanged, and `old` and `stamp` describe
+    /// the losing version.
     pub is_conflict: bool,
-    /// Whether this write from another region won a conflict: it replaced a local version that its region had not
-    /// received.
+    /// Whether this write from another region won a conflict: it replaced a local version that its
+    /// region had not received.
     pub beats: bool,
-    /// When the partition accepted the write, by its leader's wall clock, in milliseconds since the Unix epoch.
+    /// When the partition accepted the write, by its leader's wall clock, in milliseconds since the
+    /// Unix epoch.
     pub wall_ms: u64,
-    /// When and in which region the item was written. For a write from another region, this may be long before
-    /// `wall_ms`.
+    /// When and in which region the item was written. For a write from another region, this may be
+    /// long before `wall_ms`.
     pub stamp: Stamp,
     /// The old item, if it is stored.
     pub old: Option<EncodedItem>,
@@ -137,8 +143,8 @@ impl Note {
         })
     }
 
-    /// How many bytes this write adds to the change log. `key` is the length of the item's engine key, and `new` that
-    /// of the item.
+    /// How many bytes this write adds to the change log. `key` is the length of the item's engine
+    /// key, and `new` that of the item.
     #[must_use]
     pub fn logged_bytes(&self, key: usize, new: Option<usize>) -> u64 {
         let new = new.filter(|_| self.keeps_new);
@@ -202,7 +208,8 @@ impl ItemChange {
     /// Decodes the change that is stored under an engine key. Items are slices of the value.
     ///
     /// # Errors
-    /// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if
+    /// it is newer than this code.
     pub fn decode(key: &[u8], value: &Bytes) -> Result<Self> {
         let place = KeyedRecord("change", key);
         let mut cursor = cursor::open(key, value, FORMAT, place)?;
@@ -265,8 +272,8 @@ impl ChangePosition {
     }
 }
 
-/// Bytes of the fixed-size fields of an encoded change: format, flags, wall clock, stamp time, region length, key
-/// length and checksum.
+/// Bytes of the fixed-size fields of an encoded change: format, flags, wall clock, stamp time,
+/// region length, key length and checksum.
 const FIXED_BYTES: usize = 1 + 1 + 8 + 8 + 2 + 4 + 4;
 
 fn stored_bytes(region: Region, key: usize, old: Option<usize>, new: Option<usize>) -> u64 {
@@ -288,8 +295,8 @@ fn stamp(cursor: &mut Cursor) -> Option<Stamp> {
     Some(Stamp { time: cursor.u64()?, region: Region::new(&cursor.text(Region::MAX_BYTES)?)? })
 }
 
-/// Decodes the old item. Returns `Some(None)` if the flags show that it is not stored, and `None` if the bytes are
-/// invalid.
+/// Decodes the old item. Returns `Some(None)` if the flags show that it is not stored, and `None`
+/// if the bytes are invalid.
 fn old(cursor: &mut Cursor, flags: u8) -> Option<Option<EncodedItem>> {
     if flags & WITH_OLD == 0 {
         return Some(None);
@@ -297,8 +304,8 @@ fn old(cursor: &mut Cursor, flags: u8) -> Option<Option<EncodedItem>> {
     Some(Some(EncodedItem::from_bytes(cursor.long()?)))
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
-/// to the same bytes.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result encodes to the same bytes.
 ///
 /// # Panics
 /// If the decoded value encodes to different bytes.

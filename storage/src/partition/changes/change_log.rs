@@ -1,8 +1,10 @@
-//! A partition's change log: its [`ItemChange`]s in order, from the oldest that is kept to the last applied one.
+//! A partition's change log: its [`ItemChange`]s in order, from the oldest that is kept to the last
+//! applied one.
 //!
-//! The leader calculates its size and how far it is trimmed, and writes them to the entries, like the counters of items
-//! (R10). To trim the log, [`oldest`] reads the oldest changes, and the leader creates an entry that lists what to
-//! delete. So every replica deletes the same changes without reading them.
+//! The leader calculates its size and how far it is trimmed, and writes them to the entries, like
+//! the counters of items (R10). To trim the log, [`oldest`] reads the oldest changes, and the
+//! leader creates an entry that lists what to delete. So every replica deletes the same changes
+//! without reading them.
 //!
 //! ```text
 //! format 1 · trimmed up to 8 · count of changes 8 · their size in bytes 8 · crc32 of the key and all before
@@ -41,7 +43,8 @@ pub struct ChangeLog {
 /// Changes to delete from the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
-    /// The indexes of the Raft entries whose changes are deleted, ascending, each with its number of changes.
+    /// The indexes of the Raft entries whose changes are deleted, ascending, each with its number
+    /// of changes.
     pub entries: Vec<(u64, u32)>,
     /// The total size of the changes to delete, in bytes.
     pub size_bytes: u64,
@@ -64,8 +67,8 @@ impl ChangeLog {
         Self { changes, size_bytes: self.size_bytes.saturating_add(size_bytes), ..self }
     }
 
-    /// The size of the log after deleting the changes in `trim`. `None` if `trim` is empty or invalid, or its changes
-    /// are already deleted.
+    /// The size of the log after deleting the changes in `trim`. `None` if `trim` is empty or
+    /// invalid, or its changes are already deleted.
     #[must_use]
     pub fn without(self, trim: &Trim) -> Option<Self> {
         let (&(first, _), &(last, _)) = (trim.entries.first()?, trim.entries.last()?);
@@ -94,8 +97,8 @@ impl ChangeLog {
     /// Reads the size of a group's change log.
     ///
     /// # Errors
-    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than
-    /// this code.
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if
+    /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the size of the change log of group {}", group.0);
         let mut cursor = cursor::open(&key_of(group), value, FORMAT, &place)?;
@@ -122,11 +125,11 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
     EngineKey::ChangeLog { group }.encode()
 }
 
-/// Reads changes from a position on, up to those of the entry `through`: at least one, and then at most `changes_max`
-/// and about `bytes_max` bytes.
+/// Reads changes from a position on, up to those of the entry `through`: at least one, and then at
+/// most `changes_max` and about `bytes_max` bytes.
 ///
-/// The entry `through` must have been applied before the reader's snapshot was taken, or before the call if there is no
-/// snapshot. Otherwise, some of its changes may be missing.
+/// The entry `through` must have been applied before the reader's snapshot was taken, or before the
+/// call if there is no snapshot. Otherwise, some of its changes may be missing.
 ///
 /// # Errors
 /// A fault of the engine, or a change that is corrupt.
@@ -154,12 +157,13 @@ pub fn read(
     Ok(read)
 }
 
-/// Finds the first change that was made at `wall_ms` or later, by the leader's wall clock. Searches from a position on,
-/// up to the changes of the entry `through`. If there is none, returns the position after them.
+/// Finds the first change that was made at `wall_ms` or later, by the leader's wall clock. Searches
+/// from a position on, up to the changes of the entry `through`. If there is none, returns the
+/// position after them.
 ///
-/// The clock of a new leader may be up to `apart_ms` behind that of the previous one. So a binary search finds a change
-/// that is older by this much, and the changes after it are read one by one. If there are too many, the result is an
-/// earlier change, so that no later one is skipped.
+/// The clock of a new leader may be up to `apart_ms` behind that of the previous one. So a binary
+/// search finds a change that is older by this much, and the changes after it are read one by one.
+/// If there are too many, the result is an earlier change, so that no later one is skipped.
 ///
 /// # Errors
 /// A fault of the engine, or a change that is corrupt.
@@ -176,7 +180,8 @@ pub fn first_since(
     step(reader, group, start, end, wall_ms, STEPS_BYTES_MAX)
 }
 
-/// Binary search for the first change made at `wall_ms` or later. Assumes that times increase from entry to entry.
+/// Binary search for the first change made at `wall_ms` or later. Assumes that times increase from
+/// entry to entry.
 fn search(
     reader: &dyn Reader,
     group: GroupId,
@@ -205,7 +210,8 @@ fn search(
     Ok(low)
 }
 
-/// Reads forward to the first change that was made at `wall_ms` or later, but skips at most about `bytes_max` bytes.
+/// Reads forward to the first change that was made at `wall_ms` or later, but skips at most about
+/// `bytes_max` bytes.
 fn step(
     reader: &dyn Reader,
     group: GroupId,
@@ -226,9 +232,10 @@ fn step(
     Ok(found)
 }
 
-/// Finds the oldest changes that can be deleted, up to those of the entry `through`, which must have been applied.
-/// Stops at the first entry for which `may_delete` returns false, or after about `changes_max` changes. The arguments of
-/// `may_delete` are the last change of an entry, and the size of the log without all earlier entries.
+/// Finds the oldest changes that can be deleted, up to those of the entry `through`, which must
+/// have been applied. Stops at the first entry for which `may_delete` returns false, or after about
+/// `changes_max` changes. The arguments of `may_delete` are the last change of an entry, and the
+/// size of the log without all earlier entries.
 ///
 /// # Errors
 /// A fault of the engine, or a change that is corrupt.
@@ -281,7 +288,8 @@ pub fn oldest(
     Ok(trim)
 }
 
-/// Called by [`visit_changes`] for each change, with its position, and with its size in bytes, including its key.
+/// Called by [`visit_changes`] for each change, with its position, and with its size in bytes,
+/// including its key.
 type ChangeVisitor<'a> =
     dyn FnMut(ChangePosition, ItemChange, usize) -> Result<ControlFlow<()>> + 'a;
 

@@ -1,5 +1,5 @@
-//! A stream in one partition: the changes in its change log from the entry that enabled the stream to the one that
-//! disabled it.
+//! A stream in one partition: the changes in its change log from the entry that enabled the stream
+//! to the one that disabled it.
 
 use stator_model::schema::StreamView;
 
@@ -23,8 +23,8 @@ pub struct StreamShard<'a> {
 }
 
 impl<'a> StreamShard<'a> {
-    /// Opens the stream with this label, if the partition has it. `through` is the last entry whose changes may be
-    /// read. It must have been applied before the reader's snapshot was taken.
+    /// Opens the stream with this label, if the partition has it. `through` is the last entry whose
+    /// changes may be read. It must have been applied before the reader's snapshot was taken.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -60,9 +60,9 @@ impl<'a> StreamShard<'a> {
         ChangePosition::of(self.through.max(self.stream.first).saturating_add(1))
     }
 
-    /// The position of the first change that was made at `wall_ms` or later, in milliseconds since the Unix epoch. If
-    /// no change is older, returns the very beginning. The clocks of leaders may differ by `apart_ms`, see
-    /// [`change_log::first_since`].
+    /// The position of the first change that was made at `wall_ms` or later, in milliseconds since
+    /// the Unix epoch. If no change is older, returns the very beginning. The clocks of leaders may
+    /// differ by `apart_ms`, see [`change_log::first_since`].
     ///
     /// # Errors
     /// A fault of the engine, or a change that is corrupt.
@@ -75,8 +75,8 @@ impl<'a> StreamShard<'a> {
         Ok(if has_older { found } else { ChangePosition::default() })
     }
 
-    /// Whether a reader at `from` has missed changes because they were trimmed. Always false for the default position,
-    /// which means the oldest remaining change.
+    /// Whether a reader at `from` has missed changes because they were trimmed. Always false for
+    /// the default position, which means the oldest remaining change.
     #[must_use]
     pub fn has_lost(&self, from: ChangePosition) -> bool {
         from != ChangePosition::default()
@@ -85,8 +85,9 @@ impl<'a> StreamShard<'a> {
             && self.stream.last.is_none_or(|last| from.index <= last)
     }
 
-    /// Reads changes from a position on: at least one if there is one, and then at most `changes_max` and about
-    /// `bytes_max` bytes. `None` if changes at this position have been trimmed.
+    /// Reads changes from a position on: at least one if there is one, and then at most
+    /// `changes_max` and about `bytes_max` bytes. `None` if changes at this position have been
+    /// trimmed.
     ///
     /// # Errors
     /// A fault of the engine, or a change that is corrupt.
@@ -105,7 +106,8 @@ impl<'a> StreamShard<'a> {
             true => tells_conflicts,
             false => !change.is_silent,
         });
-        // Read the trim position again: on an engine without snapshots, changes may have been trimmed during the read.
+        // Read the trim position again: on an engine without snapshots, changes may have been
+        // trimmed during the read.
         let log = ChangeLog::read(self.reader, self.group)?;
         let now = Self { log, ..*self };
         if from == ChangePosition::default() && now.has_lost(begin) {

@@ -79,7 +79,8 @@ fn the_checksum_of_a_view_is_calculated_in_steps() {
             while summing.step(bytes_max).unwrap().is_some() {
                 steps += 1;
             }
-            // The last step must close this view's snapshot, so that the engine can delete old files.
+            // The last step must close this view's snapshot, so that the engine can delete old
+            // files.
             assert_eq!(engine.open_snapshots(), if has_snapshots { views.len() } else { 0 });
             (summing.finish(applier).unwrap(), steps)
         };

@@ -1,14 +1,15 @@
-//! Builds a partition's deliveries to other regions and to its table's global indexes: the sender's part of
-//! [`merge`](crate::partition::Merge).
+//! Builds a partition's deliveries to other regions and to its table's global indexes: the sender's
+//! part of [`merge`](crate::partition::Merge).
 //!
-//! A *feed* connects one partition to one of another region, if their ranges have hashes in common. It starts with a
-//! copy of all existing items and tombstones, and continues with the change log. Both run at the same time, so a
-//! delivery has some of each. From the log, the feed reads only which items have changed, and it sends their current
-//! versions. A version is never older than what was sent before, so copies and changes stay in order without a common
-//! log. `feed::index` describes what is different for an index.
+//! A *feed* connects one partition to one of another region, if their ranges have hashes in common.
+//! It starts with a copy of all existing items and tombstones, and continues with the change log.
+//! Both run at the same time, so a delivery has some of each. From the log, the feed reads only
+//! which items have changed, and it sends their current versions. A version is never older than
+//! what was sent before, so copies and changes stay in order without a common log. `feed::index`
+//! describes what is different for an index.
 //!
-//! The leader of the partition runs the feed, and stores nothing about it. The receiver stores how far the feed has
-//! come, see [`source`], and returns this position.
+//! The leader of the partition runs the feed, and stores nothing about it. The receiver stores how
+//! far the feed has come, see [`source`], and returns this position.
 //!
 //! ```text
 //! position   index of the next entry 8 · ordinal 4 · 0, or 1 while items are copied · key of the last one, without its table's id
@@ -40,8 +41,8 @@ use crate::partition::spec::PartitionSpec;
 
 /// Maximum number of items in a delivery.
 const VERSIONS_MAX: usize = 1000;
-/// Maximum number of items that the initial sync scans for one delivery, including items that this receiver does not
-/// get.
+/// Maximum number of items that the initial sync scans for one delivery, including items that this
+/// receiver does not get.
 const SCANNED_MAX: usize = 10_000;
 
 /// The bytes before the hash in a key: a tag and a table's id.
@@ -63,8 +64,8 @@ pub struct Feed<'a> {
     pub spec: &'a PartitionSpec,
     /// The region or global index that receives the items.
     pub to: &'a Follower,
-    /// The hash range to send. For a region, it is the overlap of the two partitions; for an index, the range of the
-    /// index partition.
+    /// The hash range to send. For a region, it is the overlap of the two partitions; for an index,
+    /// the range of the index partition.
     pub hashes: RangeInclusive<u64>,
     /// Approximate maximum bytes of items in a delivery.
     pub bytes_max: usize,
@@ -75,7 +76,8 @@ pub struct Feed<'a> {
 pub struct FeedPlace {
     /// The next change to send.
     pub next: ChangePosition,
-    /// During initial sync, the key of the last copied item, or empty before the first. `None` after the sync.
+    /// During initial sync, the key of the last copied item, or empty before the first. `None`
+    /// after the sync.
     pub copying: Option<Bytes>,
 }
 
@@ -84,14 +86,15 @@ pub struct FeedPlace {
 pub struct Delivery {
     /// The item versions to send, including deletions.
     pub versions: Vec<Version>,
-    /// The feed state that the receiver should store. The caller must fill in `deliveries`, based on the receiver's
-    /// count.
+    /// The feed state that the receiver should store. The caller must fill in `deliveries`, based
+    /// on the receiver's count.
     pub source: Source,
     /// Whether there is nothing else to send.
     pub is_all: bool,
     /// Whether the change log has more changes than this delivery covers.
     pub lags: bool,
-    /// Whether the feed read any changes from the change log, even if none of them is for this receiver.
+    /// Whether the feed read any changes from the change log, even if none of them is for this
+    /// receiver.
     pub has_passed: bool,
     /// When the oldest change in this delivery was made, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<u64>,
@@ -138,7 +141,8 @@ struct DeliveryDraft {
     versions: Vec<Version>,
     /// How many of the versions are from the change log. Set when copying starts.
     changed: usize,
-    /// The changed items that are already in the delivery; for an index, with their current keys in it.
+    /// The changed items that are already in the delivery; for an index, with their current keys in
+    /// it.
     seen: BTreeMap<Bytes, Option<Key>>,
     scanned: usize,
     bytes: usize,
@@ -154,8 +158,8 @@ impl DeliveryDraft {
             || self.scanned >= SCANNED_MAX
     }
 
-    /// Resets the limits before the initial sync adds its items, so that a steady flow of changes cannot starve the
-    /// sync.
+    /// Resets the limits before the initial sync adds its items, so that a steady flow of changes
+    /// cannot starve the sync.
     fn begin_copying(&mut self) {
         (self.changed, self.bytes, self.scanned) = (self.versions.len(), 0, 0);
     }
@@ -175,7 +179,8 @@ impl DeliveryDraft {
 }
 
 impl<'a> Receiver<'a> {
-    /// Looks up the region or index `to` in the partition's settings. `None` if they do not list it.
+    /// Looks up the region or index `to` in the partition's settings. `None` if they do not list
+    /// it.
     fn of(to: &Follower, settings: &'a Settings) -> Option<Self> {
         match to {
             Follower::Region(name) => {
@@ -197,11 +202,12 @@ impl<'a> Receiver<'a> {
 }
 
 impl Feed<'_> {
-    /// Builds the delivery that follows `place`, or the first one if `place` is `None`. Returns `None` if the
-    /// partition's settings do not list the receiver.
+    /// Builds the delivery that follows `place`, or the first one if `place` is `None`. Returns
+    /// `None` if the partition's settings do not list the receiver.
     ///
-    /// It reads the current data of this replica, which must be the leader. A replica that lags could send an old
-    /// version of an item after the receiver has learned that the item is deleted.
+    /// It reads the current data of this replica, which must be the leader. A replica that lags
+    /// could send an old version of an item after the receiver has learned that the item is
+    /// deleted.
     ///
     /// # Errors
     /// A fault of the engine, or corrupt data.
@@ -209,13 +215,13 @@ impl Feed<'_> {
         let group = self.spec.group;
         let settings = Settings::read(reader, group)?;
         let Some(to) = Receiver::of(self.to, &settings) else { return Ok(None) };
-        // Read the applied record before the items. Writes after this point have higher stamps, and go into the next
-        // delivery.
+        // Read the applied record before the items. Writes after this point have higher stamps, and
+        // go into the next delivery.
         let record = AppliedRecord::expect(reader, group)?;
         let log = ChangeLog::read(reader, group)?;
         let known = place.filter(|place| place.next.index > log.trimmed).cloned();
-        // The first delivery has no items, only the start position. The receiver stores it, so that a new leader
-        // resumes from the same position after a partly accepted delivery.
+        // The first delivery has no items, only the start position. The receiver stores it, so that
+        // a new leader resumes from the same position after a partly accepted delivery.
         let is_begun = known.is_some();
         let mut place = known.unwrap_or_else(|| FeedPlace::begin(record.mark.index));
         let (from, bytes_max) = (place.next.index, self.bytes_max);
@@ -228,8 +234,8 @@ impl Feed<'_> {
                 place.copying = self.copy(reader, &to, after, &mut draft)?;
             }
         }
-        // Without snapshots of the engine, some changes may have been trimmed during the read. The feed then starts
-        // again.
+        // Without snapshots of the engine, some changes may have been trimmed during the read. The
+        // feed then starts again.
         if from <= ChangeLog::read(reader, group)?.trimmed {
             place = FeedPlace::begin(record.mark.index);
         }
@@ -251,7 +257,8 @@ impl Feed<'_> {
                 },
                 knows_until: self.knows_until(&sources, &to),
                 knows_yours_until: self.knows_yours_until(&sources, &to, &settings),
-                // Read the highest stamp again, because the delivery may contain items written after `record` was read.
+                // Read the highest stamp again, because the delivery may contain items written
+                // after `record` was read.
                 latest: AppliedRecord::expect(reader, group)?.highest_stamp,
                 first_hash: self.spec.hash_start,
                 last_hash: self.spec.hash_end,
@@ -265,7 +272,8 @@ impl Feed<'_> {
         }))
     }
 
-    /// The stamp time up to which this partition has received all writes from every other region except the receiver's.
+    /// The stamp time up to which this partition has received all writes from every other region
+    /// except the receiver's.
     fn knows_until(&self, sources: &Sources, to: &Receiver<'_>) -> u64 {
         let Receiver::Region(regions, to) = to else { return u64::MAX };
         let third = regions.others.iter().filter(|other| other.name != to.name);
@@ -273,8 +281,9 @@ impl Feed<'_> {
         until.unwrap_or(u64::MAX)
     }
 
-    /// The stamp time up to which this partition has received all writes from the feed's target partition. It is 0
-    /// if unknown: during a copy, and while a region joins. It is 1 if no write has arrived.
+    /// The stamp time up to which this partition has received all writes from the feed's target
+    /// partition. It is 0 if unknown: during a copy, and while a region joins. It is 1 if no write
+    /// has arrived.
     fn knows_yours_until(&self, sources: &Sources, to: &Receiver<'_>, settings: &Settings) -> u64 {
         let Receiver::Region(_, to) = to else { return 0 };
         let overlapping = sources.iter().filter(|(name, source)| {
@@ -289,8 +298,8 @@ impl Feed<'_> {
         times.min().unwrap_or(0)
     }
 
-    /// Adds items from the change log to `draft`. Returns `None` at the end of the log, otherwise the highest stamp
-    /// time of the local changes processed.
+    /// Adds items from the change log to `draft`. Returns `None` at the end of the log, otherwise
+    /// the highest stamp time of the local changes processed.
     fn changes(
         &self,
         reader: &dyn Reader,
@@ -312,8 +321,8 @@ impl Feed<'_> {
             }
             let is_own = change.stamp.region.is_local();
             if is_own {
-                // Use the maximum, because stamps are not in log order: the deletion of an expired item has an old
-                // stamp.
+                // Use the maximum, because stamps are not in log order: the deletion of an expired
+                // item has an old stamp.
                 sent_until = sent_until.max(change.stamp.time);
             }
             match to {
@@ -363,14 +372,14 @@ impl Feed<'_> {
             let stored = StoredItem::open(&value, &change.key)?;
             return self.version(regions, &change.key, stored.stamp, Some(stored.item));
         }
-        // The item is deleted. If its tombstone is already removed, use the change's stamp: all regions have received
-        // the deletion anyway.
+        // The item is deleted. If its tombstone is already removed, use the change's stamp: all
+        // regions have received the deletion anyway.
         let deleted = tombstone::read(reader, &change.key)?.map_or(change.stamp, |it| it.stamp);
         self.version(regions, &change.key, deleted, None)
     }
 
-    /// Adds existing items and tombstones with keys above `after`, until the delivery is full. Returns the last key
-    /// read, or `None` if the copy is complete.
+    /// Adds existing items and tombstones with keys above `after`, until the delivery is full.
+    /// Returns the last key read, or `None` if the copy is complete.
     fn copy(
         &self,
         reader: &dyn Reader,

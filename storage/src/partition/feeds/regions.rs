@@ -1,21 +1,22 @@
 //! The regions of a table, as its partitions know them.
 //!
-//! A table of several regions exists in several clusters, and each of them accepts reads and writes. Partitions send
-//! their writes to those of the other regions, see [`feed`](super::feed). The receiver keeps the version of an item
-//! with the later stamp, see [`Merge`](crate::partition::Merge). Of a deleted item, it keeps a
+//! A table of several regions exists in several clusters, and each of them accepts reads and
+//! writes. Partitions send their writes to those of the other regions, see [`feed`](super::feed).
+//! The receiver keeps the version of an item with the later stamp, see
+//! [`Merge`](crate::partition::Merge). Of a deleted item, it keeps a
 //! [`tombstone`](super::tombstone) as long as an older version may arrive (R21).
 //!
-//! While a region is new, the others also forward what they receive from each other. Otherwise, the new region could
-//! miss a deletion: one region has sent it the item, while another region has received the deletion before it knew the
-//! new region, and has already removed the tombstone.
+//! While a region is new, the others also forward what they receive from each other. Otherwise, the
+//! new region could miss a deletion: one region has sent it the item, while another region has
+//! received the deletion before it knew the new region, and has already removed the tombstone.
 
 use bytes::BufMut;
 
 use crate::item::{Region, Stamp};
 use crate::partition::cursor::{self, Cursor};
 
-/// Maximum number of other regions in a partition's settings. It exceeds the limit per table, because several regions
-/// may add new ones concurrently.
+/// Maximum number of other regions in a partition's settings. It exceeds the limit per table,
+/// because several regions may add new ones concurrently.
 pub const OTHERS_MAX: usize = 16;
 
 /// The regions of a table, from the view of one of them.
@@ -47,8 +48,8 @@ impl Regions {
         self.others.iter().find(|other| other.name == name)
     }
 
-    /// Whether a table with three or more regions has a new one. While it does, regions forward the changes that they
-    /// receive.
+    /// Whether a table with three or more regions has a new one. While it does, regions forward the
+    /// changes that they receive.
     #[must_use]
     pub fn is_growing(&self) -> bool {
         self.others.len() > 1 && (self.is_new || self.others.iter().any(|other| other.is_new))

@@ -1,8 +1,9 @@
 //! How far a partition has received the changes of others (R20).
 //!
-//! A *source* is a partition of another region whose range overlaps with that of this partition. Each delivery contains
-//! the number of earlier deliveries. So a repeated delivery, or one from a former leader of the source, does not fit
-//! and is refused. The state of a source is in the same entry as its delivery, so every later leader knows it.
+//! A *source* is a partition of another region whose range overlaps with that of this partition.
+//! Each delivery contains the number of earlier deliveries. So a repeated delivery, or one from a
+//! former leader of the source, does not fit and is refused. The state of a source is in the same
+//! entry as its delivery, so every later leader knows it.
 //!
 //! ```text
 //! format 1 · epoch 8 · deliveries 8 · heard until 8 · knows until 8 · first hash 8 · last hash 8 · is whole 1 · length 4 · place · crc32 of the key and all before
@@ -44,11 +45,11 @@ pub type Sources = BTreeMap<SourceName, Source>;
 /// The progress of replication from a region into a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// The stamp time up to which all writes of the region have arrived: the lowest [`Source::heard_until`] in the
-    /// range.
+    /// The stamp time up to which all writes of the region have arrived: the lowest
+    /// [`Source::heard_until`] in the range.
     pub until: u64,
-    /// The stamp time up to which the sending region has received the writes of third regions: the lowest
-    /// [`Source::knows_until`] in the range.
+    /// The stamp time up to which the sending region has received the writes of third regions: the
+    /// lowest [`Source::knows_until`] in the range.
     pub knows: u64,
     /// Whether all sources in the range have finished their initial sync ([`Source::is_whole`]).
     pub is_whole: bool,
@@ -78,8 +79,8 @@ pub fn encode(source: &Source, key: &[u8]) -> Bytes {
 /// Decodes the state of a source that was read under an engine key.
 ///
 /// # Errors
-/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is newer than this
-/// code.
+/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is
+/// newer than this code.
 pub fn decode(key: &[u8], value: &Bytes) -> Result<Source> {
     let place = KeyedRecord("source", key);
     let mut cursor = cursor::open(key, value, FORMAT, place)?;
@@ -118,8 +119,8 @@ pub fn read(reader: &dyn Reader, spec: &PartitionSpec) -> Result<Sources> {
     Ok(sources)
 }
 
-/// The progress of replication from a region into a partition. It is zero until sources cover the whole range. A
-/// partition of a global index receives from all partitions of its table.
+/// The progress of replication from a region into a partition. It is zero until sources cover the
+/// whole range. A partition of a global index receives from all partitions of its table.
 #[must_use]
 pub fn heard(sources: &Sources, from: &OtherRegion, spec: &PartitionSpec) -> Heard {
     let known = sources.iter().filter(|(name, _)| name.region == from.name);
@@ -144,8 +145,8 @@ pub fn heard(sources: &Sources, from: &OtherRegion, spec: &PartitionSpec) -> Hea
     if next.is_none() { heard } else { Heard::default() }
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
-/// to the same bytes.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result encodes to the same bytes.
 ///
 /// # Panics
 /// If the decoded value encodes to different bytes.

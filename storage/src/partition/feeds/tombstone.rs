@@ -1,13 +1,13 @@
 //! Tombstones: records of deletions, in tables of several regions.
 //!
-//! An older version of a deleted item may still arrive from another region, and must not restore the item. So a
-//! deletion leaves a tombstone with its stamp, which stays until no region can send anything older (R21).
-//! [`Merge`](crate::partition::Merge) describes how the leader uses it. If the item is written again, it has a later
-//! stamp, and the tombstone has no effect.
+//! An older version of a deleted item may still arrive from another region, and must not restore
+//! the item. So a deletion leaves a tombstone with its stamp, which stays until no region can send
+//! anything older (R21). [`Merge`](crate::partition::Merge) describes how the leader uses it. If
+//! the item is written again, it has a later stamp, and the tombstone has no effect.
 //!
-//! A tombstone also contains the time at which the partition created it, by its own stamps. This is needed because the
-//! deletion of an expired item has a stamp that is only a little later than the item's, and other regions receive it
-//! much later.
+//! A tombstone also contains the time at which the partition created it, by its own stamps. This is
+//! needed because the deletion of an expired item has a stamp that is only a little later than the
+//! item's, and other regions receive it much later.
 //!
 //! ```text
 //! format 1 · stamp: time 8, region · taken 8 · crc32 of the key and all before
@@ -32,7 +32,8 @@ pub const FORMAT: u8 = 1;
 pub struct Tombstone {
     /// When and where the item was deleted.
     pub stamp: Stamp,
-    /// The partition's hybrid time when it stored the tombstone. It decides when the tombstone can be removed.
+    /// The partition's hybrid time when it stored the tombstone. It decides when the tombstone can
+    /// be removed.
     pub taken: u64,
 }
 
@@ -51,7 +52,8 @@ impl Tombstone {
 /// Decodes the value that was read under a tombstone's key.
 ///
 /// # Errors
-/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is newer than this code.
+/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is
+/// newer than this code.
 pub fn open(key: &[u8], value: &Bytes) -> Result<Tombstone> {
     let place = KeyedRecord("tombstone", key);
     let mut cursor = cursor::open(key, value, FORMAT, place)?;
@@ -73,8 +75,8 @@ pub fn read(reader: &dyn Reader, item_key: &[u8]) -> Result<Option<Tombstone>> {
     reader.get(&key)?.map(|value| open(&key, &value)).transpose()
 }
 
-/// Checks up to `scanned_max` tombstones, starting after the item key `after`. Returns the item keys of those created
-/// at or before `time`, and the key to resume after if the limit was reached.
+/// Checks up to `scanned_max` tombstones, starting after the item key `after`. Returns the item
+/// keys of those created at or before `time`, and the key to resume after if the limit was reached.
 ///
 /// # Errors
 /// The errors of [`open`], or a fault of the engine.

@@ -9,7 +9,8 @@ use crate::engine::Batch;
 use crate::engine::memory::MemoryEngine;
 use crate::item::Stamp;
 
-/// Two memory engines, with and without snapshots. Each has 40 items under each of the partition keys `a` to `d`.
+/// Two memory engines, with and without snapshots. Each has 40 items under each of the partition
+/// keys `a` to `d`.
 fn engines_with_items() -> Vec<Arc<MemoryEngine>> {
     let engines = engines().map(|engine| {
         let mut leader = Leader::new(engine, &spec());
@@ -232,7 +233,8 @@ fn the_fault_for_a_corrupt_item_names_its_key() {
     }
 }
 
-/// An engine without snapshots, on which an item moves within an index while a page of the index is read.
+/// An engine without snapshots, on which an item moves within an index while a page of the index is
+/// read.
 #[cfg(feature = "engine-sled")]
 #[test]
 fn a_page_contains_an_item_that_moves_within_the_index_meanwhile() {
@@ -275,7 +277,8 @@ fn a_page_contains_an_item_that_moves_within_the_index_meanwhile() {
     let mut moving = Some(change(&before, &after));
     let (done, is_done) = mpsc::channel();
     let page = std::thread::scope(|scope| {
-        // The query calls this deadline check in mid-scan. Use it to move the last item of the index to the front.
+        // The query calls this deadline check in mid-scan. Use it to move the last item of the
+        // index to the front.
         let mut expired = || {
             if let Some(batch) = moving.take() {
                 let (engine, done) = (engine.clone(), done.clone());

@@ -1,17 +1,19 @@
-//! The data generation of a replica (R5): whether the data in its range may be read, and whether it has been replaced.
+//! The data generation of a replica (R5): whether the data in its range may be read, and whether it
+//! has been replaced.
 //!
-//! A strong read gets the current generation, checks its lease, and reads the engine without any lock. The result is
-//! valid only if both the generation and the lease are still valid afterwards. An eventually consistent read does the
-//! same without the lease. Before data in the range is replaced or deleted, the range is closed. Consensus has a
-//! similar check for these readers, for events that it knows of before the applier; this one is for events that only
-//! the applier knows of.
+//! A strong read gets the current generation, checks its lease, and reads the engine without any
+//! lock. The result is valid only if both the generation and the lease are still valid afterwards.
+//! An eventually consistent read does the same without the lease. Before data in the range is
+//! replaced or deleted, the range is closed. Consensus has a similar check for these readers, for
+//! events that it knows of before the applier; this one is for events that only the applier knows
+//! of.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::mutation::{Mutation, planted};
 
-/// A counter that increases whenever reads of a replica's data are blocked or allowed again. Readers use it to detect
-/// that the data was replaced during a read.
+/// A counter that increases whenever reads of a replica's data are blocked or allowed again.
+/// Readers use it to detect that the data was replaced during a read.
 #[derive(Debug, Default)]
 pub struct DataGeneration {
     /// An odd number while reads are allowed, and an even number while they are blocked.
@@ -30,13 +32,15 @@ impl DataGeneration {
         (now % 2 == 1).then_some(GenerationTicket(now))
     }
 
-    /// Whether reads were never blocked since `ticket` was taken, so that the data read since then is valid.
+    /// Whether reads were never blocked since `ticket` was taken, so that the data read since then
+    /// is valid.
     #[must_use]
     pub fn holds(&self, ticket: GenerationTicket) -> bool {
         self.changes.load(Ordering::SeqCst) == ticket.0 || planted(Mutation::GenerationKept)
     }
 
-    /// Blocks reads of the replica's data, and invalidates reads in progress. Only the replica's applier calls this.
+    /// Blocks reads of the replica's data, and invalidates reads in progress. Only the replica's
+    /// applier calls this.
     pub(in crate::partition) fn close(&self) {
         if self.note().is_some() {
             self.changes.fetch_add(1, Ordering::SeqCst);

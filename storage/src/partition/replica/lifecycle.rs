@@ -1,13 +1,15 @@
 //! The start of a replica on a node, and its deletion.
 //!
-//! A replica of a new group starts with an empty range and an artificial first index (R14), because nobody can send it
-//! a snapshot. If the log already knows the group, but the engine was rebuilt, the replica starts by waiting for a
-//! snapshot. In both cases, the replica's record and its applied record are written in one batch.
+//! A replica of a new group starts with an empty range and an artificial first index (R14), because
+//! nobody can send it a snapshot. If the log already knows the group, but the engine was rebuilt,
+//! the replica starts by waiting for a snapshot. In both cases, the replica's record and its
+//! applied record are written in one batch.
 //!
-//! A deletion takes several steps. First, the applied record marks the range as unusable. Then the items are deleted,
-//! some at a time, and the two records together with the last of them. Until then, the range cannot be used again
-//! (R19). Before this, [`discard`] makes the engine remove whole files of these ranges, because deletes need disk space
-//! themselves, and free none before the engine compacts.
+//! A deletion takes several steps. First, the applied record marks the range as unusable. Then the
+//! items are deleted, some at a time, and the two records together with the last of them. Until
+//! then, the range cannot be used again (R19). Before this, [`discard`] makes the engine remove
+//! whole files of these ranges, because deletes need disk space themselves, and free none before
+//! the engine compacts.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -22,13 +24,13 @@ use crate::error::{Error, Result};
 use crate::key::{EngineKey, PartitionRanges, partition_ranges};
 use crate::machine::{AppliedMark, GroupId};
 
-/// Creates a replica in the engine. With `first`, it starts empty at that applied mark; without, it waits for a
-/// snapshot. Does nothing if the replica exists with the same spec.
+/// Creates a replica in the engine. With `first`, it starts empty at that applied mark; without, it
+/// waits for a snapshot. Does nothing if the replica exists with the same spec.
 ///
 /// # Errors
-/// `Error::Corruption` if the range overlaps with that of another replica on this node, which has to be deleted first;
-/// if this replica has started with another record, or is being deleted; or if it should start empty but its range has
-/// items. Otherwise, a fault of the engine.
+/// `Error::Corruption` if the range overlaps with that of another replica on this node, which has
+/// to be deleted first; if this replica has started with another record, or is being deleted; or if
+/// it should start empty but its range has items. Otherwise, a fault of the engine.
 pub fn initialise(
     engine: &dyn Engine,
     spec: &PartitionSpec,
@@ -37,8 +39,8 @@ pub fn initialise(
     initialise_one(engine, &list_sibling_specs(engine, [spec.group].into_iter())?, spec, first)
 }
 
-/// Like [`initialise`], for many replicas, each with its first mark, if it has one. Reads the existing replicas only
-/// once.
+/// Like [`initialise`], for many replicas, each with its first mark, if it has one. Reads the
+/// existing replicas only once.
 ///
 /// # Errors
 /// As for [`initialise`]. The replicas before the one that failed have started.
@@ -54,7 +56,8 @@ pub fn initialise_all(
     Ok(())
 }
 
-/// Creates one replica, after checking that it does not conflict with the `existing` replicas on this node.
+/// Creates one replica, after checking that it does not conflict with the `existing` replicas on
+/// this node.
 fn initialise_one(
     engine: &dyn Engine,
     existing: &[PartitionSpec],
@@ -79,7 +82,8 @@ fn initialise_one(
     }
     let mut record = AppliedRecord::worthless(ReplicaState::AwaitingSnapshot, spec.generation);
     if let Some(mark) = first {
-        // Check that the range is empty. Leftover items would be missing from the counters and from the other replicas.
+        // Check that the range is empty. Leftover items would be missing from the counters and from
+        // the other replicas.
         let mut found = Batch::default();
         stage_deletes(engine, &mut spec.ranges().in_order(), 1, &mut found)?;
         if !found.changes.is_empty() {
@@ -94,12 +98,12 @@ fn initialise_one(
     engine.write(&batch)
 }
 
-/// The deletion of a replica that has no applier any more, including its records. Data of other replicas on this node
-/// is not touched.
+/// The deletion of a replica that has no applier any more, including its records. Data of other
+/// replicas on this node is not touched.
 ///
-/// Each step resumes where the last one stopped, to avoid scanning deleted keys that the engine still keeps. Each step
-/// also increases a counter in the applied record. If the counter shows that the engine has lost a step, the deletion
-/// starts over.
+/// Each step resumes where the last one stopped, to avoid scanning deleted keys that the engine
+/// still keeps. Each step also increases a counter in the applied record. If the counter shows that
+/// the engine has lost a step, the deletion starts over.
 #[derive(Clone, Debug)]
 pub struct Deletion {
     spec: PartitionSpec,
@@ -111,8 +115,9 @@ pub struct Deletion {
 }
 
 impl Deletion {
-    /// Prepares the deletion of the replica `spec`. Skips hashes that belong to other replicas in `existing`, which
-    /// lists this node's replicas of the table. No overlapping replica can start until the deletion is complete.
+    /// Prepares the deletion of the replica `spec`. Skips hashes that belong to other replicas in
+    /// `existing`, which lists this node's replicas of the table. No overlapping replica can start
+    /// until the deletion is complete.
     #[must_use]
     pub fn new(existing: &[PartitionSpec], spec: PartitionSpec) -> Self {
         let PartitionRanges { settings, change_log, sources, changes, expiry, .. } = spec.ranges();
@@ -178,8 +183,9 @@ impl Deletion {
     }
 }
 
-/// Removes the engine files that contain only data of these replicas. Restarts each deletion, because older versions of
-/// deleted keys may reappear. The removal of the replicas must already be durable, in the log or in the engine.
+/// Removes the engine files that contain only data of these replicas. Restarts each deletion,
+/// because older versions of deleted keys may reappear. The removal of the replicas must already be
+/// durable, in the log or in the engine.
 ///
 /// # Errors
 /// A fault of the engine.
@@ -189,8 +195,8 @@ pub fn discard(engine: &dyn Engine, deletions: &mut [Deletion]) -> Result<()> {
     engine.discard(&ranges.collect::<Vec<_>>())
 }
 
-/// Adds deletes for the first keys of some ranges to a batch: at most `limit`, but at least one. The ranges then start
-/// after these keys.
+/// Adds deletes for the first keys of some ranges to a batch: at most `limit`, but at least one.
+/// The ranges then start after these keys.
 pub(in crate::partition) fn stage_deletes(
     reader: &dyn Reader,
     ranges: &mut VecDeque<KeyRange>,
@@ -215,7 +221,8 @@ pub(in crate::partition) fn stage_deletes(
     Ok(())
 }
 
-/// The hashes of a partition that no other replica on this node owns: ranges in order, with both ends included.
+/// The hashes of a partition that no other replica on this node owns: ranges in order, with both
+/// ends included.
 fn own_hashes(existing: &[PartitionSpec], spec: &PartitionSpec) -> Vec<(u64, u64)> {
     let is_other = |other: &&PartitionSpec| other.group != spec.group && other.overlaps(spec);
     let mut others: Vec<&PartitionSpec> = existing.iter().filter(is_other).collect();

@@ -1,8 +1,9 @@
-//! The applied record: the state of a replica, which the engine stores in the same batches as its items.
+//! The applied record: the state of a replica, which the engine stores in the same batches as its
+//! items.
 //!
-//! It contains the last applied entry ([`AppliedMark`], R12), the partition's counters and highest stamp after this
-//! entry, and whether the range contains the partition at all. While a replica waits for a snapshot or installs one,
-//! its range may contain anything or nothing.
+//! It contains the last applied entry ([`AppliedMark`], R12), the partition's counters and highest
+//! stamp after this entry, and whether the range contains the partition at all. While a replica
+//! waits for a snapshot or installs one, its range may contain anything or nothing.
 //!
 //! ```text
 //! version 1 · state 1 · index 8 · term 8 · generation 8 · highest stamp 8 · item count 8 · size in bytes 8
@@ -32,8 +33,8 @@ pub enum ReplicaState {
     /// The replica applies entries. Its data is consistent once the applied index has reached
     /// [`AppliedRecord::complete_from`].
     Serving,
-    /// No usable data: the replica waits for its first snapshot, or a crash has interrupted the installation of one.
-    /// The installation has to start again.
+    /// No usable data: the replica waits for its first snapshot, or a crash has interrupted the
+    /// installation of one. The installation has to start again.
     AwaitingSnapshot,
     /// No usable data: the range is being deleted, and then the replica.
     Deleting,
@@ -61,11 +62,11 @@ pub struct AppliedRecord {
     pub highest_stamp: u64,
     /// The number and size of the items.
     pub counters: Counters,
-    /// The applied index from which the data is consistent. A snapshot taken during writes mixes items from different
-    /// indexes until the log is applied up to here (R18).
+    /// The applied index from which the data is consistent. A snapshot taken during writes mixes
+    /// items from different indexes until the log is applied up to here (R18).
     pub complete_from: u64,
-    /// Counts the batches of snapshot installations and replica deletions. An unexpected value shows that the engine
-    /// has lost a batch.
+    /// Counts the batches of snapshot installations and replica deletions. An unexpected value
+    /// shows that the engine has lost a batch.
     pub install_steps: u64,
 }
 
@@ -118,7 +119,8 @@ impl AppliedRecord {
     /// Reads the applied record of a group's replica.
     ///
     /// # Errors
-    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if
+    /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the applied record of group {}", group.0);
         let format = known_format(value);
@@ -213,8 +215,8 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
     EngineKey::Applied { group }.encode()
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
-/// to the same bytes.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result encodes to the same bytes.
 ///
 /// # Panics
 /// If the decoded value encodes to different bytes.

@@ -1,7 +1,8 @@
 //! A partition's settings: what it stores besides its items, and for which consumers.
 //!
-//! They come from the table's record in the catalog, as [`TableSettings`]. A partition applies them with an entry of
-//! its own log (R10). So every replica, and every later leader, knows with which entry a stream begins and ends.
+//! They come from the table's record in the catalog, as [`TableSettings`]. A partition applies them
+//! with an entry of its own log (R10). So every replica, and every later leader, knows with which
+//! entry a stream begins and ends.
 //!
 //! ```text
 //! format 1 · version 8 · count of streams 2, each: label 8 · view 1 · first entry 8 · last entry 8, or all ones
@@ -29,14 +30,15 @@ use crate::partition::regions::{self, Regions};
 /// The format version for tables without other regions or global indexes.
 pub const FORMAT: u8 = 1;
 
-/// The format for tables in several regions or with global indexes, and the newest one that can be read.
+/// The format for tables in several regions or with global indexes, and the newest one that can be
+/// read.
 pub const FORMAT_WITH_FOLLOWERS: u8 = 2;
 
 /// Maximum length of an attribute's name in bytes. DynamoDB's limit counts characters.
 const ATTRIBUTE_BYTES_MAX: usize = 4 * KEY_ATTRIBUTE_NAME_BYTES_MAX;
 
-/// Maximum number of a table's streams that are kept. All but the last have ended. If there are more, the oldest ones
-/// are dropped.
+/// Maximum number of a table's streams that are kept. All but the last have ended. If there are
+/// more, the oldest ones are dropped.
 pub const STREAMS_MAX: usize = 16;
 
 /// The settings of a table for its partitions: streams, expiry, regions and global indexes.
@@ -66,11 +68,13 @@ pub struct TableIndex {
 /// A stream of a table, which reports the changes of its items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableStream {
-    /// Identifies the stream among those of the table: when it was enabled, in milliseconds since the Unix epoch.
+    /// Identifies the stream among those of the table: when it was enabled, in milliseconds since
+    /// the Unix epoch.
     pub label: u64,
     /// The images of each item that the stream contains.
     pub view: StreamView,
-    /// Whether the stream is enabled. A disabled stream can be read as long as its changes are kept.
+    /// Whether the stream is enabled. A disabled stream can be read as long as its changes are
+    /// kept.
     pub is_on: bool,
 }
 
@@ -87,8 +91,8 @@ pub struct Settings {
     pub regions: Option<Regions>,
     /// The table's global indexes.
     pub indexes: Vec<TableIndex>,
-    /// Changes received from other regions are forwarded if their entry index is at most this value. `u64::MAX` while a
-    /// new region is joining.
+    /// Changes received from other regions are forwarded if their entry index is at most this
+    /// value. `u64::MAX` while a new region is joining.
     pub passed_on_until: u64,
 }
 
@@ -97,8 +101,8 @@ pub struct Settings {
 pub struct Expiry {
     /// The attribute with the expiry time, in seconds since the Unix epoch.
     pub attribute: String,
-    /// Whether all expiring items are in the expiry queue. False until the items written before expiry was enabled have
-    /// been added.
+    /// Whether all expiring items are in the expiry queue. False until the items written before
+    /// expiry was enabled have been added.
     pub is_queued: bool,
 }
 
@@ -125,7 +129,8 @@ pub struct Images {
 }
 
 impl Settings {
-    /// Returns the partition's settings after the entry at `index` applies the new table settings `table`.
+    /// Returns the partition's settings after the entry at `index` applies the new table settings
+    /// `table`.
     #[must_use]
     pub fn take_up(&self, table: &TableSettings, index: u64) -> Self {
         let dropped = table.streams.len().saturating_sub(STREAMS_MAX);
@@ -156,21 +161,22 @@ impl Settings {
         Self { version, streams, expiry, regions, indexes, passed_on_until }
     }
 
-    /// Which item images the change log stores for local writes. `None` if no stream, region or global index needs the
-    /// changes. Only streams need images.
+    /// Which item images the change log stores for local writes. `None` if no stream, region or
+    /// global index needs the changes. Only streams need images.
     #[must_use]
     pub fn images(&self) -> Option<Images> {
         self.images_if(self.regions.is_some() || !self.indexes.is_empty())
     }
 
-    /// Which item images the change log stores for writes from other regions. `None` if such writes are not logged.
+    /// Which item images the change log stores for writes from other regions. `None` if such writes
+    /// are not logged.
     #[must_use]
     pub fn images_of_merged(&self) -> Option<Images> {
         self.images_if(self.passes_on() || !self.indexes.is_empty())
     }
 
-    /// Extracts the attributes that are keys of global indexes. The change log stores only these if no stream needs the
-    /// whole old item.
+    /// Extracts the attributes that are keys of global indexes. The change log stores only these if
+    /// no stream needs the whole old item.
     ///
     /// # Errors
     /// `Error::Corruption` if the item is invalid.
@@ -257,8 +263,8 @@ impl Settings {
     /// Reads the settings of a group's partition.
     ///
     /// # Errors
-    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than
-    /// this code.
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if
+    /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the settings of group {}", group.0);
         let has_followers = value.first() != Some(&FORMAT);
@@ -332,8 +338,8 @@ pub(in crate::partition) fn key_of(group: GroupId) -> Bytes {
     EngineKey::Settings { group }.encode()
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
-/// to the same bytes.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result encodes to the same bytes.
 ///
 /// # Panics
 /// If the decoded value encodes to different bytes.

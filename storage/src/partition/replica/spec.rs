@@ -1,8 +1,9 @@
-//! The description of a partition, and the record of it that a node stores for each of its replicas.
+//! The description of a partition, and the record of it that a node stores for each of its
+//! replicas.
 //!
-//! This record makes a replica the owner of its range (R19): it is checked before anything is written to a range or
-//! deleted from it. It comes from the catalog. Each node has a copy, so that it can start its replicas before it can
-//! reach any other node.
+//! This record makes a replica the owner of its range (R19): it is checked before anything is
+//! written to a range or deleted from it. It comes from the catalog. Each node has a copy, so that
+//! it can start its replicas before it can reach any other node.
 //!
 //! ```text
 //! version 1 · group 8 · table id 4 · generation 8 · first hash 8 · last hash 8 · replica 8 · table name · region
@@ -11,8 +12,9 @@
 //! · of each local index, if there are any: name · sort key · projection 1 (1 all, 2 keys, 3 and these) · count of attributes 2, each
 //! · crc32 of the key and all before
 //! ```
-//! A name is its length in two bytes, and its text. A key is its attribute's type (1 string, 2 number, 3 binary) and
-//! name. A key of a global index may have several attributes; all but the last have 128 added to their type.
+//! A name is its length in two bytes, and its text. A key is its attribute's type (1 string, 2
+//! number, 3 binary) and name. A key of a global index may have several attributes; all but the
+//! last have 128 added to their type.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -41,15 +43,15 @@ pub const FORMAT: u8 = 1;
 /// The format for partitions of a global index, and the newest one that can be read.
 pub const FORMAT_OF_INDEX: u8 = 2;
 
-/// Maximum length of the name of a table or an index. An index has its table's name, one more character, and its own
-/// name.
+/// Maximum length of the name of a table or an index. An index has its table's name, one more
+/// character, and its own name.
 const NAME_BYTES_MAX: usize = 2 * TABLE_NAME_BYTES_MAX + 1;
 
 /// The keys of the records of one table start with the same bytes: a tag and the table's id.
 const TABLE_PREFIX_BYTES: usize = 1 + 4;
 
-/// Maximum number of members of a partition, and of voters of a group. A partition on nine nodes needs fewer, even
-/// while all its members are being replaced.
+/// Maximum number of members of a partition, and of voters of a group. A partition on nine nodes
+/// needs fewer, even while all its members are being replaced.
 pub const MEMBERS_MAX: usize = 32;
 
 /// A replica of a partition, and its node.
@@ -80,7 +82,8 @@ pub struct PartitionSpec {
     pub key_schema: KeySchema,
     /// The name of this region in stamps; empty while the table is in one cluster only.
     pub region: Region,
-    /// The partition's replicas when this one was created. Later members are in the applied record and in the log (R26).
+    /// The partition's replicas when this one was created. Later members are in the applied record
+    /// and in the log (R26).
     pub members: Vec<Member>,
     /// The id of this replica.
     pub replica: u64,
@@ -194,7 +197,8 @@ impl PartitionSpec {
     /// Reads the record of a group's replica.
     ///
     /// # Errors
-    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the value is invalid or belongs to another group; `Error::Version` if
+    /// it is newer than this code.
     pub fn decode(group: GroupId, value: &Bytes) -> Result<Self> {
         let place = format!("the record of the replica of group {}", group.0);
         let is_index = value.first().is_some_and(|version| *version > FORMAT);
@@ -405,8 +409,8 @@ fn list_with_prefix(
     Ok(specs)
 }
 
-/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks that the result encodes
-/// to the same bytes.
+/// For fuzzing. Decodes any bytes, once as they are and once with a correct checksum, and checks
+/// that the result encodes to the same bytes.
 ///
 /// # Panics
 /// If the decoded value encodes to different bytes.

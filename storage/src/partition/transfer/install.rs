@@ -1,19 +1,23 @@
-//! Installs a snapshot: clears the range, loads the chunks, and only then marks anything as applied (R18).
+//! Installs a snapshot: clears the range, loads the chunks, and only then marks anything as applied
+//! (R18).
 //!
-//! Before this, the caller has written all frames to synced files, and has recorded in its log that the group restarts
-//! at the snapshot. Then it calls these steps on the apply thread, as fast as it likes:
+//! Before this, the caller has written all frames to synced files, and has recorded in its log that
+//! the group restarts at the snapshot. Then it calls these steps on the apply thread, as fast as it
+//! likes:
 //!
 //! ```text
 //!   begin_install(header) · clear_some(limit) until true · install_chunk(frame)* · finish_install(footer)
 //! ```
 //!
-//! From the first step to the last, the applied record says that the replica waits for a snapshot, and its mark has
-//! index 0. A crash in between does not change this, nor does an engine that loses the last batches, and the caller
-//! starts again from its files. The caller needs the files until the engine has been flushed after the last step. Every
-//! step increases a counter in the applied record. So if the engine has lost an earlier step, the next one notices it.
+//! From the first step to the last, the applied record says that the replica waits for a snapshot,
+//! and its mark has index 0. A crash in between does not change this, nor does an engine that loses
+//! the last batches, and the caller starts again from its files. The caller needs the files until
+//! the engine has been flushed after the last step. Every step increases a counter in the applied
+//! record. So if the engine has lost an earlier step, the next one notices it.
 //!
-//! The range is closed to readers before the first step. It opens once the replica has applied everything that the
-//! sender had applied when it read the last chunk. Before that, the items are as of different entries.
+//! The range is closed to readers before the first step. It opens once the replica has applied
+//! everything that the sender had applied when it read the last chunk. Before that, the items are
+//! as of different entries.
 
 use std::collections::VecDeque;
 
@@ -33,20 +37,20 @@ use crate::partition::spec::PartitionSpec;
 /// A snapshot that is being installed.
 pub(in crate::partition) struct Installation {
     reader: SnapshotReader,
-    /// The ranges that may still contain old data. They shrink as keys are deleted, so that no step scans deleted keys
-    /// again.
+    /// The ranges that may still contain old data. They shrink as keys are deleted, so that no step
+    /// scans deleted keys again.
     to_clear: VecDeque<KeyRange>,
     /// The step counter in the applied record after the last step.
     steps: u64,
 }
 
 impl PartitionApplier {
-    /// Starts to install the snapshot with this header. From now on, the replica's old data is unusable. Cancels an
-    /// earlier installation.
+    /// Starts to install the snapshot with this header. From now on, the replica's old data is
+    /// unusable. Cancels an earlier installation.
     ///
     /// # Errors
-    /// `Error::Corruption` if the header is invalid, belongs to another partition or generation, or is older than what
-    /// is applied; a fault of the engine.
+    /// `Error::Corruption` if the header is invalid, belongs to another partition or generation, or
+    /// is older than what is applied; a fault of the engine.
     pub fn begin_install(&mut self, header: &Bytes) -> Result<()> {
         let reader = SnapshotReader::new(header)?;
         let record = self.record()?;
@@ -95,8 +99,8 @@ impl PartitionApplier {
     /// Loads the next chunk.
     ///
     /// # Errors
-    /// `Error::Corruption` if it is not the next chunk of this snapshot; a fault of the engine. In both cases, the
-    /// installation has to start again.
+    /// `Error::Corruption` if it is not the next chunk of this snapshot; a fault of the engine. In
+    /// both cases, the installation has to start again.
     pub fn install_chunk(&mut self, frame: &Bytes) -> Result<()> {
         let Some(installation) = self.installation.as_mut().filter(|it| it.to_clear.is_empty())
         else {
@@ -107,12 +111,12 @@ impl PartitionApplier {
         self.step(Batch { changes })
     }
 
-    /// Completes the installation: the entries up to the mark in the snapshot's header are applied now. Returns this
-    /// mark.
+    /// Completes the installation: the entries up to the mark in the snapshot's header are applied
+    /// now. Returns this mark.
     ///
     /// # Errors
-    /// `Error::Corruption` if the footer is not that of this snapshot, or chunks are missing; a fault of the engine. In
-    /// both cases, the installation has to start again.
+    /// `Error::Corruption` if the footer is not that of this snapshot, or chunks are missing; a
+    /// fault of the engine. In both cases, the installation has to start again.
     pub fn finish_install(&mut self, frame: &Bytes) -> Result<AppliedMark> {
         let installation = self.installation.take().filter(|it| it.to_clear.is_empty());
         let Some(Installation { reader, steps, .. }) = installation.map(|it| *it) else {
@@ -138,7 +142,8 @@ impl PartitionApplier {
         Ok(record.mark)
     }
 
-    /// Writes the batch of one step, with the step counter. If this fails, the installation is cancelled.
+    /// Writes the batch of one step, with the step counter. If this fails, the installation is
+    /// cancelled.
     fn step(&mut self, mut batch: Batch) -> Result<()> {
         let Some(mut installation) = self.installation.take() else {
             return Err(self.fault("no snapshot is being installed"));

@@ -1,5 +1,5 @@
-//! A partition as a sequence of checksummed frames: a header, chunks with all its data in key order, and a footer
-//! (R18).
+//! A partition as a sequence of checksummed frames: a header, chunks with all its data in key
+//! order, and a footer (R18).
 //!
 //! ```text
 //! frame    version 1 · kind 1 · body · crc32 of the snapshot's id (not of a header) and all before
@@ -9,14 +9,16 @@
 //! footer   kind 3: count of chunks 4 · count of pairs 8 · index E 8
 //! ```
 //!
-//! S is the applied index after which the log continues the snapshot. E is the applied index of the sender after it has
-//! read the last chunk. If the engine has snapshots, both are the same. Otherwise, writes continue between the chunks,
-//! and each value is as of some entry from S to E. Entries contain absolute values only, so applying those after S
-//! results in the partition as of E.
+//! S is the applied index after which the log continues the snapshot. E is the applied index of the
+//! sender after it has read the last chunk. If the engine has snapshots, both are the same.
+//! Otherwise, writes continue between the chunks, and each value is as of some entry from S to E.
+//! Entries contain absolute values only, so applying those after S results in the partition as of
+//! E.
 //!
-//! Both indexes are read while no batch can be in progress: [`begin_snapshot`] and [`SnapshotWriter::finish`] take the
-//! applier, which is then not applying. Otherwise, on an engine that isolates only single gets, a reader could see an
-//! applied record before the items of its batch, or after them.
+//! Both indexes are read while no batch can be in progress: [`begin_snapshot`] and
+//! [`SnapshotWriter::finish`] take the applier, which is then not applying. Otherwise, on an engine
+//! that isolates only single gets, a reader could see an applied record before the items of its
+//! batch, or after them.
 //!
 //! A chunk never contains data of the replica itself: its record, or its applied record.
 //!
@@ -68,7 +70,8 @@ pub struct SnapshotHeader {
     pub hash_end: u64,
     /// The version of the partition's hash range.
     pub generation: u64,
-    /// The last applied entry when the snapshot started (S in the module's description), and the members at that time.
+    /// The last applied entry when the snapshot started (S in the module's description), and the
+    /// members at that time.
     pub mark: AppliedMark,
     /// The partition's highest stamp as of `mark`.
     pub highest_stamp: u64,
@@ -83,8 +86,8 @@ pub struct SnapshotFooter {
     pub chunks: u32,
     /// The number of key-value pairs in all chunks.
     pub pairs: u64,
-    /// The sender's applied index after it read the last chunk. The receiver's data is consistent once it has applied
-    /// this index.
+    /// The sender's applied index after it read the last chunk. The receiver's data is consistent
+    /// once it has applied this index.
     pub end_index: u64,
 }
 
@@ -123,8 +126,8 @@ impl SnapshotHeader {
         }
     }
 
-    /// The key ranges to send. They exclude change log records after `mark`, which the receiver creates when it applies
-    /// the later entries.
+    /// The key ranges to send. They exclude change log records after `mark`, which the receiver
+    /// creates when it applies the later entries.
     fn ranges(&self) -> Vec<KeyRange> {
         let mut ranges =
             partition_ranges(self.group, self.table_id, self.hash_start, self.hash_end);
@@ -223,8 +226,8 @@ impl SnapshotFooter {
     }
 }
 
-/// For fuzzing. Decodes any bytes as frames, once as they are and once with a correct checksum, and checks that a header
-/// encodes to the same bytes. Returns the pairs, if the bytes are a chunk.
+/// For fuzzing. Decodes any bytes as frames, once as they are and once with a correct checksum, and
+/// checks that a header encodes to the same bytes. Returns the pairs, if the bytes are a chunk.
 ///
 /// # Panics
 /// If a decoded header encodes to different bytes, or a chunk's pairs are miscounted.

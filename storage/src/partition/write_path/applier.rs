@@ -1,18 +1,20 @@
 //! Applies committed entries to the engine, on every replica.
 //!
-//! A call stages its entries into one batch: their puts and deletes, and the applied record as of the last entry. So
-//! even if a crash loses batches, the engine contains a prefix of the entries and records which one. Several
-//! replicas may share a batch: see [`PartitionApplier::stage`].
+//! A call stages its entries into one batch: their puts and deletes, and the applied record as of
+//! the last entry. So even if a crash loses batches, the engine contains a prefix of the entries
+//! and records which one. Several replicas may share a batch: see [`PartitionApplier::stage`].
 //!
 //! # Invariants
-//! - An entry is skipped, but counts as applied, if Raft created it itself (no payload), if its Raft term is not the
-//!   term in which it was evaluated, or if its generation is not the replica's (R1). All replicas skip the same
-//!   entries, because this depends only on the log and the applied record.
-//! - Nothing is written outside the replica's own range, and no entry is applied after a gap. Either stops the replica.
-//! - The applied record is cached between batches only while readers may read the range. An engine that was reopened
-//!   after a fault, perhaps of another replica, contains less than before (R11). So before an engine is reopened, the
-//!   caller must suspend all readers and make sure that no applier is being called. Evaluation must wait until the lost
-//!   entries are applied again.
+//! - An entry is skipped, but counts as applied, if Raft created it itself (no payload), if its
+//!   Raft term is not the term in which it was evaluated, or if its generation is not the replica's
+//!   (R1). All replicas skip the same entries, because this depends only on the log and the applied
+//!   record.
+//! - Nothing is written outside the replica's own range, and no entry is applied after a gap.
+//!   Either stops the replica.
+//! - The applied record is cached between batches only while readers may read the range. An engine
+//!   that was reopened after a fault, perhaps of another replica, contains less than before (R11).
+//!   So before an engine is reopened, the caller must suspend all readers and make sure that no
+//!   applier is being called. Evaluation must wait until the lost entries are applied again.
 
 use std::sync::Arc;
 
@@ -42,12 +44,13 @@ pub struct PartitionApplier {
     pub(in crate::partition) installation: Option<Box<Installation>>,
     /// The cached applied record after the last batch. Valid until the data generation changes.
     cached: Option<(GenerationTicket, AppliedRecord)>,
-    /// The highest applied index that readers may have seen. If the engine loses batches, reads are blocked until this
-    /// index is applied again.
+    /// The highest applied index that readers may have seen. If the engine loses batches, reads are
+    /// blocked until this index is applied again.
     pub(in crate::partition) highest_index: u64,
 }
 
-/// Writes a batch that was filled by [`PartitionApplier::stage`]: the data and the applied index together (R12).
+/// Writes a batch that was filled by [`PartitionApplier::stage`]: the data and the applied index
+/// together (R12).
 ///
 /// # Errors
 /// The engine fails to write the batch.
@@ -64,11 +67,12 @@ pub fn write_entries(engine: &dyn Engine, batch: &Batch) -> Result<()> {
 }
 
 impl PartitionApplier {
-    /// Opens the applier of a replica that [`initialise`](crate::partition::initialise) has created on this engine.
+    /// Opens the applier of a replica that [`initialise`](crate::partition::initialise) has created
+    /// on this engine.
     ///
     /// # Errors
-    /// `Error::Corruption` if the replica has no valid applied record, or is being deleted; `Error::Version` if the
-    /// record is newer than this code; a fault of the engine.
+    /// `Error::Corruption` if the replica has no valid applied record, or is being deleted;
+    /// `Error::Version` if the record is newer than this code; a fault of the engine.
     pub fn open(engine: Arc<dyn Engine>, spec: Arc<PartitionSpec>) -> Result<Self> {
         let record = AppliedRecord::expect(engine.as_ref(), spec.group)?;
         let applier = Self {
@@ -89,20 +93,21 @@ impl PartitionApplier {
         Ok(applier)
     }
 
-    /// Readers use this to check whether the range may be read, and whether its data has been replaced (R5).
+    /// Readers use this to check whether the range may be read, and whether its data has been
+    /// replaced (R5).
     #[must_use]
     pub fn data_generation(&self) -> Arc<DataGeneration> {
         Arc::clone(&self.generation)
     }
 
-    /// Blocks reads of the range, because the engine is about to be reopened and may lose batches. Reads are possible
-    /// again once the replica has applied everything that it had applied before.
+    /// Blocks reads of the range, because the engine is about to be reopened and may lose batches.
+    /// Reads are possible again once the replica has applied everything that it had applied before.
     pub fn suspend_reads(&self) {
         self.generation.close();
     }
 
-    /// Allows reads of the range again after [`PartitionApplier::suspend_reads`], if the engine has lost nothing of it,
-    /// or if everything that it lost is applied again.
+    /// Allows reads of the range again after [`PartitionApplier::suspend_reads`], if the engine has
+    /// lost nothing of it, or if everything that it lost is applied again.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -111,8 +116,8 @@ impl PartitionApplier {
         Ok(())
     }
 
-    /// Blocks reads of the range until `index` is applied. The engine was rebuilt, and may contain older data than
-    /// clients have already read.
+    /// Blocks reads of the range until `index` is applied. The engine was rebuilt, and may contain
+    /// older data than clients have already read.
     ///
     /// # Errors
     /// A fault of the engine, or a corrupt record.
@@ -130,7 +135,8 @@ impl PartitionApplier {
         AppliedRecord::expect(self.engine.as_ref(), self.spec.group)
     }
 
-    /// Applies `entries`, and sets the applied position to `mark` in the same batch, because the entries before that are lost (R33).
+    /// Applies `entries`, and sets the applied position to `mark` in the same batch, because the
+    /// entries before that are lost (R33).
     ///
     /// # Errors
     /// As for [`Applier::apply`].
@@ -141,8 +147,8 @@ impl PartitionApplier {
         self.engine.write(&batch)
     }
 
-    /// Adds consecutive entries to a batch for the engine, which may also contain those of other replicas. Call
-    /// [`PartitionApplier::written`] once the engine has the batch.
+    /// Adds consecutive entries to a batch for the engine, which may also contain those of other
+    /// replicas. Call [`PartitionApplier::written`] once the engine has the batch.
     ///
     /// # Errors
     /// As for [`Applier::apply`]. The batch is then unchanged.
@@ -170,8 +176,8 @@ impl PartitionApplier {
         Ok(Staged(record))
     }
 
-    /// Call this after the staged batch is written to the engine. Caches the applied record, and allows reads if the
-    /// data is complete.
+    /// Call this after the staged batch is written to the engine. Caches the applied record, and
+    /// allows reads if the data is complete.
     pub fn written(&mut self, Staged(record): Staged) {
         self.open_if_complete(&record);
         self.cached = self.generation.note().map(|ticket| (ticket, record));
@@ -241,7 +247,8 @@ impl PartitionApplier {
     }
 
     pub(in crate::partition) fn open_if_complete(&self, record: &AppliedRecord) {
-        // Allow reads only once all lost entries are applied again, so that no client sees older data than before.
+        // Allow reads only once all lost entries are applied again, so that no client sees older
+        // data than before.
         if record.is_complete() && record.mark.index >= self.highest_index {
             self.generation.open();
         }
@@ -252,7 +259,8 @@ impl PartitionApplier {
     }
 }
 
-/// Invalidates reads in progress, because the replica's data may be deleted once its applier is dropped (R5).
+/// Invalidates reads in progress, because the replica's data may be deleted once its applier is
+/// dropped (R5).
 impl Drop for PartitionApplier {
     fn drop(&mut self) {
         self.generation.close();

@@ -1,7 +1,8 @@
-//! Item collections: the total size of all items with the same partition key, including their entries in local indexes.
+//! Item collections: the total size of all items with the same partition key, including their
+//! entries in local indexes.
 //!
-//! Only tables with local indexes limit this size (DynamoDB's 10 GB for each partition key). So only their writes count
-//! it, and each also stores the new size of its collection.
+//! Only tables with local indexes limit this size (DynamoDB's 10 GB for each partition key). So
+//! only their writes count it, and each also stores the new size of its collection.
 //!
 //! ```text
 //! format 1 · size in bytes 8 · crc32 of the key and all before
@@ -27,7 +28,8 @@ pub fn seal(key: &[u8], size_bytes: u64) -> Bytes {
 /// Decodes the size in bytes that was read under a collection's key.
 ///
 /// # Errors
-/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is newer than this code.
+/// `Error::Corruption` if the value is invalid or belongs to another key; `Error::Version` if it is
+/// newer than this code.
 pub fn open(key: &[u8], value: &Bytes) -> Result<u64> {
     let place = KeyedRecord("collection", key);
     let mut cursor = cursor::open(key, value, FORMAT, place)?;

@@ -15,14 +15,16 @@
 //!                or kind 5, trim the changes of an entry from the change log: its index 8 · number of its changes 4
 //! ```
 //!
-//! Integers are big endian. All values are absolute (R10), so a replica applies an entry without reading anything
-//! first. There is no checksum, because the log and the transport have their own, and so does every value.
+//! Integers are big endian. All values are absolute (R10), so a replica applies an entry without
+//! reading anything first. There is no checksum, because the log and the transport have their own,
+//! and so does every value.
 //!
-//! An entry that *requests checksums* marks a place in the log where all replicas can be compared while writes
-//! continue. Each replica that applies it keeps a view of the partition as of this entry, see [`up_to_sums`].
+//! An entry that *requests checksums* marks a place in the log where all replicas can be compared
+//! while writes continue. Each replica that applies it keeps a view of the partition as of this
+//! entry, see [`up_to_sums`].
 //!
-//! The space for the header is reserved while a turn fills the payload, so that sealing it copies nothing. Decoding
-//! copies nothing, either: keys and values are slices of the entry.
+//! The space for the header is reserved while a turn fills the payload, so that sealing it copies
+//! nothing. Decoding copies nothing, either: keys and values are slices of the entry.
 
 use bytes::{BufMut, Bytes};
 
@@ -176,8 +178,8 @@ pub fn asks_for_sums(data: &[u8]) -> bool {
     }
 }
 
-/// Splits committed entries after each one that requests checksums, so that the checksum can be taken exactly at that
-/// entry.
+/// Splits committed entries after each one that requests checksums, so that the checksum can be
+/// taken exactly at that entry.
 pub fn up_to_sums(entries: &[Committed]) -> impl Iterator<Item = &[Committed]> {
     let are_late = planted(Mutation::SumsLate);
     entries.split_inclusive(move |entry| asks_for_sums(&entry.data) && !are_late)
@@ -207,7 +209,8 @@ impl Entry {
     /// Decodes the result of [`seal`]. `index` is for errors.
     ///
     /// # Errors
-    /// `Error::Corruption` if the bytes are invalid; `Error::Version` if they are newer than this code.
+    /// `Error::Corruption` if the bytes are invalid; `Error::Version` if they are newer than this
+    /// code.
     pub fn decode(index: u64, data: &Bytes) -> Result<Self> {
         if let Some(&version) = data.first()
             && version > FORMAT_WITH_CHANGES
@@ -237,8 +240,8 @@ impl Entry {
             counters: Counters { item_count: cursor.u64()?, size_bytes: cursor.u64()? },
             asks_for_sums,
         };
-        // Each write takes at least 5 bytes (kind and length). Reject a count that cannot fit in the remaining bytes
-        // before allocating memory for it.
+        // Each write takes at least 5 bytes (kind and length). Reject a count that cannot fit in
+        // the remaining bytes before allocating memory for it.
         if cursor.len() / 5 < count {
             return None;
         }
@@ -295,8 +298,8 @@ impl Entry {
 /// If the decoded value encodes to different bytes.
 pub fn fuzz_decode(data: &[u8]) -> Option<Entry> {
     let entry = Entry::decode(0, &Bytes::copy_from_slice(data)).ok()?;
-    // Skip the comparison if the input uses the change log format without needing it, because `encode` then chooses an
-    // older format.
+    // Skip the comparison if the input uses the change log format without needing it, because
+    // `encode` then chooses an older format.
     let uses_change_log = |write: &Write| !matches!(write, Write::Plain(_));
     if data[0] != FORMAT_WITH_CHANGES || entry.writes.iter().any(uses_change_log) {
         assert_eq!(entry.encode(), data, "{entry:?}");

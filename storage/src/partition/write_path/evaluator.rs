@@ -1,39 +1,40 @@
 //! Evaluates requests on the leader: turns them into absolute writes and outcomes.
 //!
-//! Every request sees the newest image of its item, which may be in flight (in the overlay) or applied (in the engine).
-//! Its changes go into the entry of this turn as stored values, and into the overlay as images. A write that replaces a
-//! whole item without a condition may not need the old item, if enough is known about it, see [`known`](super::known).
+//! Every request sees the newest image of its item, which may be in flight (in the overlay) or
+//! applied (in the engine). Its changes go into the entry of this turn as stored values, and into
+//! the overlay as images. A write that replaces a whole item without a condition may not need the
+//! old item, if enough is known about it, see [`known`](super::known).
 //!
 //! # The hybrid clock
-//! Every write gets a stamp: the turn's wall clock in milliseconds, shifted up by 16 bits, or one more than the
-//! partition's highest stamp if that is greater. So stamps always increase within a partition, even if its leader
-//! changes: the highest stamp is in every entry and in the applied record, and a new leader continues after it. The
-//! stamps of a refused entry are not used again.
+//! Every write gets a stamp: the turn's wall clock in milliseconds, shifted up by 16 bits, or one
+//! more than the partition's highest stamp if that is greater. So stamps always increase within a
+//! partition, even if its leader changes: the highest stamp is in every entry and in the applied
+//! record, and a new leader continues after it. The stamps of a refused entry are not used again.
 //!
 //! # Counters
-//! Items and bytes are counted including the overlay (R10), and each entry contains the counters after it. Each entry
-//! in flight also remembers the counters before it, in case it is refused. The same is true for the size of the change
-//! log and for the settings.
+//! Items and bytes are counted including the overlay (R10), and each entry contains the counters
+//! after it. Each entry in flight also remembers the counters before it, in case it is refused. The
+//! same is true for the size of the change log and for the settings.
 //!
 //! # Changes
-//! If the [`settings`](crate::partition::settings) require it, each write that changes an item has a note for the
-//! change log, and the entry contains the new size of the log. If nobody reads a partition's changes, this costs
-//! nothing.
+//! If the [`settings`](crate::partition::settings) require it, each write that changes an item has
+//! a note for the change log, and the entry contains the new size of the log. If nobody reads a
+//! partition's changes, this costs nothing.
 //!
 //! # Expiry
-//! If items expire, a write also queues its item under its expiry time, unless it is already queued under an earlier
-//! one, see [`expiry`](super::expiry).
+//! If items expire, a write also queues its item under its expiry time, unless it is already queued
+//! under an earlier one, see [`expiry`](super::expiry).
 //!
 //! # Other regions
 //! Versions from other regions are merged: the later version of an item wins.
 //!
 //! # Invariants
-//! - A request that changes nothing writes nothing, not even a stamp. There are three exceptions: a request for
-//!   checksums creates an entry, an item may be removed from the expiry queue, and in tables of several regions, a
-//!   write that leaves an item as it is updates its stamp.
+//! - A request that changes nothing writes nothing, not even a stamp. There are three exceptions: a
+//!   request for checksums creates an entry, an item may be removed from the expiry queue, and in
+//!   tables of several regions, a write that leaves an item as it is updates its stamp.
 //! - An outcome depends on the newest entry whose image it has read, or on its own entry (R4).
-//! - Entries are sealed in the order of their indexes, and refused in reverse order. Later entries are refused together
-//!   with an earlier one, because they were evaluated on top of it.
+//! - Entries are sealed in the order of their indexes, and refused in reverse order. Later entries
+//!   are refused together with an earlier one, because they were evaluated on top of it.
 
 mod collections;
 mod item_changes;
@@ -68,7 +69,8 @@ use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::machine::{Draft, Evaluated, Evaluator};
 
-/// Maximum bytes of old and new items that the writes of a request add to an entry: enough for any item with its keys.
+/// Maximum bytes of old and new items that the writes of a request add to an entry: enough for any
+/// item with its keys.
 const IMAGE_BUDGET_BYTES: usize = LOGGED_WRITE_BYTES_MAX + (64 << 10);
 
 /// Evaluates requests while its replica leads.
@@ -88,7 +90,8 @@ pub struct PartitionEvaluator {
     state: PartitionState,
     /// The entries in flight, oldest first.
     in_flight: VecDeque<InFlightEntry>,
-    /// How many more bytes of images the current request may add for the change log, beyond its estimated weight.
+    /// How many more bytes of images the current request may add for the change log, beyond its
+    /// estimated weight.
     image_budget: usize,
     /// The value of `image_budget` at the start of a request.
     image_budget_max: usize,
@@ -97,7 +100,8 @@ pub struct PartitionEvaluator {
 }
 
 impl PartitionEvaluator {
-    /// The evaluator of a replica on this engine. It does not lead yet. All partitions of a node share `known`.
+    /// The evaluator of a replica on this engine. It does not lead yet. All partitions of a node
+    /// share `known`.
     #[must_use]
     pub fn new(engine: Arc<dyn Engine>, spec: Arc<PartitionSpec>, known: Arc<KnownItems>) -> Self {
         Self {
@@ -117,8 +121,8 @@ impl PartitionEvaluator {
         }
     }
 
-    /// Lowers the bytes of old and new items that one request may add to an entry, for a log with small records.
-    /// Writes beyond the limit end with [`WriteError::NoRoom`].
+    /// Lowers the bytes of old and new items that one request may add to an entry, for a log with
+    /// small records. Writes beyond the limit end with [`WriteError::NoRoom`].
     #[must_use]
     pub fn with_image_bytes_max(self, bytes: usize) -> Self {
         Self { image_budget_max: bytes.min(IMAGE_BUDGET_BYTES), ..self }
@@ -147,9 +151,9 @@ impl Evaluator for PartitionEvaluator {
     type Request = PartitionRequest;
     type Outcome = PartitionOutcome;
 
-    /// Estimates the bytes that the request adds to an entry. An update counts as the size of its item in the overlay,
-    /// or as [`UPDATE_WEIGHT_BYTES`]. The real size may be larger by one item, and by up to [`LOGGED_WRITE_BYTES_MAX`]
-    /// of old items for the change log.
+    /// Estimates the bytes that the request adds to an entry. An update counts as the size of its
+    /// item in the overlay, or as [`UPDATE_WEIGHT_BYTES`]. The real size may be larger by one item,
+    /// and by up to [`LOGGED_WRITE_BYTES_MAX`] of old items for the change log.
     fn weight(&self, request: &PartitionRequest) -> usize {
         match request {
             PartitionRequest::Write(write) => self.write_weight(write),

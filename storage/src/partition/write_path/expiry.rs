@@ -1,15 +1,17 @@
-//! Expiry of items: a queue in the order of their expiry times, so that finding expired items does not depend on the
-//! number of the others.
+//! Expiry of items: a queue in the order of their expiry times, so that finding expired items does
+//! not depend on the number of the others.
 //!
-//! The leader queues an item in the entry that writes it, under the time in the item's attribute. An item that has
-//! already expired is queued under the current time. So nothing is added to a part of the queue that the search for
-//! expired items has already passed, and only this search removes items from there.
+//! The leader queues an item in the entry that writes it, under the time in the item's attribute.
+//! An item that has already expired is queued under the current time. So nothing is added to a part
+//! of the queue that the search for expired items has already passed, and only this search removes
+//! items from there.
 //!
-//! A queue entry is only a hint: the leader checks the item itself before it deletes it. If an item is written again
-//! with a later time, its queue entry stays, so the write costs nothing extra. When the old time comes, the item is
-//! queued again. If an item is deleted or gets an earlier time, its queue entry is removed. A leader that does not know
-//! the position of an item assumes the time in the item. If the item is queued under an earlier time, that entry then
-//! stays until its time comes.
+//! A queue entry is only a hint: the leader checks the item itself before it deletes it. If an item
+//! is written again with a later time, its queue entry stays, so the write costs nothing extra.
+//! When the old time comes, the item is queued again. If an item is deleted or gets an earlier
+//! time, its queue entry is removed. A leader that does not know the position of an item assumes
+//! the time in the item. If the item is queued under an earlier time, that entry then stays until
+//! its time comes.
 //!
 //! [`stator_model::expiry`] defines when an item has expired.
 
@@ -84,8 +86,9 @@ pub fn expires_at(item: &EncodedItem, attribute: &str) -> Result<Option<u64>> {
     stator_model::expiry::expires_at(item, attribute).map_err(|error| corrupt(item, &error))
 }
 
-/// Derives an item's position in the expiry queue from its attribute, for when no position is cached. Returns `None`
-/// for a fractional time, because version 0.1.0 did not queue such items; the next write queues them.
+/// Derives an item's position in the expiry queue from its attribute, for when no position is
+/// cached. Returns `None` for a fractional time, because version 0.1.0 did not queue such items;
+/// the next write queues them.
 ///
 /// # Errors
 /// `Error::Corruption` if the item is malformed.
@@ -114,7 +117,8 @@ pub const fn queued_at(at: u64, now: u64) -> Option<u64> {
     }
 }
 
-/// Reads the queue entries from the time `from` up to, but not including, `until`: at most `items_max`, in order.
+/// Reads the queue entries from the time `from` up to, but not including, `until`: at most
+/// `items_max`, in order.
 ///
 /// # Errors
 /// A fault of the engine, or a corrupt key.

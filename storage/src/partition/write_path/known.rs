@@ -1,21 +1,23 @@
-//! A cache of facts about the items that a node has written as their leader: their size, their position in the expiry
-//! queue, and a hash.
+//! A cache of facts about the items that a node has written as their leader: their size, their
+//! position in the expiry queue, and a hash.
 //!
-//! A write that replaces a whole item needs the size of the old one, for the counters, and its position in the expiry
-//! queue. It also has to know whether it changes anything at all. Reading all this from the engine is most of what such
-//! a write costs its leader. But while a replica leads, nobody else writes its items, so it can cache these facts, with
-//! a few bits of a hash of the image. If the hashes differ, the images differ. If they are the same, the engine has to
-//! be read.
+//! A write that replaces a whole item needs the size of the old one, for the counters, and its
+//! position in the expiry queue. It also has to know whether it changes anything at all. Reading
+//! all this from the engine is most of what such a write costs its leader. But while a replica
+//! leads, nobody else writes its items, so it can cache these facts, with a few bits of a hash of
+//! the image. If the hashes differ, the images differ. If they are the same, the engine has to be
+//! read.
 //!
-//! The table has a fixed size and is shared by all replicas of a node. Each item has one slot, and replaces whatever
-//! was there. A missing item only costs a read from the engine. Items are identified by 128 bits of a hash that depends
-//! on secrets of the node: without them, nobody can find two items with the same hash.
+//! The table has a fixed size and is shared by all replicas of a node. Each item has one slot, and
+//! replaces whatever was there. A missing item only costs a read from the engine. Items are
+//! identified by 128 bits of a hash that depends on secrets of the node: without them, nobody can
+//! find two items with the same hash.
 //!
 //! # Invariants
-//! - The cache matches the engine: an item is cached when its entry is applied. Items in flight are in the overlay,
-//!   which is checked first.
-//! - A replica uses only what it has cached itself since it started to lead, or since it applied newer settings. For
-//!   each such period, it gets a new [`Era`].
+//! - The cache matches the engine: an item is cached when its entry is applied. Items in flight are
+//!   in the overlay, which is checked first.
+//! - A replica uses only what it has cached itself since it started to lead, or since it applied
+//!   newer settings. For each such period, it gets a new [`Era`].
 
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,14 +29,15 @@ use stator_model::key::hash64;
 use super::expiry::QueuePosition;
 use crate::mutation::{Mutation, planted};
 
-/// One cached item. Words 0 and 1 are the key's fingerprint, word 2 packs the item's hash and expiry queue position,
-/// and word 3 the era and size. Empty slots are zero, so their pages take no memory until used.
+/// One cached item. Words 0 and 1 are the key's fingerprint, word 2 packs the item's hash and
+/// expiry queue position, and word 3 the era and size. Empty slots are zero, so their pages take no
+/// memory until used.
 type Slot = [u64; 4];
 
 /// The number of bits for a size. Items have at most 400 KB.
 const SIZE_BITS: u32 = 24;
-/// The number of bits for a position in the expiry queue: a time in seconds since the Unix epoch, until the year 19391,
-/// and whether it is exact. The hash uses the other bits.
+/// The number of bits for a position in the expiry queue: a time in seconds since the Unix epoch,
+/// until the year 19391, and whether it is exact. The hash uses the other bits.
 const POSITION_BITS: u32 = 40;
 
 /// A period in which one replica leads with the same settings.
@@ -70,23 +73,23 @@ impl CachedItem {
 }
 
 impl KnownItems {
-    /// Creates a cache of at most `bytes_max` bytes, but at least one slot. `secrets` seed the key fingerprints, and
-    /// must be unknown to clients.
+    /// Creates a cache of at most `bytes_max` bytes, but at least one slot. `secrets` seed the key
+    /// fingerprints, and must be unknown to clients.
     #[must_use]
     pub fn new(bytes_max: usize, secrets: [u64; 2]) -> Self {
         let slots = vec![Slot::default(); (bytes_max / size_of::<Slot>()).max(1)];
         Self { slots: Mutex::new(slots), last_era: AtomicU64::new(0), secrets }
     }
 
-    /// Starts a new era, in which a replica sees nothing that it cached before. Called when it starts to lead or its
-    /// settings change.
+    /// Starts a new era, in which a replica sees nothing that it cached before. Called when it
+    /// starts to lead or its settings change.
     #[must_use]
     pub fn begin(&self) -> Era {
         Era(self.last_era.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    /// Caches the current state of an item: its image with its size and its position in the expiry queue, or `None` if
-    /// it is absent.
+    /// Caches the current state of an item: its image with its size and its position in the expiry
+    /// queue, or `None` if it is absent.
     pub fn note(
         &self,
         era: Era,
@@ -94,8 +97,8 @@ impl KnownItems {
         item: Option<(&EncodedItem, u64, Option<QueuePosition>)>,
     ) {
         let (hash, size, queued) = item.map_or((0, 0, 0), |(image, size, queued)| {
-            // Pack the time and `is_exact` into one number. An overflow gives `u64::MAX`, which fails the `fits` check
-            // below.
+            // Pack the time and `is_exact` into one number. An overflow gives `u64::MAX`, which
+            // fails the `fits` check below.
             let position = |it: QueuePosition| {
                 it.at.checked_mul(2).map_or(u64::MAX, |at| at | u64::from(it.is_exact))
             };

@@ -1,12 +1,14 @@
 //! The overlay: the images of items from entries that are proposed but not applied yet.
 //!
-//! Evaluation looks here first, and reads the engine only for keys that have no image here. This is safe because the
-//! log keeps its order: if an entry is committed, so are all earlier ones of the same leader.
+//! Evaluation looks here first, and reads the engine only for keys that have no image here. This is
+//! safe because the log keeps its order: if an entry is committed, so are all earlier ones of the
+//! same leader.
 //!
 //! # Invariants
 //! - A key has at most one image per entry, and the newest one counts.
-//! - An image is removed when its own entry is applied or refused, and not for any other entry (R7). If an entry is
-//!   refused, the image of the entry before it counts again. If it is applied, the images of later entries stay.
+//! - An image is removed when its own entry is applied or refused, and not for any other entry
+//!   (R7). If an entry is refused, the image of the entry before it counts again. If it is applied,
+//!   the images of later entries stay.
 //! - Nothing is left when all entries are applied or refused.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -28,10 +30,12 @@ pub struct Image {
     pub queued: Option<QueuePosition>,
 }
 
-/// The values that proposed but unapplied entries write, by engine key: item images, or the sizes of item collections.
+/// The values that proposed but unapplied entries write, by engine key: item images, or the sizes
+/// of item collections.
 #[derive(Debug)]
 pub struct Overlay<V = Image> {
-    /// The index of each entry in flight with the keys and images that it writes, oldest entry first.
+    /// The index of each entry in flight with the keys and images that it writes, oldest entry
+    /// first.
     entries: VecDeque<(u64, Vec<(Bytes, V)>)>,
     /// Where the newest image of each key is: the index of its entry, and its position there.
     newest: BTreeMap<Bytes, (u64, usize)>,
@@ -79,8 +83,8 @@ impl<V> Overlay<V> {
         }
     }
 
-    /// Removes the images of the entries up to this index, because they are applied. Returns them with their keys,
-    /// those of older entries first.
+    /// Removes the images of the entries up to this index, because they are applied. Returns them
+    /// with their keys, those of older entries first.
     pub fn applied(&mut self, index: u64) -> Vec<(Bytes, V)> {
         let mut left = Vec::new();
         while self.entries.front().is_some_and(|(entry, _)| *entry <= index) {
@@ -99,8 +103,8 @@ impl<V> Overlay<V> {
         left
     }
 
-    /// Removes the images of the entry at this index, which was refused, and of all later ones, which were evaluated on
-    /// top of it.
+    /// Removes the images of the entry at this index, which was refused, and of all later ones,
+    /// which were evaluated on top of it.
     pub fn refused(&mut self, index: u64) {
         if self.entries.back().is_none_or(|(last, _)| *last < index) {
             return;

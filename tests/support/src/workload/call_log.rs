@@ -1,7 +1,8 @@
 //! Records all calls and their results, and chooses the next calls.
 //!
-//! A *collection* is a group of items with the same partition key, which one Query reads together. After many calls, a
-//! collection is replaced by a new one, so that each item's history stays short enough to check.
+//! A *collection* is a group of items with the same partition key, which one Query reads together.
+//! After many calls, a collection is replaced by a new one, so that each item's history stays short
+//! enough to check.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,8 +21,8 @@ const CONTENDED: usize = 2;
 const SPREAD: usize = 10;
 /// A collection is replaced after this many calls on one of its items.
 const CALLS_MAX: usize = 500;
-/// A collection is replaced after this many uncertain writes to one of its items. Each doubles the number of histories
-/// that the checker may have to try.
+/// A collection is replaced after this many uncertain writes to one of its items. Each doubles the
+/// number of histories that the checker may have to try.
 const UNCERTAIN_MAX: usize = 6;
 /// The operations that the clients call.
 const OPERATIONS: [&str; 7] =
@@ -82,12 +83,14 @@ struct Collection {
 struct ItemState {
     calls: usize,
     uncertain: usize,
-    /// The id of the last write that is known to have changed the item. Conditional writes use it as the expected value.
+    /// The id of the last write that is known to have changed the item. Conditional writes use it
+    /// as the expected value.
     last: Option<u64>,
 }
 
 impl State {
-    /// Returns the nanoseconds since `begun`. Each call returns a greater value than the previous one.
+    /// Returns the nanoseconds since `begun`. Each call returns a greater value than the previous
+    /// one.
     fn moment(&mut self, begun: Instant) -> u64 {
         let now = u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.moment_ns = now.max(self.moment_ns + 1);
@@ -99,8 +102,8 @@ impl State {
         self.next_id
     }
 
-    /// Returns the index of the collection in slot `place`. First replaces the collection if one of its items has
-    /// reached `CALLS_MAX` or `UNCERTAIN_MAX`.
+    /// Returns the index of the collection in slot `place`. First replaces the collection if one of
+    /// its items has reached `CALLS_MAX` or `UNCERTAIN_MAX`.
     fn collection(&mut self, place: usize) -> usize {
         let items = &self.collections[self.places[place]].items;
         let is_worn = |item: &ItemState| item.calls >= CALLS_MAX || item.uncertain >= UNCERTAIN_MAX;
@@ -231,7 +234,8 @@ impl CallLog {
                     let record = &mut state.records[*place];
                     (record.output, record.returned_ns) = (Some(output), Some(returned_ns));
                 }
-                // Exclude refused calls and unanswered reads from the history: they neither changed nor observed the item.
+                // Exclude refused calls and unanswered reads from the history: they neither changed
+                // nor observed the item.
                 (PartResult::Void, _) | (PartResult::Unknown, Input::Get) => {
                     state.records[*place].is_void = true;
                 }
@@ -245,8 +249,8 @@ impl CallLog {
         self.state().wrong.push(what);
     }
 
-    /// Checks that every client and every operation has had enough successful calls since `since_ns`. Otherwise, a
-    /// cluster that refuses all calls would pass the test.
+    /// Checks that every client and every operation has had enough successful calls since
+    /// `since_ns`. Otherwise, a cluster that refuses all calls would pass the test.
     ///
     /// # Errors
     /// An operation or a client had too few successful calls. The message names it.

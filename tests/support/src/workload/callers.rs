@@ -1,9 +1,11 @@
-//! The eight clients that create the load, each with one call at a time. Half of the calls go to a few hot items, to cause contention.
+//! The eight clients that create the load, each with one call at a time. Half of the calls go to a
+//! few hot items, to cause contention.
 //!
-//! Half of the clients send requests to the leaders, and the others to any node, which forwards them.
+//! Half of the clients send requests to the leaders, and the others to any node, which forwards
+//! them.
 //!
-//! A client repeats a request only if it was certainly not applied. A call with an unknown outcome stays open until the
-//! end of the history.
+//! A client repeats a request only if it was certainly not applied. A call with an unknown outcome
+//! stays open until the end of the history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +56,8 @@ impl Callers {
         Self { call_log: call_log.clone(), tasks: (0..CALLERS).map(task).collect() }
     }
 
-    /// Waits until every client gets successful answers for every operation again, without reconnecting.
+    /// Waits until every client gets successful answers for every operation again, without
+    /// reconnecting.
     ///
     /// # Errors
     /// An operation or a client still has too few successful calls after `PATIENCE`.
@@ -149,7 +152,8 @@ impl Caller {
         part_results.iter().any(|part_result| matches!(part_result, PartResult::Answered(_)))
     }
 
-    /// Classifies a failed call as uncertain or as having no effect. Reports a violation if no injected fault can explain the error.
+    /// Classifies a failed call as uncertain or as having no effect. Reports a violation if no
+    /// injected fault can explain the error.
     fn part_result(&self, error: &Error) -> PartResult {
         if error.is_uncertain() {
             return PartResult::Unknown;
@@ -244,8 +248,8 @@ impl Caller {
         Ok(names.iter().map(part_result).collect())
     }
 
-    /// Checks the table after the last fault: writes to every partition, using these partition keys, and reads every
-    /// item that was ever used.
+    /// Checks the table after the last fault: writes to every partition, using these partition
+    /// keys, and reads every item that was ever used.
     ///
     /// # Errors
     /// A write or a read still fails after retrying for `PATIENCE`.
@@ -295,7 +299,8 @@ impl From<String> for Failed {
     }
 }
 
-/// Returns the read result for each requested item in `names`. Unprocessed keys (`left`) get `PartResult::Void`.
+/// Returns the read result for each requested item in `names`. Unprocessed keys (`left`) get
+/// `PartResult::Void`.
 fn found(
     items: &[EncodedItem],
     names: &[(String, usize)],

@@ -1,4 +1,5 @@
-//! Real clients that load a cluster under faults, and the check of their histories. The chaos tests and the simulation of whole nodes use them.
+//! Real clients that load a cluster under faults, and the check of their histories. The chaos tests
+//! and the simulation of whole nodes use them.
 
 #![allow(missing_docs, reason = "only tests use these names")]
 

@@ -4,9 +4,10 @@
 //! {"client":3,"op":"BatchWriteItem","key":"hot-0/b","input":{"put":{"id":17,"old":false}},"output":"done","invoked_ns":…,"returned_ns":…}
 //! ```
 //!
-//! Each line is the part of a call for one item. A Query is a `get` of every item in the collection, and the parts of a
-//! batch are separate writes. [`stator_sim::history`] defines the inputs and outputs. `returned_ns` is null if the
-//! outcome is unknown. Calls that certainly had no effect are in a separate file, for debugging.
+//! Each line is the part of a call for one item. A Query is a `get` of every item in the
+//! collection, and the parts of a batch are separate writes. [`stator_sim::history`] defines the
+//! inputs and outputs. `returned_ns` is null if the outcome is unknown. Calls that certainly had no
+//! effect are in a separate file, for debugging.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -28,7 +29,8 @@ pub struct Record {
     pub key: String,
     pub input: Input,
     pub output: Option<Output>,
-    /// When the call started, in nanoseconds since the start of the run. Timestamps are unique within a run.
+    /// When the call started, in nanoseconds since the start of the run. Timestamps are unique
+    /// within a run.
     pub invoked_ns: u64,
     pub returned_ns: Option<u64>,
     /// Whether the call certainly had no effect.
@@ -67,7 +69,8 @@ pub fn load(dir: &Path) -> Result<Vec<Record>, String> {
 /// Checks that every item is linearizable.
 ///
 /// # Errors
-/// An item's history is not linearizable, or takes too long to check. The message names the first such item.
+/// An item's history is not linearizable, or takes too long to check. The message names the first
+/// such item.
 pub fn check(records: &[Record]) -> Result<(), String> {
     let mut items: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
     for record in records {
@@ -87,12 +90,15 @@ pub fn check(records: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// Tests the checker itself: adds errors such as a stale read to the valid history `sound`, and expects each to be detected.
+/// Tests the checker itself: adds errors such as a stale read to the valid history `sound`, and
+/// expects each to be detected.
 ///
 /// # Errors
-/// The checker misjudges one of the histories, or every item in `sound` has a call with an unknown outcome.
+/// The checker misjudges one of the histories, or every item in `sound` has a call with an unknown
+/// outcome.
 pub fn try_checker(sound: &[Record]) -> Result<(), String> {
-    // Use an item without unknown outcomes, because each of them doubles the number of histories to try.
+    // Use an item without unknown outcomes, because each of them doubles the number of histories to
+    // try.
     let is_open = |record: &&Record| record.returned_ns.is_none();
     let open: BTreeSet<&str> = sound.iter().filter(is_open).map(|record| &*record.key).collect();
     let sample = sound.iter().find(|record| !open.contains(&*record.key));
@@ -126,8 +132,8 @@ pub fn try_checker(sound: &[Record]) -> Result<(), String> {
     // The second write was acknowledged, but later reads do not show it.
     let (lost, key) = (call(Input::Get, Output::Now(content(u64::MAX - 1, 0))), &sample.key);
     refused("a lost write", &[&first, &seen, &second, &lost], none)?;
-    // Build a history that is too expensive to check: 24 uncertain additions, and a read that no order of them
-    // explains. The checker must give up with an error.
+    // Build a history that is too expensive to check: 24 uncertain additions, and a read that no
+    // order of them explains. The checker must give up with an error.
     let open = (0..24).map(|power| Record {
         key: format!("{key}-endless"),
         input: Input::Add { id: power, amount: 1 << power },

@@ -44,7 +44,8 @@ fn table_names_are_bounded_in_every_operation() {
         for (name, text) in &cases {
             refused(request((*name).to_owned()), text);
         }
-        // The first three requests are table operations. The others report an empty name as `TableName`, without quoting the value.
+        // The first three requests are table operations. The others report an empty name as
+        // `TableName`, without quoting the value.
         let empty = if at < 3 { &empty } else { &empty.replace("'' at 'table", "at 'Table") };
         refused(request(String::new()), &one(empty));
         for name in ["abc", "A.b_c-9", &long[1..]] {

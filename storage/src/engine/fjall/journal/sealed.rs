@@ -1,9 +1,11 @@
-//! Finds damage in sealed (full) journals, and removes everything from the damage on. Keeps the original files.
+//! Finds damage in sealed (full) journals, and removes everything from the damage on. Keeps the
+//! original files.
 //!
-//! fjall reads a journal up to the first entry that it cannot decode, ignores the rest of that journal, and continues
-//! with the next one. So batches in the middle would be missing, although the applied marks in later batches say that
-//! they are there. Therefore, this code reads each sealed journal before fjall opens it. A damaged one is cut after its
-//! last complete batch and becomes the newest, and the later journals are set aside. What is left is a prefix of the
+//! fjall reads a journal up to the first entry that it cannot decode, ignores the rest of that
+//! journal, and continues with the next one. So batches in the middle would be missing, although
+//! the applied marks in later batches say that they are there. Therefore, this code reads each
+//! sealed journal before fjall opens it. A damaged one is cut after its last complete batch and
+//! becomes the newest, and the later journals are set aside. What is left is a prefix of the
 //! batches (R15). The node's log or other nodes have the rest.
 //!
 //! ```text
@@ -89,7 +91,8 @@ fn cut(dir: &Path, data: &Path, damaged: u64, kept: u64) -> Result<u64> {
         Err(e) if e.kind() != ErrorKind::NotFound => return Err(context("clearing", &aside, &e)),
         _ => fs::create_dir(&aside).map_err(|e| context("making", &aside, &e))?,
     }
-    // Measures a journal without its trailing zeros. Falls back to the file length if the journal cannot be read.
+    // Measures a journal without its trailing zeros. Falls back to the file length if the journal
+    // cannot be read.
     let bytes = |path: &Path| {
         written(path)
             .or_else(|_| Ok(path.metadata()?.len()))
@@ -97,8 +100,8 @@ fn cut(dir: &Path, data: &Path, damaged: u64, kept: u64) -> Result<u64> {
     };
     let mut lost_bytes = bytes(&journal)?.saturating_sub(kept);
     let to = |path: &Path| aside.join(path.file_name().unwrap_or_default());
-    // Moves the newest journal first, and the damaged one last. If a crash interrupts this, the next start finds the
-    // damage again.
+    // Moves the newest journal first, and the damaged one last. If a crash interrupts this, the
+    // next start finds the damage again.
     for path in later.into_values().rev() {
         lost_bytes += bytes(&path)?;
         fs::rename(&path, to(&path)).map_err(|e| context("setting aside", &path, &e))?;
@@ -134,14 +137,15 @@ impl Batches {
     /// Reads and checks all batches, up to the zero padding at the end of the journal.
     ///
     /// # Errors
-    /// `Error::Corruption` if a batch is invalid or the journal is empty; another error if the file is temporarily
-    /// unreadable.
+    /// `Error::Corruption` if a batch is invalid or the journal is empty; another error if the file
+    /// is temporarily unreadable.
     fn read_all(&mut self, path: &Path) -> Result<()> {
         let mut read = || {
             while self.read_batch()? {
                 self.complete_bytes = self.position;
             }
-            // An empty sealed journal is damaged, because fjall seals a journal only when it is full.
+            // An empty sealed journal is damaged, because fjall seals a journal only when it is
+            // full.
             if self.complete_bytes == 0 { Err(damage("it is empty")) } else { Ok(()) }
         };
         let read = read();

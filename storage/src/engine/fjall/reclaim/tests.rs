@@ -23,7 +23,8 @@ fn keys(table: u8, count: u32) -> impl Iterator<Item = Vec<u8>> {
 
 fn fill(engine: &dyn Engine, table: u8, count: u32) {
     for key in keys(table, count) {
-        // Also overwrite a key below all items, as a node does with its applied mark in every batch.
+        // Also overwrite a key below all items, as a node does with its applied mark in every
+        // batch.
         let batch = puts([(key, vec![table; VALUE_BYTES]), (vec![1], vec![table])]);
         engine.write(&batch).unwrap();
     }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::*;
 use crate::engine::noted_damage;
 
-/// Copies the crashed directory, and splits its journal into three with at least two batches each. The first two count
-/// as sealed.
+/// Copies the crashed directory, and splits its journal into three with at least two batches each.
+/// The first two count as sealed.
 fn sealed(crash: &Crash) -> TempDir {
     let dir = TempDir::new().unwrap();
     copy_dir(crash.dir.path(), dir.path());
@@ -90,7 +90,8 @@ fn journals_that_are_in_use_are_not_cut() {
     assert!(fs::read(&path).unwrap() == [9; 100] && !dir.path().join("refused").exists());
 }
 
-/// Creates an engine with all items in one sorted file, none of them cached. Returns the engine and the file's path.
+/// Creates an engine with all items in one sorted file, none of them cached. Returns the engine and
+/// the file's path.
 fn sorted(dir: &TempDir) -> (Arc<dyn Engine>, PathBuf) {
     let (open, _) = OpenDatabase::new(dir.path(), &EngineOptions::default()).unwrap();
     for n in 0..200u8 {

@@ -46,8 +46,8 @@ fn a_long_read_keeps_only_the_memtables_of_its_snapshot() {
         }
         highest = highest.max(open.keyspace.tree.version_memtable_size_sum());
     }
-    // Of the 40 MB written, only a few memtables may remain: two per snapshot, the current ones, and those held by a
-    // recent compaction.
+    // Of the 40 MB written, only a few memtables may remain: two per snapshot, the current ones,
+    // and those held by a recent compaction.
     assert!(highest < 16 << 20, "{highest} bytes of memtables");
     assert_eq!(read(&open, &early), [7; 50]);
     assert_eq!(read(&open, &middle.unwrap()), [300; 50]);

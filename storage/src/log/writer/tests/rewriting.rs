@@ -1,4 +1,5 @@
-//! The writer's thread rewrites entries of idle groups: in pieces, without other writes, and after failed reads.
+//! The writer's thread rewrites entries of idle groups: in pieces, without other writes, and after
+//! failed reads.
 
 use std::io;
 use std::sync::mpsc::channel;
@@ -82,7 +83,8 @@ fn roomy() -> LogOptions {
     LogOptions { budget_bytes: 100 * small().segment_bytes, ..small() }
 }
 
-/// Writes and truncates entries of group 2 until the log reaches its third segment. Returns the last index written.
+/// Writes and truncates entries of group 2 until the log reaches its third segment. Returns the
+/// last index written.
 fn pass_by(log: &Log, mut last: u64, bytes: usize) -> u64 {
     while log.stats().synced.segment < 3 {
         last += 1;
@@ -103,7 +105,8 @@ fn wait_for(log: &Log, is_so: impl Fn(&LogStats) -> bool) {
     panic!("the log is stuck at {:?}", log.stats());
 }
 
-/// The writer copies old entries with at most 256 reads between two writes. It finishes even if no new batch arrives.
+/// The writer copies old entries with at most 256 reads between two writes. It finishes even if no
+/// new batch arrives.
 #[test]
 fn many_scattered_entries_are_moved_in_pieces() {
     const ENTRIES: u64 = 1800;

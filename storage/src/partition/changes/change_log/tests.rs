@@ -41,8 +41,8 @@ fn read_all(leader: &Leader) -> Changes {
 
 type ChangeSummary = (String, bool, bool, Option<i64>, Option<i64>);
 
-/// The changes of items: key, whether the item existed before and after, and the values of `v` before and after, if
-/// they are stored.
+/// The changes of items: key, whether the item existed before and after, and the values of `v`
+/// before and after, if they are stored.
 fn summarize(changes: &Changes) -> Vec<ChangeSummary> {
     let value = |item: &stator_model::EncodedItem| {
         item.decode().unwrap()["v"].as_n().unwrap().to_string().parse().unwrap()

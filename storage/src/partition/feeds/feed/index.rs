@@ -1,9 +1,10 @@
 //! Builds the deliveries to the partitions of a global index.
 //!
-//! The entry of an item in an index has a key of its own, which changes with the attributes that are keys of the index.
-//! The change log contains these attributes of each item as they were before each change. So a change removes the entry
-//! under the old key, unless the item still has this key, and writes the entry under the current key. If the item had
-//! another key in between, there is another change that removes that entry.
+//! The entry of an item in an index has a key of its own, which changes with the attributes that
+//! are keys of the index. The change log contains these attributes of each item as they were before
+//! each change. So a change removes the entry under the old key, unless the item still has this
+//! key, and writes the entry under the current key. If the item had another key in between, there
+//! is another change that removes that entry.
 
 use stator_model::key::Key;
 use stator_model::{EncodedItem, ErrorKind};
@@ -75,8 +76,8 @@ impl Feed<'_> {
     }
 }
 
-/// The item's key in a global index. `None` if a key attribute is missing or invalid, which is possible for items older
-/// than the index.
+/// The item's key in a global index. `None` if a key attribute is missing or invalid, which is
+/// possible for items older than the index.
 fn index_key(index: &TableIndex, key: &Key, item: &EncodedItem) -> Result<Option<Key>> {
     match index.index.key_of(key, item) {
         Err(error) if error.kind() == ErrorKind::Validation => Ok(None),

@@ -1,5 +1,6 @@
-//! Regions that exchange their writes end up with the same data: the latest version of each item. Deliveries may arrive
-//! in any order, repeatedly or late, from new leaders, and after changes were trimmed.
+//! Regions that exchange their writes end up with the same data: the latest version of each item.
+//! Deliveries may arrive in any order, repeatedly or late, from new leaders, and after changes were
+//! trimmed.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +79,8 @@ impl TestRegion {
         }
     }
 
-    /// Whether clients may write here. In a new region, they have to wait until it has the items of the others.
+    /// Whether clients may write here. In a new region, they have to wait until it has the items of
+    /// the others.
     fn is_open(&self) -> bool {
         let engine = self.leader.engine.as_ref();
         let regions = Settings::read(engine, spec().group).unwrap().regions;
@@ -185,7 +187,8 @@ impl World {
         let follower = Follower::Region(name(to));
         let feed = Feed { spec: &spec(), to: &follower, hashes: 0..=u64::MAX, bytes_max: 100 };
         let engine = self.regions[from].leader.engine.clone();
-        // This delivery is out of order, so it is refused. It only returns the stored state of the source.
+        // This delivery is out of order, so it is refused. It only returns the stored state of the
+        // source.
         let epoch = feed.next(engine.as_ref(), None).unwrap().expect("a delivery").source.epoch;
         let probe = delivery(u64::MAX, Source { epoch, ..Source::default() }, vec![]);
         let known = self.regions[to].merge(probe).source.expect("the receiver accepts this source");
@@ -249,7 +252,8 @@ impl World {
             8..=10 if from != to => drop(self.deliver(from, to)),
             11 if !self.sent.is_empty() => {
                 let (to, merge) = self.sent[usize::from(a) % self.sent.len()].clone();
-                // A region that was removed, or that does not know the other one yet, accepts nothing.
+                // A region that was removed, or that does not know the other one yet, accepts
+                // nothing.
                 self.regions[to].merge(merge);
             }
             12 => self.trim(from, c % 8 == 0),
@@ -264,7 +268,8 @@ impl World {
         }
     }
 
-    /// Exchanges deliveries until all regions have caught up, then does so again with no region marked as new.
+    /// Exchanges deliveries until all regions have caught up, then does so again with no region
+    /// marked as new.
     fn settle(&mut self) {
         for version in [self.version, 3] {
             self.version = version;
@@ -308,8 +313,8 @@ proptest! {
             let engine = world.regions[member].leader.engine.clone();
             prop_assert_eq!(pairs(engine.as_ref(), &spec().ranges().tombstones).len(), 0);
         }
-        // Replay all deliveries. The tombstones are removed, so only the delivery numbers keep deleted items from
-        // reappearing.
+        // Replay all deliveries. The tombstones are removed, so only the delivery numbers keep
+        // deleted items from reappearing.
         for (to, merge) in std::mem::take(&mut world.sent) {
             world.regions[to].merge(merge);
         }
@@ -333,7 +338,8 @@ fn reported_conflicts(world: &World) -> Vec<ItemChange> {
 fn a_version_that_lost_is_reported_with_the_one_that_won() {
     let mut world = World::new();
     while world.deliver(1, 0) {}
-    // Both regions write before they receive each other's version. Region 0 wins, because its clock is ahead.
+    // Both regions write before they receive each other's version. Region 0 wins, because its clock
+    // is ahead.
     world.regions[0].leader.draft.wall_ms = 1000;
     world.write(0, blind(put("a", 1, 1)));
     world.write(1, blind(put("a", 1, 2)));
@@ -344,7 +350,8 @@ fn a_version_that_lost_is_reported_with_the_one_that_won() {
     assert_eq!(conflict.stamp.region, name(1));
     assert!(conflict.existed && conflict.exists);
     assert_eq!([conflict.old, conflict.new], [2, 1].map(|v| Some(item("a", 1, v))));
-    // A deletion can also win a conflict. The stream reports the losing put, and the item stays deleted.
+    // A deletion can also win a conflict. The stream reports the losing put, and the item stays
+    // deleted.
     world.write(0, blind(delete("a", 1)));
     world.write(1, blind(put("a", 1, 3)));
     while world.deliver(1, 0) {}
@@ -378,7 +385,8 @@ fn a_version_that_loses_in_its_own_region_is_reported_as_well() {
     // No conflict is reported twice.
     settle(&mut world);
     assert_eq!([world.regions[0].conflicts, world.regions[1].conflicts], [1, 0]);
-    // A write in region 1 does not conflict with a version from region 0 that it has already received.
+    // A write in region 1 does not conflict with a version from region 0 that it has already
+    // received.
     world.write(0, blind(put("a", 1, 3)));
     settle(&mut world);
     world.write(1, blind(put("a", 1, 4)));
@@ -422,7 +430,8 @@ fn the_tombstone_of_an_expired_item_stays_until_all_regions_have_the_deletion() 
     world.write(1, blind(put("a", 1, 5)));
     while world.deliver(1, 0) {}
     assert!(world.regions[0].leader.get("a", 1).is_some());
-    // The item expires long after it was written, but the deletion's stamp is only just after the item's stamp.
+    // The item expires long after it was written, but the deletion's stamp is only just after the
+    // item's stamp.
     let there = &mut world.regions[1];
     there.leader.draft.wall_ms = 1_000_000;
     let due = expiry::due(there.leader.engine.as_ref(), spec().group, 0, 1000, 10).unwrap();
@@ -452,7 +461,8 @@ fn a_new_region_receives_a_deletion_whose_tombstone_was_removed() {
     world.write(1, blind(put("a", 1, 1)));
     while world.deliver(1, 0) {}
     world.write(0, blind(delete("a", 1)));
-    // Region 1 reports that it will send nothing older than this write, and has not received the deletion.
+    // Region 1 reports that it will send nothing older than this write, and has not received the
+    // deletion.
     world.regions[1].leader.draft.wall_ms = 100;
     world.write(1, blind(put("a", 2, 1)));
     while world.deliver(1, 0) {}
@@ -463,7 +473,8 @@ fn a_new_region_receives_a_deletion_whose_tombstone_was_removed() {
     }
     while world.deliver(1, 2) {}
     assert_eq!(world.regions[2].contents().len(), 2);
-    // Region 1 receives the deletion, so region 0 removes the tombstone before it learns of the new region.
+    // Region 1 receives the deletion, so region 0 removes the tombstone before it learns of the new
+    // region.
     while world.deliver(0, 1) {}
     world.members = vec![0, 1];
     world.remove_tombstones(0);

@@ -115,7 +115,8 @@ fn deleted_keys_are_not_read_again_by_the_next_step() {
     let mut deletion = deletion(&engine, &spec());
     let first = pairs(engine.as_ref(), &table_range(7))[0].clone();
     assert!(!deletion.step(engine.as_ref(), 6).unwrap());
-    // Puts a key into the part that is already cleared. It survives only if later steps do not scan that part again.
+    // Puts a key into the part that is already cleared. It survives only if later steps do not scan
+    // that part again.
     let mut batch = Batch::default();
     batch.put(first.0.clone(), first.1.clone());
     engine.write(&batch).unwrap();

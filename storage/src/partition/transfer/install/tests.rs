@@ -187,7 +187,8 @@ fn cleared_ranges_are_not_read_again() {
     stale.apply_all();
     stale.applier.begin_install(&frames[0]).unwrap();
     assert!(!stale.applier.clear_some(4).unwrap());
-    // Puts a key into the part that is already cleared. It survives only if later steps do not scan that part again.
+    // Puts a key into the part that is already cleared. It survives only if later steps do not scan
+    // that part again.
     let mut batch = Batch::default();
     batch.put(spec().items().start, first.1);
     stale.engine.write(&batch).unwrap();
@@ -198,8 +199,8 @@ fn cleared_ranges_are_not_read_again() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// After a crash at any step of an installation, the replica has its old data, has the snapshot's data, or waits
-    /// for a snapshot. Repeating the installation succeeds.
+    /// After a crash at any step of an installation, the replica has its old data, has the
+    /// snapshot's data, or waits for a snapshot. Repeating the installation succeeds.
     #[test]
     fn an_interrupted_installation_is_repeated(steps in 0..12usize, draw in any::<u64>()) {
         let leader = leader_with_items(Arc::default());

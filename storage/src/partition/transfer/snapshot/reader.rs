@@ -7,8 +7,8 @@ use crate::error::{Error, Result};
 use crate::key::EngineKey;
 use crate::partition::cursor::{self, Cursor};
 
-/// Checks the frames of a snapshot as they arrive. Each one must be complete, belong to this snapshot, and be the next
-/// one. Its keys must be in ascending order and belong to the partition.
+/// Checks the frames of a snapshot as they arrive. Each one must be complete, belong to this
+/// snapshot, and be the next one. Its keys must be in ascending order and belong to the partition.
 pub struct SnapshotReader {
     header: SnapshotHeader,
     position: SnapshotPosition,
@@ -18,7 +18,8 @@ impl SnapshotReader {
     /// Creates a reader from a snapshot's header frame.
     ///
     /// # Errors
-    /// `Error::Corruption` if the header is invalid; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the header is invalid; `Error::Version` if it is newer than this
+    /// code.
     pub fn new(header: &Bytes) -> Result<Self> {
         SnapshotHeader::decode(header).map(Self::with_header)
     }
@@ -42,7 +43,8 @@ impl SnapshotReader {
     /// Decodes the next chunk, and returns its key-value pairs.
     ///
     /// # Errors
-    /// `Error::Corruption` if the frame is invalid or out of order; `Error::Version` if it is newer than this code.
+    /// `Error::Corruption` if the frame is invalid or out of order; `Error::Version` if it is newer
+    /// than this code.
     pub fn chunk(&mut self, frame: &Bytes) -> Result<Vec<StoredPair>> {
         let place = self.place(&format!("chunk {}", self.position.chunks));
         let mut cursor = cursor::open(&self.header.id.to_be_bytes(), frame, FORMAT, &place)?;
@@ -65,11 +67,12 @@ impl SnapshotReader {
         Ok(pairs)
     }
 
-    /// Checks the footer frame against the chunks that were read, and returns the header and the footer.
+    /// Checks the footer frame against the chunks that were read, and returns the header and the
+    /// footer.
     ///
     /// # Errors
-    /// `Error::Corruption` if the frame is not the footer for the chunks that were read; `Error::Version` if it is
-    /// newer than this code.
+    /// `Error::Corruption` if the frame is not the footer for the chunks that were read;
+    /// `Error::Version` if it is newer than this code.
     pub fn finish(self, frame: &Bytes) -> Result<(SnapshotHeader, SnapshotFooter)> {
         let place = self.place("footer");
         let mut cursor = cursor::open(&self.header.id.to_be_bytes(), frame, FORMAT, &place)?;
@@ -94,8 +97,8 @@ fn parse_chunk(cursor: &mut Cursor, number: u32) -> Option<Vec<StoredPair>> {
         return None;
     }
     let count = cursor.u32()?.try_into().ok()?;
-    // Each pair takes at least 8 bytes (two lengths). Reject a count that cannot fit in the remaining bytes before
-    // allocating memory for it.
+    // Each pair takes at least 8 bytes (two lengths). Reject a count that cannot fit in the
+    // remaining bytes before allocating memory for it.
     if count == 0 || cursor.len() / 8 < count {
         return None;
     }

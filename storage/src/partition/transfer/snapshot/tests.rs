@@ -93,8 +93,8 @@ fn the_end_index_depends_on_the_isolation_of_the_engine() {
     }
 }
 
-/// The engine snapshot must be closed before `finish`. It keeps old files, and the applier may be waiting for their
-/// disk space.
+/// The engine snapshot must be closed before `finish`. It keeps old files, and the applier may be
+/// waiting for their disk space.
 #[test]
 fn the_view_is_closed_after_the_last_chunk() {
     let leader = leader();
@@ -145,7 +145,8 @@ fn entries_that_the_engine_has_lost_count_for_the_end_index() {
     leader.propose_each([put("a", 1, 1), put("b", 1, 1)]);
     leader.apply_all();
     while writer.next_chunk(300).unwrap().is_some() {}
-    // The chunks contain both new items. The engine loses the batch that wrote them before the footer is created.
+    // The chunks contain both new items. The engine loses the batch that wrote them before the
+    // footer is created.
     leader.engine.crash(1);
     let footer = writer.finish(&leader.applier).unwrap();
     let mut cursor = cursor::open(&1u64.to_be_bytes(), &footer, FORMAT, "").unwrap();

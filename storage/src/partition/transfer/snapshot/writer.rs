@@ -28,10 +28,11 @@ pub struct SnapshotWriter {
 enum Source {
     /// A snapshot of the engine, and its applied index.
     View(Box<dyn Reader>, u64),
-    /// The applied index of an engine snapshot that was closed after the last chunk. Closing it early releases old
-    /// files, whose disk space the applier may be waiting for.
+    /// The applied index of an engine snapshot that was closed after the last chunk. Closing it
+    /// early releases old files, whose disk space the applier may be waiting for.
     Closed(u64),
-    /// The live engine, if it has no snapshots. The ticket detects whether the replica's data is replaced meanwhile.
+    /// The live engine, if it has no snapshots. The ticket detects whether the replica's data is
+    /// replaced meanwhile.
     Live(Arc<DataGeneration>, GenerationTicket),
 }
 
@@ -39,19 +40,20 @@ impl PartitionApplier {
     /// Starts a snapshot of the partition's current data.
     ///
     /// # Errors
-    /// A fault of the engine, or `Error::Corruption` if the replica's data is incomplete: it is waiting for a snapshot,
-    /// or still catching up after one.
+    /// A fault of the engine, or `Error::Corruption` if the replica's data is incomplete: it is
+    /// waiting for a snapshot, or still catching up after one.
     pub fn begin_snapshot(&self, id: u64) -> Result<SnapshotWriter> {
         let (source, record) = self.source()?;
         let header = SnapshotHeader::new(id, &self.spec, record);
         Ok(self.writer(source, header, SnapshotPosition::default()))
     }
 
-    /// Resumes an interrupted snapshot at `position`. The log must still have all entries after `header.mark`.
+    /// Resumes an interrupted snapshot at `position`. The log must still have all entries after
+    /// `header.mark`.
     ///
     /// # Errors
-    /// The errors of [`PartitionApplier::begin_snapshot`]; also `Error::Corruption` if the snapshot does not match this
-    /// replica's data.
+    /// The errors of [`PartitionApplier::begin_snapshot`]; also `Error::Corruption` if the snapshot
+    /// does not match this replica's data.
     pub fn resume_snapshot(
         &self,
         header: SnapshotHeader,
@@ -108,8 +110,8 @@ impl SnapshotWriter {
     /// The next chunk, with about this many bytes of keys and values; `None` after the last one.
     ///
     /// # Errors
-    /// `Error::Corruption` if an item is damaged, or the replica's data was replaced meanwhile; a fault of the engine.
-    /// The snapshot cannot be continued then.
+    /// `Error::Corruption` if an item is damaged, or the replica's data was replaced meanwhile; a
+    /// fault of the engine. The snapshot cannot be continued then.
     pub fn next_chunk(&mut self, bytes: usize) -> Result<Option<Bytes>> {
         if self.ended {
             return Ok(None);
@@ -152,12 +154,12 @@ impl SnapshotWriter {
         Ok(Some(cursor::close(&self.header.id.to_be_bytes(), frame)))
     }
 
-    /// Creates the footer, after [`SnapshotWriter::next_chunk`] has returned the last chunk. `applier` is the one that
-    /// has started the snapshot.
+    /// Creates the footer, after [`SnapshotWriter::next_chunk`] has returned the last chunk.
+    /// `applier` is the one that has started the snapshot.
     ///
     /// # Errors
-    /// `Error::Corruption` if the replica's data was replaced meanwhile; a fault of the engine. The snapshot is then
-    /// useless.
+    /// `Error::Corruption` if the replica's data was replaced meanwhile; a fault of the engine. The
+    /// snapshot is then useless.
     ///
     /// # Panics
     /// If there are more chunks.

@@ -68,7 +68,8 @@ fn an_entry_of_another_term_or_generation_is_skipped_and_counted_as_applied() {
     let engine = Arc::<MemoryEngine>::default();
     let mut applier = create_replica(&engine, &spec());
     let before = applier.record().unwrap();
-    // Entries to skip: one evaluated in an older term, two of another generation, and an empty one from Raft itself.
+    // Entries to skip: one evaluated in an older term, two of another generation, and an empty one
+    // from Raft itself.
     let skipped = [
         entry_of(11, 5, 4, 3),
         entry_of(12, 5, 5, 2),

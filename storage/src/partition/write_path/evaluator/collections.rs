@@ -22,12 +22,14 @@ pub(super) struct CollectionChange {
     key: Bytes,
     before: u64,
     after: u64,
-    /// The index of the in-flight entry that set the size `before`; zero if the size was read from the engine.
+    /// The index of the in-flight entry that set the size `before`; zero if the size was read from
+    /// the engine.
     index: u64,
 }
 
 impl PartitionEvaluator {
-    /// The size of a collection in bytes after all entries in flight, and the index of the entry that has set it.
+    /// The size of a collection in bytes after all entries in flight, and the index of the entry
+    /// that has set it.
     fn collection(&self, key: &Bytes) -> Result<(u64, u64)> {
         if let Some((index, size)) = self.collections.get(key) {
             return Ok((*size, index));
@@ -35,7 +37,8 @@ impl PartitionEvaluator {
         Ok((collection::read(self.engine.as_ref(), key)?, 0))
     }
 
-    /// The bytes that an item adds to its collection: its own, and those of its entry in each local index.
+    /// The bytes that an item adds to its collection: its own, and those of its entry in each local
+    /// index.
     fn bytes_in_collection(&self, engine_key: &Bytes, image: Option<&EncodedItem>) -> Result<u64> {
         let Some(image) = image else { return Ok(0) };
         let own = size_of(image, engine_key)?;
@@ -54,7 +57,8 @@ impl PartitionEvaluator {
         Ok(own + indexed.map_err(corrupt)?)
     }
 
-    /// How an item's collection changes when one image replaces another. `None` in a table without local indexes.
+    /// How an item's collection changes when one image replaces another. `None` in a table without
+    /// local indexes.
     pub(super) fn collection_change(
         &self,
         engine_key: &Bytes,
@@ -70,8 +74,8 @@ impl PartitionEvaluator {
         let key = collection_key(self.spec.table_id, &primary);
         let (before, index) = self.collection(&key)?;
         let [old, new] = images;
-        // Saturate instead of failing the write: the stored size may omit items that were written before sizes were
-        // tracked.
+        // Saturate instead of failing the write: the stored size may omit items that were written
+        // before sizes were tracked.
         let without = before.saturating_sub(self.bytes_in_collection(engine_key, old)?);
         let after = without.saturating_add(self.bytes_in_collection(engine_key, new)?);
         Ok(Some(CollectionChange { key, before, after, index }))
@@ -84,8 +88,8 @@ impl PartitionEvaluator {
         indexes > 0 && upper_bound > ITEM_COLLECTION_BYTES_MAX - (16 << 20)
     }
 
-    /// Adds the new size of a collection to the draft. Returns the number of writes added: 1, or 0 if the size is
-    /// unchanged.
+    /// Adds the new size of a collection to the draft. Returns the number of writes added: 1, or 0
+    /// if the size is unchanged.
     pub(super) fn resize(&mut self, collection_change: CollectionChange, draft: &mut Draft) -> u32 {
         let CollectionChange { key, before, after, .. } = collection_change;
         if before == after {
@@ -97,8 +101,8 @@ impl PartitionEvaluator {
         1
     }
 
-    /// The reported size of an item's collection, and the entry that it depends on. `None` in a table without local
-    /// indexes.
+    /// The reported size of an item's collection, and the entry that it depends on. `None` in a
+    /// table without local indexes.
     pub(super) fn metrics_of(&self, key: &Key) -> Result<Option<(ItemCollectionMetrics, u64)>> {
         let schema = &self.spec.key_schema;
         if schema.local_indexes.is_empty() {
@@ -112,7 +116,8 @@ impl PartitionEvaluator {
 }
 
 impl CollectionChange {
-    /// Refuses a write that makes a collection exceed its limit. Also returns the entry that the size depends on.
+    /// Refuses a write that makes a collection exceed its limit. Also returns the entry that the
+    /// size depends on.
     pub(super) fn check(&self) -> std::result::Result<(), (RequestError, u64)> {
         if self.after <= self.before || self.after <= ITEM_COLLECTION_BYTES_MAX {
             return Ok(());

@@ -27,7 +27,8 @@ pub(super) struct PartitionState {
     pub(super) counters: Counters,
     pub(super) changes: ChangeLog,
     pub(super) settings: Arc<Settings>,
-    /// Which images of items the change log stores, according to the settings. `None` if there is no change log.
+    /// Which images of items the change log stores, according to the settings. `None` if there is
+    /// no change log.
     pub(super) images: Option<Images>,
     /// How far the partition has received the changes of others.
     pub(super) sources: Arc<Sources>,
@@ -54,11 +55,11 @@ pub(super) struct InFlightEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Request,
-    /// A request has left the item unchanged. In a table with several regions, the item still gets a new stamp, so that
-    /// this write wins over earlier writes elsewhere.
+    /// A request has left the item unchanged. In a table with several regions, the item still gets
+    /// a new stamp, so that this write wins over earlier writes elsewhere.
     Unchanged,
-    /// The item has expired. The deletion affects only the expired version, so a later version from another region,
-    /// which may extend the expiry time, still wins.
+    /// The item has expired. The deletion affects only the expired version, so a later version from
+    /// another region, which may extend the expiry time, still wins.
     Expiry {
         /// The stamp of the expired version.
         written: Option<Stamp>,
@@ -70,7 +71,8 @@ pub(super) enum Cause {
         is_silent: bool,
         /// Whether the entry has room for the old item.
         has_room: bool,
-        /// Whether this version wins a conflict: it replaces a local version that the other region had not received.
+        /// Whether this version wins a conflict: it replaces a local version that the other region
+        /// had not received.
         beats: bool,
     },
 }
@@ -117,16 +119,16 @@ impl PartitionEvaluator {
         let mut state = PartitionState { counters, ..self.state.clone() };
         let stamp = match cause {
             Cause::Merge { stamp, .. } => {
-                // Advance the hybrid clock to this version's stamp, so that later local writes win even if clocks
-                // differ.
+                // Advance the hybrid clock to this version's stamp, so that later local writes win
+                // even if clocks differ.
                 if !planted(Mutation::MergedTimeIgnored) {
                     self.highest_stamp = self.highest_stamp.max(stamp.time);
                 }
                 stamp
             }
             Cause::Expiry { written: Some(written) } if state.settings.regions.is_some() => {
-                // Stamp the deletion just after the expired version, so that later writes elsewhere win. Still advance
-                // the hybrid clock, which dates the tombstone.
+                // Stamp the deletion just after the expired version, so that later writes elsewhere
+                // win. Still advance the hybrid clock, which dates the tombstone.
                 self.next_stamp(draft.wall_ms)?;
                 Stamp { time: written.time + 1, region: self.spec.region }
             }
@@ -172,7 +174,8 @@ impl PartitionEvaluator {
                 writes += self.resize(collection_change, draft);
             }
         }
-        // An index needs no tombstones: it receives changes in order, so no older version can arrive.
+        // An index needs no tombstones: it receives changes in order, so no older version can
+        // arrive.
         let needs_tombstone =
             item.is_none() && state.settings.regions.is_some() && !self.spec.is_index();
         if needs_tombstone && !planted(Mutation::NoTombstone) {
@@ -239,8 +242,8 @@ pub(super) fn size_of(item: &EncodedItem, key: &Bytes) -> Result<u64> {
 }
 
 impl Counters {
-    /// The counters after an item of `old_size` is replaced by one of `new_size`. `None` if a counter would underflow
-    /// or overflow.
+    /// The counters after an item of `old_size` is replaced by one of `new_size`. `None` if a
+    /// counter would underflow or overflow.
     #[must_use]
     pub fn after(self, old_size: Option<u64>, new_size: Option<u64>) -> Option<Self> {
         let item_count = self.item_count.checked_sub(u64::from(old_size.is_some()))?;

@@ -1,18 +1,20 @@
-//! Merges versions from other regions: the later version of an item wins, in whatever order they arrive.
+//! Merges versions from other regions: the later version of an item wins, in whatever order they
+//! arrive.
 //!
-//! Versions are compared by their stamps: by time, and at equal times by the name of the region, so that all regions
-//! decide alike. A version that has arrived before is not later than the current one, so it changes nothing. A deletion
-//! is a version, too, and leaves a [`tombstone`].
+//! Versions are compared by their stamps: by time, and at equal times by the name of the region, so
+//! that all regions decide alike. A version that has arrived before is not later than the current
+//! one, so it changes nothing. A deletion is a version, too, and leaves a [`tombstone`].
 //!
-//! The entries of a global index arrive in the same way, from the partitions of its table. Each has a single source,
-//! which sends its changes in order. So all changes are accepted, without comparing stamps.
+//! The entries of a global index arrive in the same way, from the partitions of its table. Each has
+//! a single source, which sends its changes in order. So all changes are accepted, without
+//! comparing stamps.
 //!
 //! # Invariants
-//! - The deliveries of a source are accepted once and in order (R20): the new state of the source is in the same entry
-//!   as the last part of the delivery.
-//! - The partition's hybrid clock advances past every stamp that it accepts, and past the highest stamp of each source,
-//!   which covers deletions whose tombstones are already removed (R21). So a write wins over any version that its
-//!   client could have seen, even if clocks differ.
+//! - The deliveries of a source are accepted once and in order (R20): the new state of the source
+//!   is in the same entry as the last part of the delivery.
+//! - The partition's hybrid clock advances past every stamp that it accepts, and past the highest
+//!   stamp of each source, which covers deletions whose tombstones are already removed (R21). So a
+//!   write wins over any version that its client could have seen, even if clocks differ.
 
 use std::sync::Arc;
 
@@ -35,8 +37,8 @@ use crate::partition::source::{self, Source, SourceName, Sources};
 use crate::partition::spec::PartitionSpec;
 use crate::partition::tombstone;
 
-/// Maximum number of partitions that may send changes to one partition. It exceeds a table's partitions in all regions
-/// together.
+/// Maximum number of partitions that may send changes to one partition. It exceeds a table's
+/// partitions in all regions together.
 const SOURCES_MAX: usize = 8 << 10;
 
 /// A delivery from a partition of another region, or of the table of a global index.
@@ -44,7 +46,8 @@ const SOURCES_MAX: usize = 8 << 10;
 pub struct Merge {
     /// The partition that sends the delivery.
     pub from: SourceName,
-    /// The sender's feed state, to store once the delivery is accepted. Its `deliveries` count includes this delivery.
+    /// The sender's feed state, to store once the delivery is accepted. Its `deliveries` count
+    /// includes this delivery.
     pub source: Source,
     /// Versions of items. Each stamp has the name of its region.
     pub versions: Vec<Version>,
@@ -64,11 +67,11 @@ pub struct Version {
 /// The result of a delivery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Merged {
-    /// The feed state that is stored for the sender. `None` if the sender is rejected, for example because its region
-    /// is unknown or its keys are outside this partition.
+    /// The feed state that is stored for the sender. `None` if the sender is rejected, for example
+    /// because its region is unknown or its keys are outside this partition.
     pub source: Option<Source>,
-    /// How many of the versions were processed. If some were not, the source has to send them again, as the same
-    /// delivery.
+    /// How many of the versions were processed. If some were not, the source has to send them
+    /// again, as the same delivery.
     pub taken: usize,
     /// How many of the processed versions conflicted with a version written in this region.
     pub conflicts: u32,
@@ -77,8 +80,8 @@ pub struct Merged {
 impl Merge {
     /// Estimated number of bytes that the delivery adds to an entry.
     pub(super) fn weight(&self, spec: &PartitionSpec) -> usize {
-        // The number of keys written per version: the item, two for each local index (old and new entry), and the
-        // collection size.
+        // The number of keys written per version: the item, two for each local index (old and new
+        // entry), and the collection size.
         let indexes = match spec.key_schema.local_indexes.len() {
             0 => 1,
             count => 2 + 2 * count,
@@ -114,8 +117,9 @@ impl PartitionEvaluator {
         if source.deliveries != known.deliveries + 1 && !is_repeated {
             return Ok(merged);
         }
-        // Advance the hybrid clock before merging, because it dates new tombstones. An expired item's deletion has an
-        // old stamp, but its tombstone must stay until all regions have caught up to `source.latest`.
+        // Advance the hybrid clock before merging, because it dates new tombstones. An expired
+        // item's deletion has an old stamp, but its tombstone must stay until all regions have
+        // caught up to `source.latest`.
         if !planted(Mutation::MergedTimeIgnored) {
             self.highest_stamp = self.highest_stamp.max(source.latest);
         }
@@ -124,8 +128,8 @@ impl PartitionEvaluator {
             if !is_first && draft.payload.len() > ITEM_BYTES_MAX {
                 return Ok(self.accept_part(from, &known, merged, draft));
             }
-            // Report no conflicts during the source's initial sync, whose versions may predate the connection of the
-            // two regions.
+            // Report no conflicts during the source's initial sync, whose versions may predate the
+            // connection of the two regions.
             let knows_ours_until = known.is_whole.then_some(source.knows_yours_until);
             match self.merge_version(regions, version, knows_ours_until, is_first, draft)? {
                 None => return Ok(self.accept_part(from, &known, merged, draft)),
@@ -137,9 +141,9 @@ impl PartitionEvaluator {
         Ok(Merged { source: Some(source), ..merged })
     }
 
-    /// Returns the result of a partly accepted delivery, leaving the source's position unchanged. For an index, also
-    /// increases the delivery count: an index does not compare stamps, so it must refuse a stale delivery with the same
-    /// number.
+    /// Returns the result of a partly accepted delivery, leaving the source's position unchanged.
+    /// For an index, also increases the delivery count: an index does not compare stamps, so it
+    /// must refuse a stale delivery with the same number.
     fn accept_part(
         &mut self,
         from: SourceName,
@@ -165,8 +169,9 @@ impl PartitionEvaluator {
         self.count(draft.index, 1, state);
     }
 
-    /// Stores a version if it is later than the current one, and returns whether it conflicts with a local write.
-    /// Returns `None` and does nothing if the entry is full, which never happens if `is_first` is true.
+    /// Stores a version if it is later than the current one, and returns whether it conflicts with
+    /// a local write. Returns `None` and does nothing if the entry is full, which never happens if
+    /// `is_first` is true.
     fn merge_version(
         &mut self,
         regions: &Regions,
@@ -224,8 +229,8 @@ impl PartitionEvaluator {
         Ok(Some(beats))
     }
 
-    /// Reports a version that has lost a conflict to streams. Writes the current item again, because the change log
-    /// only records writes.
+    /// Reports a version that has lost a conflict to streams. Writes the current item again,
+    /// because the change log only records writes.
     fn report_conflict(
         &mut self,
         key: &bytes::Bytes,
@@ -278,8 +283,8 @@ impl PartitionEvaluator {
         }
     }
 
-    /// Removes the tombstones of these items that were created at `until` or before, unless a write of the item is in
-    /// flight.
+    /// Removes the tombstones of these items that were created at `until` or before, unless a write
+    /// of the item is in flight.
     pub(super) fn remove_tombstones(
         &mut self,
         items: &[bytes::Bytes],

@@ -17,10 +17,11 @@ use crate::partition::settings::TableSettings;
 pub enum PartitionRequest {
     /// One write.
     Write(PreparedWrite),
-    /// Writes that do not depend on each other: those of one BatchWriteItem that belong to this partition. They share
-    /// an entry.
+    /// Writes that do not depend on each other: those of one BatchWriteItem that belong to this
+    /// partition. They share an entry.
     Writes(Vec<PreparedWrite>),
-    /// Make every replica keep a view of the partition as of the same entry, so that they can be compared.
+    /// Make every replica keep a view of the partition as of the same entry, so that they can be
+    /// compared.
     Sums,
     /// Apply the table's settings, if they are newer than the current ones.
     Configure(TableSettings),
@@ -51,8 +52,9 @@ pub enum PartitionRequest {
 }
 
 impl PartitionRequest {
-    /// Whether the request frees space, or helps to do so, so that a nearly full disk still accepts it. Deletes and
-    /// expiry may write to the change log first, so they are refused if space `is_scarce`.
+    /// Whether the request frees space, or helps to do so, so that a nearly full disk still accepts
+    /// it. Deletes and expiry may write to the change log first, so they are refused if space
+    /// `is_scarce`.
     #[must_use]
     pub fn makes_room(&self, is_scarce: bool) -> bool {
         match self {
@@ -132,17 +134,17 @@ impl WriteAnswer {
 /// A write that failed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WriteError {
-    /// The key is not in this partition's range. The caller has used an outdated route, and needs one that is newer
-    /// than this generation.
+    /// The key is not in this partition's range. The caller has used an outdated route, and needs
+    /// one that is newer than this generation.
     Moved {
         /// The version of the partition's hash range on this replica.
         generation: u64,
     },
-    /// The entry has no room for the old and the new item, which the change log needs. If this is not the only write of
-    /// its request, another entry may have room.
+    /// The entry has no room for the old and the new item, which the change log needs. If this is
+    /// not the only write of its request, another entry may have room.
     NoRoom,
-    /// An error to return to the client, for example a failed condition, or an expression that cannot be evaluated on
-    /// the item.
+    /// An error to return to the client, for example a failed condition, or an expression that
+    /// cannot be evaluated on the item.
     Refused(RequestError),
 }
 

@@ -54,7 +54,8 @@ fn an_outcome_depends_on_the_newest_entry_it_read() {
     assert_eq!(error.kind(), ErrorKind::ConditionalCheckFailed);
     assert_eq!(error.item(), Some(&item("a", 1, 1)));
     assert_eq!(rests_on, 0);
-    // A request depends on the in-flight entry that wrote its item, not on a newer entry for another item.
+    // A request depends on the in-flight entry that wrote its item, not on a newer entry for
+    // another item.
     leader.propose_each([put("a", 1, 2), put("b", 1, 2)]);
     let (failed, rests_on) = leader.evaluate(put_if("a", 1, 9, "v = :x", Some(1)));
     assert!(failed.is_err());
@@ -64,7 +65,8 @@ fn an_outcome_depends_on_the_newest_entry_it_read() {
     assert_eq!(leader.evaluate(delete("a", 1)).1, FIRST + 6);
     assert_eq!(leader.evaluate(put("c", 1, 1)).1, FIRST + 7);
     assert_eq!(leader.evaluate(put("c", 1, 1)).1, FIRST + 7);
-    // An update that fails with a type error has still read the item, so it depends on the item's entry.
+    // An update that fails with a type error has still read the item, so it depends on the item's
+    // entry.
     leader.propose();
     let text = PreparedWrite { action: Action::Put(item("b", 1, "text")), ..put("b", 1, 1) };
     leader.propose_each([text, put("c", 1, 2)]);

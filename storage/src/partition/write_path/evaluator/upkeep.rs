@@ -32,7 +32,8 @@ impl PartitionEvaluator {
         if let Some(expiry) = &mut settings.expiry {
             expiry.is_queued |= self.state.counters.item_count == 0;
         }
-        // Invalidate the item cache: its expiry queue positions may be based on a different expiry attribute.
+        // Invalidate the item cache: its expiry queue positions may be based on a different expiry
+        // attribute.
         self.era = self.known.begin();
         if planted(Mutation::SettingsWithoutEntry) {
             self.state = self.state.with_settings(settings);
@@ -65,8 +66,9 @@ impl PartitionEvaluator {
         indexes.map(|index| LocalIndexKey::of_item(index, key, image)).collect()
     }
 
-    /// Returns the index errors that DynamoDB reports before it checks a write's condition: a put has an invalid index
-    /// key, or an update uses a nested path within a global index's key attribute.
+    /// Returns the index errors that DynamoDB reports before it checks a write's condition: a put
+    /// has an invalid index key, or an update uses a nested path within a global index's key
+    /// attribute.
     pub(super) fn early_index_error(
         &self,
         write: &PreparedWrite,
@@ -98,8 +100,8 @@ impl PartitionEvaluator {
         self.index_keys(key, image).map(|_| ())
     }
 
-    /// The engine keys of an item's entries in the local indexes, by the number of the index. All `None` if there is no
-    /// item.
+    /// The engine keys of an item's entries in the local indexes, by the number of the index. All
+    /// `None` if there is no item.
     pub(super) fn index_engine_keys(
         &self,
         engine_key: &Bytes,
@@ -112,7 +114,8 @@ impl PartitionEvaluator {
         let corrupt = |what: &str| Error::corruption(format!("item {}", hex(engine_key)), 0, what);
         let key = primary_key(schema, engine_key);
         let key = key.ok_or_else(|| corrupt("its key does not match the table's key schema"))?;
-        // An invalid index key means corruption here, because the item was validated before it was written.
+        // An invalid index key means corruption here, because the item was validated before it was
+        // written.
         let index_keys = self.index_keys(&key, image).map_err(|error| corrupt(error.message()))?;
         let engine_key = |(number, position): (u8, Option<LocalIndexKey>)| {
             let position = position?;
@@ -121,7 +124,8 @@ impl PartitionEvaluator {
         Ok((0..).zip(index_keys).map(engine_key).collect())
     }
 
-    /// Updates an item's entries in the local indexes, if their keys change. Returns the number of writes.
+    /// Updates an item's entries in the local indexes, if their keys change. Returns the number of
+    /// writes.
     pub(super) fn reindex(
         &self,
         key: &Bytes,
@@ -142,9 +146,9 @@ impl PartitionEvaluator {
         Ok(writes)
     }
 
-    /// Adds an item to the expiry queue, and removes its old queue entry. Returns the number of writes, and the item's
-    /// new position in the queue. If the item now expires later than before, the old queue entry stays: when its time
-    /// comes, the item is queued again.
+    /// Adds an item to the expiry queue, and removes its old queue entry. Returns the number of
+    /// writes, and the item's new position in the queue. If the item now expires later than before,
+    /// the old queue entry stays: when its time comes, the item is queued again.
     pub(super) fn requeue(
         &mut self,
         key: &Bytes,
@@ -160,12 +164,12 @@ impl PartitionEvaluator {
         };
         let new = expires_at.and_then(|at| expiry::queued_at(at, now));
         if new > expires_at {
-            // The item has already expired, so it is queued under the current time. Advance the hybrid clock to at
-            // least that time.
+            // The item has already expired, so it is queued under the current time. Advance the
+            // hybrid clock to at least that time.
             self.next_stamp(draft.wall_ms)?;
         }
-        // Keep the old queue entry if it is not later than the new expiry time. It must still be in the future, because
-        // a due entry may already be removed.
+        // Keep the old queue entry if it is not later than the new expiry time. It must still be in
+        // the future, because a due entry may already be removed.
         if let Some(position) = old.queued
             && expires.is_queued
             && position.at > now
@@ -185,8 +189,8 @@ impl PartitionEvaluator {
         Ok((writes, new.map(|at| QueuePosition { at, is_exact: true })))
     }
 
-    /// Removes an item from the expiry queue, and deletes it if it has expired. If it expires later, queues it again.
-    /// Returns false and does nothing if this entry has no room for it.
+    /// Removes an item from the expiry queue, and deletes it if it has expired. If it expires
+    /// later, queues it again. Returns false and does nothing if this entry has no room for it.
     pub(super) fn expire(&mut self, due: &Due, draft: &mut Draft) -> Result<bool> {
         let (key, now) = (due.item_key(self.spec.table_id), seconds(draft.wall_ms));
         if due.at > now {
@@ -209,13 +213,14 @@ impl PartitionEvaluator {
                 } else if !is_first {
                     return Ok(false);
                 }
-                // If the expired item is too large even for an empty entry, it is dequeued but not deleted, so that it
-                // does not block the queue.
+                // If the expired item is too large even for an empty entry, it is dequeued but not
+                // deleted, so that it does not block the queue.
             } else if (at.is_some() || old.queued.is_some())
                 && !old.queued.is_some_and(|position| position.is_exact && position.at > now)
                 && let (Some(item), Some(size), Some(stamp)) = (old.image, old.size, written)
             {
-                // Charge the item to the request's budget, because the overlay will keep it in memory.
+                // Charge the item to the request's budget, because the overlay will keep it in
+                // memory.
                 let left = self.image_budget.checked_sub(item.as_bytes().len());
                 if left.is_none() && !is_first {
                     return Ok(false);

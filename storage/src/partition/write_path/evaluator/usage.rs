@@ -11,7 +11,8 @@ use crate::error::{Error, Result};
 use crate::key::hex;
 
 impl PartitionEvaluator {
-    /// Counts a write that replaces one image of an item with another. A write that changes nothing costs as much as the item.
+    /// Counts a write that replaces one image of an item with another. A write that changes nothing
+    /// costs as much as the item.
     pub(super) fn count_usage(
         &mut self,
         key: &Key,

@@ -1,4 +1,5 @@
-//! Evaluates the writes of clients: finds the newest image of the item, and decides what the write changes.
+//! Evaluates the writes of clients: finds the newest image of the item, and decides what the write
+//! changes.
 
 use bytes::Bytes;
 use stator_model::EncodedItem;
@@ -20,8 +21,8 @@ use crate::partition::expiry::{self, QueuePosition};
 use crate::partition::known::CachedItem;
 use crate::partition::overlay::Image;
 
-/// Estimated bytes that an update adds to an entry besides its key, because its result is not known before it is
-/// evaluated. If the item is in the overlay, its size there is used instead.
+/// Estimated bytes that an update adds to an entry besides its key, because its result is not known
+/// before it is evaluated. If the item is in the overlay, its size there is used instead.
 pub const UPDATE_WEIGHT_BYTES: usize = 4 * 1024;
 
 /// Maximum bytes of the attributes that are the keys of a global index, with their names.
@@ -182,8 +183,8 @@ impl PartitionEvaluator {
         Ok((Ok(WriteAnswer::of(attributes)), draft.index))
     }
 
-    /// Reserves room for what a write adds besides the new item: the old item, if the change log stores it, and entries
-    /// in local indexes. Returns false if there is not enough.
+    /// Reserves room for what a write adds besides the new item: the old item, if the change log
+    /// stores it, and entries in local indexes. Returns false if there is not enough.
     pub(super) fn reserve_image_bytes(
         &mut self,
         key: &Bytes,
@@ -206,7 +207,8 @@ impl PartitionEvaluator {
                 .sum::<usize>();
         }
         let left = self.image_budget.checked_sub(bytes);
-        // If this write does not fit, use up the budget, so that a smaller, later write cannot overtake it.
+        // If this write does not fit, use up the budget, so that a smaller, later write cannot
+        // overtake it.
         self.image_budget = left.unwrap_or(0);
         Ok(left.is_some())
     }

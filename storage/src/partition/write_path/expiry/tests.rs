@@ -185,7 +185,8 @@ fn a_cached_item_is_queued_again_without_reading_it() {
     leader.propose_each([blind(put("a", 1, at(NOW + 5)))]);
     leader.apply_all();
     assert_eq!(queued(&leader, u64::MAX).iter().map(|it| it.at).collect::<Vec<_>>(), [NOW + 5]);
-    // Changing the expiry attribute invalidates the cache, so the write reads the damaged item and fails.
+    // Changing the expiry attribute invalidates the cache, so the write reads the damaged item and
+    // fails.
     configure(&mut leader, 2, Some("other"));
     leader.engine.write(&damage).unwrap();
     let request = PartitionRequest::Write(blind(put("a", 1, at(NOW + 7))));
@@ -198,7 +199,8 @@ fn an_item_from_the_queue_is_checked_again() {
     leader.propose_each([put("a", 1, at(NOW + 10))]);
     leader.apply_all();
     let found = queued(&leader, u64::MAX);
-    // The item was written again, but this is not applied yet when the request to expire it arrives.
+    // The item was written again, but this is not applied yet when the request to expire it
+    // arrives.
     set_clock(&mut leader, NOW + 10);
     leader.propose_each([put("a", 1, at(NOW + 100))]);
     run_request(&mut leader, PartitionRequest::Expire(found));

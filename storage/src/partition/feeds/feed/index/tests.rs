@@ -1,5 +1,5 @@
-//! An index ends up with each item once, under its current key, after any writes and even if deliveries are split,
-//! repeated or delayed.
+//! An index ends up with each item once, under its current key, after any writes and even if
+//! deliveries are split, repeated or delayed.
 
 use std::collections::BTreeMap;
 
@@ -284,7 +284,8 @@ fn a_new_leader_continues_a_delivery_from_the_same_start() {
         assert_eq!(world.merge(part, merge.clone()).taken < count, count > 0);
         assert_eq!(world.merge(part, merge).taken, 0, "a repeated delivery is refused");
     }
-    // Delete all items, including the delivered ones, before the feed resumes from its stored position.
+    // Delete all items, including the delivered ones, before the feed resumes from its stored
+    // position.
     for s in 0..4 {
         world.table.evaluate(blind(delete("a", s))).0.unwrap();
         world.table.propose();

@@ -14,7 +14,8 @@ use crate::engine::Batch;
 use crate::key::{collection_key, hash_range, local_index_key, local_index_ranges};
 use crate::partition::collection;
 
-/// The usual partition with two local indexes: one by the number `v`, and one by the table's own sort key.
+/// The usual partition with two local indexes: one by the number `v`, and one by the table's own
+/// sort key.
 fn indexed() -> PartitionSpec {
     let index = |name: &str| LocalIndex {
         name: format!("by-{name}"),
@@ -82,8 +83,8 @@ fn index_entries_follow_their_items() {
     assert_eq!((found.len(), found), (5, expected));
 }
 
-/// The stored sizes of collections, and those calculated from the items. One index has whole items, the other one only
-/// keys.
+/// The stored sizes of collections, and those calculated from the items. One index has whole items,
+/// the other one only keys.
 fn collections(leader: &Leader, spec: &PartitionSpec) -> [BTreeMap<Bytes, u64>; 2] {
     let engine = leader.engine.as_ref();
     let stored = pairs(engine, &spec.ranges().collections).into_iter().map(|(key, value)| {
@@ -149,7 +150,8 @@ fn the_size_of_a_collection_is_limited_and_reported() {
     let with_metrics = |write| PreparedWrite { return_item_collection_metrics: true, ..write };
     let key = collection_key(spec.table_id, &key("a", 1));
     let full = ITEM_COLLECTION_BYTES_MAX;
-    // Inflate the partition's size, because the collection limit is checked only in large partitions.
+    // Inflate the partition's size, because the collection limit is checked only in large
+    // partitions.
     leader.evaluator.state.counters.size_bytes += full;
     let mut batch = Batch::default();
     batch.put(key.clone(), collection::seal(&key, full));

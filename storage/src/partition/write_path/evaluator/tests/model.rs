@@ -1,5 +1,5 @@
-//! Compares evaluation with a simple reference: a map that every write changes at once. Evaluation uses an overlay,
-//! while entries are applied late or refused, and the leader changes.
+//! Compares evaluation with a simple reference: a map that every write changes at once. Evaluation
+//! uses an overlay, while entries are applied late or refused, and the leader changes.
 
 use std::collections::BTreeMap;
 
@@ -92,8 +92,8 @@ impl Write {
         }
     }
 
-    /// Simulates the write on `old`. Returns the new value and the value for the client, or `Err` with the value that a
-    /// failed condition returns.
+    /// Simulates the write on `old`. Returns the new value and the value for the client, or `Err`
+    /// with the value that a failed condition returns.
     fn run(self, old: Option<i64>) -> Result<(Option<i64>, Option<i64>), Option<i64>> {
         match self {
             Self::Put(_, to) => Ok((Some(to), old)),
@@ -116,8 +116,8 @@ impl Write {
 
 type State = BTreeMap<usize, i64>;
 
-/// The reference model. `applied` is the state known to be applied. `entries` has the index, resulting state and
-/// written keys of each later entry.
+/// The reference model. `applied` is the state known to be applied. `entries` has the index,
+/// resulting state and written keys of each later entry.
 #[derive(Default)]
 struct Reference {
     applied: State,
@@ -217,7 +217,8 @@ impl Run {
         self.reference.entries.retain(|(index, ..)| *index < draft.index);
     }
 
-    /// Starts a new term. The first `committed` unapplied entries survive, and the rest are dropped.
+    /// Starts a new term. The first `committed` unapplied entries survive, and the rest are
+    /// dropped.
     fn lead(&mut self, committed: u64) {
         let leader = &mut self.leader;
         leader.evaluator.stop_leading();
@@ -248,8 +249,8 @@ impl Run {
         assert_eq!(self.leader.evaluator.counters().item_count, items);
     }
 
-    /// Once everything is applied, the engine has the same data as the reference, including the counters (R10), and so
-    /// does a follower.
+    /// Once everything is applied, the engine has the same data as the reference, including the
+    /// counters (R10), and so does a follower.
     fn end(mut self) {
         self.leader.propose();
         self.apply(u64::MAX);
