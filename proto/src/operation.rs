@@ -66,10 +66,14 @@ impl Effect {
 }
 
 macro_rules! peer_id {
-    () => {
+    // It has no id of its own, but released versions name that of `CreateTable`.
+    (CreateTableWithCopies) => {
+        Operation::CreateTable
+    };
+    ($name:ident) => {
         Operation::Unspecified
     };
-    ($id:ident) => {
+    ($name:ident $id:ident) => {
         Operation::$id
     };
 }
@@ -89,7 +93,7 @@ macro_rules! operations {
             impl WireOperation for api::$name {
                 type RequestMessage = v1::$request;
                 type ResponseMessage = v1::$response;
-                const OPERATION: Operation = peer_id!($($id)?);
+                const OPERATION: Operation = peer_id!($name $($id)?);
             }
         )*
 

@@ -11,10 +11,15 @@
 //! - [`output`]: everything that is printed, and how failures become exit codes.
 //!
 //! # Exit codes
-//! 0 success · 1 the database or the machine refused · 2 the command or a setting is invalid · 3 no
-//! node can be reached, or none can serve · 4 a write may have been applied or not · 5
-//! `status --check` found too few copies · 130 or 143 a dump, a load or the wait for a drain was
-//! stopped by Ctrl-C or SIGTERM.
+//! | code | meaning |
+//! |---|---|
+//! | 0 | success |
+//! | 1 | the database or the machine refused |
+//! | 2 | the command or a setting is invalid |
+//! | 3 | no node can be reached, or none can serve |
+//! | 4 | a write may have been applied or not |
+//! | 5 | `status --check` found too few copies |
+//! | 130, 143 | a dump, a load or the wait for a drain was stopped by Ctrl-C or SIGTERM |
 
 mod admin;
 mod aws;

@@ -167,8 +167,10 @@ impl Call {
             Work::Statement(statement) => vec![statement.table_name()],
             Work::Statements(batch) => batch.table_names(),
         };
-        let is_page = matches!(&self.work, Work::Statement(statement) if statement.is_read());
-        let memory = if is_page { Memory::Page } else { self.kind.memory() };
+        // A statement that writes may become an update.
+        let is_update =
+            matches!(self.work, Work::Statement(_) | Work::Statements(_)) && self.access().writes();
+        let memory = if is_update { Memory::MessageTwice } else { self.kind.memory() };
         Action { access: self.access(), memory, ..Action::new(self.kind, tables, body_bytes) }
     }
 

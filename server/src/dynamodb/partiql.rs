@@ -11,7 +11,7 @@ mod token;
 use std::sync::Arc;
 
 use serde::Serialize;
-use stator_model::api::Request;
+use stator_model::api::{Memory, Request};
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
 use stator_model::{EncodedItem, Result};
@@ -129,6 +129,8 @@ impl Execution {
         let mut is_late = node.service.expiry(cx);
         loop {
             let (_, plan) = self.plan(&options, node, cx).await?;
+            let is_page = plan.request.kind().memory() == Memory::Page;
+            let _page = is_page.then(|| node.admission.admit(Memory::Page, 0)).transpose()?;
             let part_cx = cx.for_a_part().with_answered(size);
             let answer = super::serve(&plan.request, node, &part_cx).await;
             let answer = plan.answer(answer)?;

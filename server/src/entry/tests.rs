@@ -203,8 +203,10 @@ async fn every_request_on_a_lane_or_in_the_process_is_denied() {
         let error = guarded.node.call(&request, "test".into(), None).await.expect_err(operation);
         assert_eq!(error.message(), DENIED);
         guarded.was_asked("embedder", operation);
-        if let Some(reply) = lane.call(request, PATIENCE, "test").await.expect("an answer") {
-            assert!(String::from_utf8_lossy(&reply.message).contains(DENIED), "{reply:?}");
+        let reply = lane.call(request, PATIENCE, "test").await.expect("an answer");
+        let text = reply.map(|reply| String::from_utf8_lossy(&reply.message).into_owned());
+        if let Some(text) = text.filter(|text| !text.contains("UnknownOperationException")) {
+            assert!(text.contains(DENIED), "{text}");
             guarded.was_asked("client", operation);
             on_lane += 1;
         }

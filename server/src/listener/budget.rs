@@ -214,6 +214,22 @@ impl ArrivingCall {
     }
 }
 
+/// The reservation for a buffer that grows as a request arrives, and that is given up soon.
+#[cfg(feature = "server")]
+pub(super) struct GrowingBuffer(Arc<Call>);
+
+#[cfg(feature = "server")]
+impl GrowingBuffer {
+    pub(super) fn new(budget: &Arc<ConnectionBudget>) -> Self {
+        Self(Call::begin(budget.clone()))
+    }
+
+    /// Reserves more bytes. Returns false if there is not enough space.
+    pub(super) fn grow(&self, bytes: usize) -> bool {
+        self.0.take(bytes)
+    }
+}
+
 /// Counts the bytes of a request until it is read or dropped.
 pub(super) fn count(call: &mut Request<Body>, budget: Arc<ConnectionBudget>) {
     let body = std::mem::take(call.body_mut());

@@ -56,6 +56,8 @@ pub(super) trait LaneService: Sync {
     const HELLO: [u8; 8];
     /// The maximum number of concurrent calls on a connection.
     const CALLS_MAX: usize;
+    /// Whether calls that are still arriving count against the limit for clients.
+    const IS_OF_CLIENT: bool;
     type Answer: Send;
 
     fn entry(&self) -> &Entry;
@@ -80,7 +82,7 @@ pub(super) async fn serve<S: LaneService>(
     conn: Arc<ConnectionState>,
 ) {
     let entry = service.entry();
-    let mut lane_conn = LaneConnection::new(stream, conn, S::HELLO);
+    let mut lane_conn = LaneConnection::new::<S>(stream, conn);
     let ended = tokio::select! {
         biased;
         () = async { entry.state().stopping().await; sleep(STOPPING_MAX).await } => {
@@ -176,6 +178,7 @@ async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection)
 struct ClientLane(Arc<Entry>);
 
 impl LaneService for ClientLane {
+    const IS_OF_CLIENT: bool = true;
     const HELLO: [u8; 8] = HELLO;
     const CALLS_MAX: usize = CALLS_MAX;
     /// The answer, and whether another node has served the request.
@@ -219,6 +222,7 @@ struct Outgoing {
 struct LaneConnection {
     stream: TcpStream,
     conn: Arc<ConnectionState>,
+    is_of_client: bool,
     /// Whether anything was received since the last check.
     has_received: bool,
     /// Received bytes that are not a complete call yet.
@@ -238,12 +242,13 @@ struct LaneConnection {
 }
 
 impl LaneConnection {
-    fn new(stream: TcpStream, conn: Arc<ConnectionState>, hello: [u8; 8]) -> Self {
+    fn new<S: LaneService>(stream: TcpStream, conn: Arc<ConnectionState>) -> Self {
         let mut unsent = Outgoing::default();
-        unsent.bytes.extend_from_slice(&hello);
+        unsent.bytes.extend_from_slice(&S::HELLO);
         Self {
             stream,
             conn,
+            is_of_client: S::IS_OF_CLIENT,
             has_received: true,
             input: BytesMut::new(),
             arriving: None,
@@ -294,6 +299,7 @@ impl LaneConnection {
     fn has_capacity(&mut self, cx: &Context<'_>, frame_bytes: usize) -> bool {
         match &self.arriving {
             Some(arriving) => !arriving.is_ended(cx),
+            None if !self.is_of_client => true,
             None => {
                 self.arriving = ArrivingCall::begin(&self.conn.budget, frame_bytes);
                 self.arriving.is_some()

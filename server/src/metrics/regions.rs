@@ -99,3 +99,19 @@ impl super::Metrics {
         self.regions.clock_ahead.get_or_create(&labels).set(seconds(ms));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use stator_storage::item::Region;
+
+    use super::*;
+
+    #[test]
+    fn a_shared_table_has_a_count_of_conflicts_before_its_first() {
+        let metrics = crate::metrics::Metrics::new(1, 0);
+        let to = Receiver::Region(Region::new("us").expect("a name"));
+        metrics.lags([(("songs".to_owned(), to), 0)].into());
+        let series = "stator_region_conflicts_total{table=\"songs\",region=\"us\"} 0\n";
+        assert!(metrics.encode().contains(series));
+    }
+}

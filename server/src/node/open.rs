@@ -183,3 +183,17 @@ pub(crate) fn refuse_losses(inventory: &Inventory, expected: &[u64]) -> Result<(
         first.0
     )))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_without_space_for_the_log_names_the_directory_and_the_settings() {
+        let full = Error::Full("creating a segment".to_owned());
+        let text = with_path(full, Path::new("/data/log"), &NodeConfig::default()).to_string();
+        for part in ["creating a segment in /data/log", "log_segment (", "min_free ("] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+}

@@ -355,7 +355,14 @@ impl Router {
                 Attempt::Done(decode_answer(operation, bytes))
             }
             Some(Received::Error(detail)) => {
-                Attempt::Done(Err(stator_proto::error::from_detail(&detail)))
+                let error = stator_proto::error::from_detail(&detail);
+                // The node had only a part of the time, and its disk may be slow.
+                if operation == wire::Operation::GetItem
+                    && error.kind() == ErrorKind::DeadlineExceeded
+                {
+                    return Attempt::NoAnswer(from);
+                }
+                Attempt::Done(Err(error))
             }
             Some(Received::NotHere(not_here)) if not_here.stale_route => Attempt::StaleRoute,
             Some(Received::NotHere(not_here)) => {
@@ -372,6 +379,27 @@ impl Router {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_get_that_times_out_on_another_node_is_tried_again() {
+        let node = crate::Node::embedded(Default::default(), true).await.expect("a node in memory");
+        let (patience, parts) = (Duration::from_secs(60), &node.inner);
+        node.wait_ready(patience).await.expect("ready");
+        let create = crate::testing::new_table("songs").into();
+        node.call(&create, "test".into(), Some(patience)).await.expect("created");
+        let cx = parts.service.background_context(patience);
+        let table = parts.service.table("songs", &cx).await.expect("a table");
+        let read = |operation| {
+            let late = Error::new(ErrorKind::DeadlineExceeded, "late");
+            let result =
+                wire::forward_response::Result::Error(stator_proto::error::to_detail(&late, None));
+            let response = wire::ForwardResponse { result: Some(result), ..Default::default() };
+            parts.router.read_response(NodeId(2), &table.partitions()[0], operation, response, &cx)
+        };
+        assert!(matches!(read(wire::Operation::GetItem), Attempt::NoAnswer(NodeId(2))));
+        assert!(matches!(read(wire::Operation::PutItem), Attempt::Done(Err(_))));
+        node.shutdown().await;
+    }
 
     #[test]
     fn nodes_that_cannot_forward_are_recognized() {

@@ -8,14 +8,19 @@
 //! - While many are slow, reads run on a pool of threads, many at a time. Only keys that were read
 //!   quickly a moment ago stay on the caller's task.
 //!
+//! The pool's many threads interrupt each other, so their times would keep the node on the pool
+//! forever. Instead the pool is used for a fixed time, and then direct reads decide again.
+//!
 //! A host evaluates the writes of many callers one after the other, and reads each old item. So
 //! while reads are slow, a write first fetches its items into the cache.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::future::join_all;
+use rustix::time::{ClockId, clock_gettime};
 use stator_model::key::Key;
 use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
@@ -30,14 +35,14 @@ use crate::metrics::Metrics;
 use crate::runtime::{may_block, run_blocking};
 use crate::serve::Service;
 
-/// A read that takes longer than this has probably waited for the disk.
+/// A read is slow if its thread does not run for this long: it has probably waited for the disk.
 const SLOW_NS: u64 = 100_000;
 /// A slow read adds this to the score, and a quick one subtracts 1. So the score rises if more than
 /// 3% of the reads are slow. Fewer can be threads that were only interrupted.
 const SLOW_SCORE: u32 = 32;
-/// From this score on, reads use the pool.
+/// When the score reaches this, reads use the pool for `POOL_NS`.
 const POOL_SCORE: u32 = 256;
-const SCORE_MAX: u32 = 1024;
+const POOL_NS: u64 = 250_000_000;
 /// One of so many reads is timed while the score is 0.
 const SAMPLE: u64 = 16;
 /// The most reads that wait for the disk at the same time.
@@ -51,6 +56,8 @@ type Found = Result<Option<EncodedItem>, ReadError>;
 /// Judges from the times of reads whether the next one will wait for the disk.
 struct Pace {
     score: AtomicU32,
+    /// Reads use the pool until this time of the monotonic clock.
+    pool_until_ns: AtomicU64,
     /// The fingerprints of keys whose last read was quick. A newer one replaces an older one.
     quick_keys: Box<[AtomicU64]>,
 }
@@ -58,7 +65,7 @@ struct Pace {
 impl Pace {
     fn new() -> Self {
         let quick_keys = (0..QUICK_KEYS).map(|_| AtomicU64::new(0)).collect();
-        Self { score: AtomicU32::new(0), quick_keys }
+        Self { score: AtomicU32::new(0), pool_until_ns: AtomicU64::new(0), quick_keys }
     }
 
     fn score(&self) -> u32 {
@@ -69,30 +76,48 @@ impl Pace {
         &self.quick_keys[usize::try_from(fingerprint % QUICK_KEYS as u64).unwrap_or(0)]
     }
 
-    fn expects_wait(&self, fingerprint: u64) -> bool {
-        self.score() >= POOL_SCORE && self.slot(fingerprint).load(Ordering::Relaxed) != fingerprint
+    fn uses_pool(&self, now_ns: u64) -> bool {
+        now_ns < self.pool_until_ns.load(Ordering::Relaxed)
     }
 
-    fn record(&self, fingerprint: u64, took_ns: u64) {
-        let is_slow = took_ns > SLOW_NS;
-        let before = self.slot(fingerprint).load(Ordering::Relaxed);
-        // A key that is read all the time says nothing about the others.
-        if before == fingerprint && !is_slow && self.score() >= POOL_SCORE {
+    fn expects_wait(&self, fingerprint: u64, now_ns: u64) -> bool {
+        self.uses_pool(now_ns) && self.slot(fingerprint).load(Ordering::Relaxed) != fingerprint
+    }
+
+    /// Records a read that began at `begun_ns`, and waited for `waited_ns`.
+    fn record(&self, fingerprint: u64, begun_ns: u64, waited_ns: u64) {
+        let (is_slow, order) = (waited_ns > SLOW_NS, Ordering::Relaxed);
+        let was_quick = self.slot(fingerprint).load(order) == fingerprint;
+        if was_quick == is_slow {
+            self.slot(fingerprint).store(if is_slow { 0 } else { fingerprint }, order);
+        }
+        // Just after the pool's time, a key that is read all the time says nothing about others.
+        let is_hot = was_quick && !is_slow && self.uses_pool(begun_ns.saturating_sub(POOL_NS));
+        if is_hot || self.uses_pool(begun_ns) {
             return;
         }
-        if !is_slow || before == fingerprint {
-            self.slot(fingerprint).store(if is_slow { 0 } else { fingerprint }, Ordering::Relaxed);
-        }
-        let change = |score: u32| {
-            if is_slow { Some(SCORE_MAX.min(score + SLOW_SCORE)) } else { score.checked_sub(1) }
+        // The score stays just below the limit, so that one or two slow reads renew the pool's
+        // time.
+        let change = |score: u32| match is_slow {
+            true if score + SLOW_SCORE >= POOL_SCORE => Some(POOL_SCORE - SLOW_SCORE),
+            true => Some(score + SLOW_SCORE),
+            false => score.checked_sub(1),
         };
-        // An error only means that the score is 0 already.
-        let _ = self.score.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+        let before = self.score.fetch_update(order, order, change).unwrap_or(0);
+        if is_slow && before + SLOW_SCORE >= POOL_SCORE {
+            self.pool_until_ns.store(begun_ns.saturating_add(waited_ns + POOL_NS), order);
+        }
     }
 }
 
 fn fingerprint(spec: &PartitionSpec, key: &Key) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one((spec.group.0, key.bytes()))
+}
+
+/// The CPU time that this thread has used.
+fn thread_time_ns() -> u64 {
+    let used = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    u64::try_from(used.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Times reads, and runs the slow ones on threads.
@@ -110,10 +135,11 @@ impl DiskReads {
     }
 
     fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
-        let begun_ns = self.clock.monotonic_ns();
+        let (begun_ns, used_before_ns) = (self.clock.monotonic_ns(), thread_time_ns());
         let found = get(engine, spec, key);
-        self.pace
-            .record(fingerprint(spec, key), self.clock.monotonic_ns().saturating_sub(begun_ns));
+        let used_ns = thread_time_ns().saturating_sub(used_before_ns);
+        let took_ns = self.clock.monotonic_ns().saturating_sub(begun_ns);
+        self.pace.record(fingerprint(spec, key), begun_ns, took_ns.saturating_sub(used_ns));
         found
     }
 }
@@ -125,7 +151,7 @@ impl Service {
         if !self.is_timed(cx) {
             return get(engine, spec, key);
         }
-        if !reads.pace.expects_wait(fingerprint(spec, key)) {
+        if !reads.pace.expects_wait(fingerprint(spec, key), cx.arrived_ns) {
             return reads.timed(engine, spec, key);
         }
         let (spec, key) = (spec.clone(), key.clone());
@@ -145,12 +171,12 @@ impl Service {
             return;
         }
         let (reads, spec, mut keys) = (&self.disk_reads, &replica.spec, keys());
-        if reads.pace.score() < POOL_SCORE {
+        if !reads.pace.uses_pool(cx.arrived_ns) {
             // Without this sample, a node that only writes would never notice slow reads.
             drop(keys.first().map(|key| reads.timed(self.engine.as_ref(), spec, key)));
             return;
         }
-        keys.retain(|key| reads.pace.expects_wait(fingerprint(spec, key)));
+        keys.retain(|key| reads.pace.expects_wait(fingerprint(spec, key), cx.arrived_ns));
         let parts = keys.chunks(keys.len().div_ceil(FETCHERS_MAX).max(1)).map(|keys| {
             let (spec, keys): (_, Vec<Key>) =
                 (spec.clone(), keys.iter().copied().cloned().collect());
@@ -213,31 +239,46 @@ mod tests {
     const DISK_NS: u64 = 1_000_000;
     const UNKNOWN: u64 = u64::MAX;
 
-    /// Records 10,000 reads of different keys, of which each `nth` is slow.
-    fn read(pace: &Pace, nth: u64) {
-        for key in 1..=10_000 {
-            pace.record(key, if key % nth == 0 { DISK_NS } else { QUICK_NS });
+    /// Records reads of different keys at one time, of which each `nth` is slow.
+    fn read(pace: &Pace, now_ns: u64, count: u64, nth: u64) {
+        for key in 1..=count {
+            pace.record(now_ns + key, now_ns, if key % nth == 0 { DISK_NS } else { QUICK_NS });
         }
     }
 
     #[test]
     fn the_pool_is_used_only_while_many_reads_are_slow() {
         let pace = Pace::new();
-        for (nth, is_pooled) in [(50, false), (20, true), (1, true), (50, false)] {
-            read(&pace, nth);
-            assert_eq!(pace.expects_wait(UNKNOWN), is_pooled, "one slow read in {nth}");
+        for (second, (nth, is_pooled)) in
+            (1..).zip([(50, false), (20, true), (1, true), (50, false)])
+        {
+            let now_ns = second * 1_000_000_000;
+            read(&pace, now_ns, 10_000, nth);
+            assert_eq!(pace.expects_wait(UNKNOWN, now_ns), is_pooled, "one slow read in {nth}");
         }
     }
 
     #[test]
+    fn only_a_direct_read_renews_the_time_of_the_pool() {
+        let pace = Pace::new();
+        read(&pace, 0, 8, 1);
+        read(&pace, POOL_NS, 10_000, 1);
+        let later_ns = POOL_NS + DISK_NS;
+        assert!(pace.uses_pool(POOL_NS) && !pace.uses_pool(later_ns));
+        read(&pace, later_ns, 1, 1);
+        assert!(pace.uses_pool(later_ns));
+    }
+
+    #[test]
     fn a_hot_key_stays_direct_and_does_not_hide_the_slow_ones() {
-        let (pace, hot) = (Pace::new(), 1 << 40);
-        for _ in 0..2 {
-            read(&pace, 1);
-            (0..10_000).for_each(|_| pace.record(hot, QUICK_NS));
-            assert!(pace.expects_wait(UNKNOWN) && !pace.expects_wait(hot));
+        let (pace, hot, later_ns) = (Pace::new(), 1 << 40, POOL_NS + DISK_NS);
+        read(&pace, 0, 8, 1);
+        for now_ns in [0, later_ns] {
+            (0..10_000).for_each(|_| pace.record(hot, now_ns, QUICK_NS));
+            read(&pace, now_ns, 1, 1);
+            assert!(pace.expects_wait(UNKNOWN, now_ns) && !pace.expects_wait(hot, now_ns));
         }
-        pace.record(hot, DISK_NS);
-        assert!(pace.expects_wait(hot), "it has left the cache");
+        pace.record(hot, later_ns, DISK_NS);
+        assert!(pace.expects_wait(hot, later_ns), "it has left the cache");
     }
 }

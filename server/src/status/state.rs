@@ -115,6 +115,11 @@ impl ClusterState {
     }
 }
 
+/// The part of a caller's time that the catalog gets.
+fn catalog_timeout(left: Duration) -> Duration {
+    left.saturating_sub(REPORTS_TIME).max(CATALOG_TIMEOUT)
+}
+
 /// Reads the records of the nodes and tables, and the settings.
 async fn read_catalog(
     service: &Service,
@@ -122,7 +127,7 @@ async fn read_catalog(
     cx: &CallContext,
 ) -> Result<(Vec<NodeRecord>, CatalogRecords)> {
     let now_ns = status.resources.runtime.clock.monotonic_ns();
-    let timeout = cx.left(now_ns).saturating_sub(REPORTS_TIME).max(CATALOG_TIMEOUT);
+    let timeout = catalog_timeout(cx.left(now_ns));
     let client = service.records(&cx.for_at_most(timeout, now_ns));
     let read =
         try_join4(client.all_nodes(), client.tables(), client.copies(), client.nodes_before_loss());
@@ -146,5 +151,17 @@ async fn catalog_unreachable(service: &Service, status: &StatusReader) {
     tokio::time::sleep(CATALOG_TIMEOUT).await;
     while service.catalog_configuration().has_quorum(|voter| !status.is_silent(voter.node)) {
         tokio::time::sleep(QUORUM_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_catalog_gets_most_of_a_long_timeout() {
+        let timeout = |seconds| catalog_timeout(Duration::from_secs(seconds));
+        assert!((Duration::from_secs(25)..Duration::from_secs(28)).contains(&timeout(30)));
+        assert_eq!(timeout(2), CATALOG_TIMEOUT);
     }
 }

@@ -24,7 +24,7 @@ use super::call::{Answer, Exchange, json_type};
 use super::connection::IDLE_AFTER;
 use crate::dynamodb::Refusal;
 use crate::entry::Entry;
-use crate::listener::budget::ArrivingCall;
+use crate::listener::budget::GrowingBuffer;
 use crate::listener::connections::ConnectionState;
 use crate::listener::date::DateCache;
 use crate::listener::incoming::Connection;
@@ -165,13 +165,15 @@ impl Served<'_> {
                     continue;
                 }
             };
-            if needed > BUFFER_BYTES && reserved.is_none() {
-                reserved = ArrivingCall::begin(&self.conn.budget, needed);
-                if reserved.is_none() {
+            if input.len() == input.capacity() {
+                // Grow by what has arrived at most, so that a stated length alone reserves nothing.
+                let more = input.len().min(needed - input.len());
+                if !reserved.get_or_insert_with(|| GrowingBuffer::new(&self.conn.budget)).grow(more)
+                {
                     return Ok(Stop::NotPlain);
                 }
+                input.reserve_exact(more);
             }
-            input.reserve_exact(needed - input.len());
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + REST_TIME);
             match timeout_at(deadline, self.connection.read_buf(input)).await {
                 Ok(Ok(0)) | Err(_) => return Ok(Stop::NotPlain),

@@ -121,6 +121,8 @@ struct ForwardLane {
 }
 
 impl LaneService for ForwardLane {
+    // Clients must not block nodes. The limits of frames and of connections bound the memory.
+    const IS_OF_CLIENT: bool = false;
     const HELLO: [u8; 8] = FORWARD_HELLO;
     const CALLS_MAX: usize = FORWARDS_MAX;
     type Answer = wire::ForwardResponse;

@@ -264,6 +264,7 @@ async fn no_region_can_delete_the_last_copy_in_another_region() {
     wait_for_table(&us.any(), |it| it.as_ref().is_ok_and(|it| it.replicas.is_empty())).await;
     // `b` may have reached `us` while the removal was spreading, but a later write cannot.
     put(&eu.any(), TABLE, "c", "3").await;
+    sleep(Duration::from_millis(500)).await;
     let (here, there) = (all(&eu.any()).await, all(&us.any()).await);
     assert!(here.len() == 3 && there.contains_key("a") && !there.contains_key("c"), "{there:?}");
     // The removed region can delete its own copy once pending updates have finished.

@@ -118,7 +118,7 @@ impl Client {
             match line.trim_end().split_once(": ") {
                 None if line == "\r\n" => break,
                 Some(("content-length", length)) => {
-                    body.resize(length.parse().expect("a number"), 0)
+                    body.resize(length.parse().expect("a number"), 0);
                 }
                 Some((name @ ("date" | "x-amzn-requestid"), value)) => {
                     head.push(format!("{name} of {}", value.len()));
