@@ -52,7 +52,16 @@ impl Cluster {
     }
 
     fn status(&self, node: usize) -> Value {
-        self.newest().run(&["status", "--output", "json"]).json()["nodes"][node - 1].take()
+        // The command fails for a moment while a full node hands over the catalog's leadership.
+        let run = || self.newest().run(&["status", "--output", "json"]);
+        let mut last = run();
+        eventually(|| {
+            if last.code != Some(0) {
+                last = run();
+            }
+            last.code == Some(0)
+        });
+        last.json()["nodes"][node - 1].take()
     }
 
     #[track_caller]
