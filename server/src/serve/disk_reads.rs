@@ -17,10 +17,8 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::time::Duration;
 
 use futures::future::join_all;
-use rustix::time::{ClockId, clock_gettime};
 use stator_model::key::Key;
 use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
@@ -35,7 +33,7 @@ use crate::metrics::Metrics;
 use crate::runtime::{may_block, run_blocking};
 use crate::serve::Service;
 
-/// A read is slow if its thread does not run for this long: it has probably waited for the disk.
+/// A read that takes longer than this has probably waited for the disk.
 const SLOW_NS: u64 = 100_000;
 /// A slow read adds this to the score, and a quick one subtracts 1. So the score rises if more than
 /// 3% of the reads are slow. Fewer can be threads that were only interrupted.
@@ -84,9 +82,9 @@ impl Pace {
         self.uses_pool(now_ns) && self.slot(fingerprint).load(Ordering::Relaxed) != fingerprint
     }
 
-    /// Records a read that began at `begun_ns`, and waited for `waited_ns`.
-    fn record(&self, fingerprint: u64, begun_ns: u64, waited_ns: u64) {
-        let (is_slow, order) = (waited_ns > SLOW_NS, Ordering::Relaxed);
+    /// Records a read that began at `begun_ns`, and took `took_ns`.
+    fn record(&self, fingerprint: u64, begun_ns: u64, took_ns: u64) {
+        let (is_slow, order) = (took_ns > SLOW_NS, Ordering::Relaxed);
         let was_quick = self.slot(fingerprint).load(order) == fingerprint;
         if was_quick == is_slow {
             self.slot(fingerprint).store(if is_slow { 0 } else { fingerprint }, order);
@@ -105,19 +103,13 @@ impl Pace {
         };
         let before = self.score.fetch_update(order, order, change).unwrap_or(0);
         if is_slow && before + SLOW_SCORE >= POOL_SCORE {
-            self.pool_until_ns.store(begun_ns.saturating_add(waited_ns + POOL_NS), order);
+            self.pool_until_ns.store(begun_ns.saturating_add(took_ns + POOL_NS), order);
         }
     }
 }
 
 fn fingerprint(spec: &PartitionSpec, key: &Key) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one((spec.group.0, key.bytes()))
-}
-
-/// The CPU time that this thread has used.
-fn thread_time_ns() -> u64 {
-    let used = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-    u64::try_from(used.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Times reads, and runs the slow ones on threads.
@@ -135,11 +127,10 @@ impl DiskReads {
     }
 
     fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
-        let (begun_ns, used_before_ns) = (self.clock.monotonic_ns(), thread_time_ns());
+        let begun_ns = self.clock.monotonic_ns();
         let found = get(engine, spec, key);
-        let used_ns = thread_time_ns().saturating_sub(used_before_ns);
         let took_ns = self.clock.monotonic_ns().saturating_sub(begun_ns);
-        self.pace.record(fingerprint(spec, key), begun_ns, took_ns.saturating_sub(used_ns));
+        self.pace.record(fingerprint(spec, key), begun_ns, took_ns);
         found
     }
 }
