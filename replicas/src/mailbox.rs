@@ -281,8 +281,8 @@ impl<T> Inbox<T> {
         state
     }
 
-    /// Takes all waiting events like [`Inbox::drain`]. If there are none, wakes the task when the
-    /// next event arrives.
+    /// Drains the queue like [`Inbox::drain`]. If the queue is empty, registers the task to be
+    /// woken by the next event.
     pub fn poll_drain(&mut self, cx: &Context<'_>, events: &mut Vec<T>) -> Poll<Drained> {
         events.clear();
         events.shrink_to(ROOM_KEPT);

@@ -94,7 +94,7 @@ impl NodeState {
         self.is_leaving.load(Ordering::Acquire) || self.is_stopped()
     }
 
-    /// Whether the tasks and listeners were told to stop.
+    /// Whether [`NodeState::stop`] has been called.
     pub(crate) fn is_stopped(&self) -> bool {
         *self.stop.borrow()
     }

@@ -91,7 +91,7 @@ impl ApplyLoop {
         self.links.begin_installation(group, replica, mark, header, restored);
     }
 
-    /// Does one step of the most advanced snapshot installation, or returns false if there is none.
+    /// Advances the snapshot installation that is furthest along. Returns false if none is running.
     /// Installing one at a time lets replicas finish sooner, so fewer entries pile up in the log.
     pub(super) fn install_some(&mut self) -> bool {
         if !self.may_be_installing {

@@ -193,7 +193,7 @@ pub trait Engine: Reader + 'static {
     fn size(&self) -> EngineSize;
     /// Reads all data to find out why the engine keeps failing: every compaction or write may run
     /// into the same damage. Records the first damage in the directory, see [`noted_damage`]. If
-    /// there is none, removes an earlier record. This takes as long as reading all data.
+    /// the data is intact, clears any earlier record. This takes as long as reading all data.
     ///
     /// # Errors
     /// A fault of the engine.

@@ -82,8 +82,8 @@ impl Exchange<'_> {
         Ok(Answer { held, ..self.json_answer(body) })
     }
 
-    /// The answer for an error. That can contain an item, so it needs space like any other answer.
-    /// If there is none, the client gets a short throttling error instead.
+    /// Builds an error response. It can contain an item, so it counts against the answer budget.
+    /// If the budget is exhausted, the client gets a short throttling error instead.
     pub(super) fn refused(&self, refusal: &Refusal) -> Answer {
         let answer = |refusal: &Refusal| Answer {
             status: StatusCode::from_u16(refusal.status()).unwrap_or_default(),

@@ -182,7 +182,8 @@ impl Served<'_> {
         }
     }
 
-    /// Reads the start of the next request, or returns why there is none.
+    /// Reads the start of the next request. Returns a [`Stop`] if the connection is idle or closed,
+    /// or the node is shutting down.
     ///
     /// The timer is not moved for each request. So a connection is idle after one or two intervals.
     async fn first_bytes(

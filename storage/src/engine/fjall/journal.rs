@@ -66,7 +66,7 @@ pub(super) struct JournalCut {
 
 impl JournalCut {
     /// Finds the complete batches of the newest journal. `None` if the whole journal is valid, or
-    /// there is none.
+    /// no journal exists.
     pub(super) fn prepare(dir: &Path, data: &Path) -> Result<Option<Self>> {
         let Some(journal) = newest(data)? else { return Ok(None) };
         let before = written(&journal).map_err(|e| context("reading", &journal, &e))?;

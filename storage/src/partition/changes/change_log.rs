@@ -158,8 +158,8 @@ pub fn read(
 }
 
 /// Finds the first change that was made at `wall_ms` or later, by the leader's wall clock. Searches
-/// from a position on, up to the changes of the entry `through`. If there is none, returns the
-/// position after them.
+/// from the given position up to and including the entry `through`. If no change matches, returns
+/// the position just past that range.
 ///
 /// The clock of a new leader may be up to `apart_ms` behind that of the previous one. So a binary
 /// search finds a change that is older by this much, and the changes after it are read one by one.
