@@ -4,8 +4,8 @@
 //! - A `CREATING` table: its replicas are created. When every partition has a leader that serves
 //!   and has applied the table's settings, the table becomes `ACTIVE`.
 //! - An `ACTIVE` table with new settings: all partitions apply them.
-//! - A `DELETING` table: its replicas are recorded as dropped, and removed. When no partition has a
-//!   quorum left, the table's record is deleted, which frees its name.
+//! - A `DELETING` table: its replicas are removed. When no partition has a quorum left, the table's
+//!   record is deleted, which frees its name. If replicas are left, it is recorded as dropped first.
 //! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
 //!   its record is deleted, too.
 //!
@@ -99,8 +99,6 @@ pub trait Cluster {
 /// A table for the controller to check.
 enum Work<'a> {
     Table(&'a TableRecord),
-    /// A table that is being deleted, and already has its `dropped` record.
-    Removal(&'a TableRecord),
     /// A table that has only its `dropped` record, with its id and partitions.
     Dropped(u32, &'a [PartitionRecord]),
 }
@@ -109,22 +107,8 @@ enum Work<'a> {
 /// not stop the others.
 pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
     let (tables, dropped) = (cluster.unsettled_tables().await?, cluster.records().dropped().await?);
-    // Skip the `dropped` record of a table that is still `DELETING`: `delete` already removes that
-    // table's replicas.
-    let is_deleting = |id: u32| {
-        tables.iter().any(|table| table.id == id && table.status == TableStatus::Deleting)
-    };
-    let of_tables = tables.iter().map(|table| match table.status {
-        TableStatus::Deleting if dropped.iter().any(|(id, _)| *id == table.id) => {
-            Work::Removal(table)
-        }
-        _ => Work::Table(table),
-    });
-    let of_dropped = dropped
-        .iter()
-        .filter(|(id, _)| !is_deleting(*id))
-        .map(|(id, partitions)| Work::Dropped(*id, partitions));
-    let work: Vec<Work<'_>> = of_tables.chain(of_dropped).collect();
+    let of_dropped = dropped.iter().map(|(id, partitions)| Work::Dropped(*id, partitions));
+    let work: Vec<Work<'_>> = tables.iter().map(Work::Table).chain(of_dropped).collect();
     let mut done = true;
     for some in work.chunks(TABLES_AT_ONCE) {
         let steps = join_all(some.iter().map(|work| step(cluster, work))).await;
@@ -137,7 +121,6 @@ pub async fn reconcile(cluster: &impl Cluster) -> Result<bool> {
 async fn step(cluster: &impl Cluster, work: &Work<'_>) -> bool {
     let (id, stepped) = match work {
         Work::Table(table) => (table.id, next(cluster, table).await),
-        Work::Removal(table) => (table.id, delete(cluster, table).await),
         Work::Dropped(id, partitions) => (*id, finish(cluster, *id, partitions).await),
     };
     stepped.unwrap_or_else(|error| {
@@ -149,10 +132,7 @@ async fn step(cluster: &impl Cluster, work: &Work<'_>) -> bool {
 async fn next(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     match table.status {
         TableStatus::Creating => create(cluster, table).await,
-        TableStatus::Deleting => {
-            cluster.records().note_dropped(table).await?;
-            delete(cluster, table).await
-        }
+        TableStatus::Deleting => delete(cluster, table).await,
         _ if table.settings.is_pending() => settle(cluster, table).await,
         _ => Ok(true),
     }
@@ -229,6 +209,7 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
     if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
         if !is_confirmed {
             cluster.outlast_leases().await;
+            cluster.records().note_dropped(table).await?;
         }
         cluster.records().free_name(table).await?;
     }

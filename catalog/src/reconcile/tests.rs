@@ -20,6 +20,7 @@ struct FaultyCluster {
     /// Whether the node that does not answer has been removed.
     is_removed: bool,
     activated: Mutex<BTreeSet<u32>>,
+    noted: Mutex<BTreeSet<u32>>,
     freed: Mutex<BTreeSet<u32>>,
     forgotten: Mutex<BTreeSet<u32>>,
     asked: AtomicUsize,
@@ -74,13 +75,15 @@ impl Records for &FaultyCluster {
         Ok(None)
     }
 
-    async fn note_dropped(&self, _: &TableRecord) -> Result<()> {
-        Ok(())
+    async fn note_dropped(&self, table: &TableRecord) -> Result<()> {
+        self.write(table.id, &self.noted)
     }
 
     async fn free_name(&self, table: &TableRecord) -> Result<()> {
         let may_be_read = self.away.is_some() && !self.outlasted.load(Ordering::Relaxed);
         assert!(!may_be_read, "an unresponsive node may still lead the old table");
+        let is_noted = self.noted.lock().expect("no panic").contains(&table.id);
+        assert_eq!(is_noted, self.away.is_some(), "only replicas that are left need a record");
         self.write(table.id, &self.freed)
     }
 
@@ -229,6 +232,15 @@ fn a_deletion_does_not_wait_for_a_removed_node() {
     assert!(finished.is_ready());
     assert_eq!(*cluster.freed.lock().expect("no panic"), BTreeSet::from([1]));
     assert_eq!(*cluster.forgotten.lock().expect("no panic"), BTreeSet::from([2]));
+}
+
+#[test]
+fn a_deletion_that_all_nodes_confirm_takes_one_write() {
+    let tables = vec![table(1, TableStatus::Deleting)];
+    let cluster = FaultyCluster { tables, asked: AtomicUsize::new(6), ..FaultyCluster::default() };
+    assert!(pin!(reconcile(&cluster)).poll(&mut Context::from_waker(Waker::noop())).is_ready());
+    assert_eq!(*cluster.freed.lock().expect("no panic"), BTreeSet::from([1]));
+    assert!(cluster.noted.lock().expect("no panic").is_empty());
 }
 
 #[test]
