@@ -10,6 +10,7 @@ mod client;
 mod connections;
 mod date;
 mod fuzz;
+mod gathering;
 #[cfg(feature = "server")]
 mod gauges;
 mod health;
