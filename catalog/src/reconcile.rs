@@ -5,7 +5,8 @@
 //!   and has applied the table's settings, the table becomes `ACTIVE`.
 //! - An `ACTIVE` table with new settings: all partitions apply them.
 //! - A `DELETING` table: its replicas are removed. When no partition has a quorum left, the table's
-//!   record is deleted, which frees its name. If replicas are left, it is recorded as dropped first.
+//!   record is deleted, which frees its name. If replicas are left, it is recorded as dropped
+//!   first.
 //! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
 //!   its record is deleted, too.
 //!

@@ -14,12 +14,11 @@
 //! A host evaluates the writes of many callers one after the other, and reads each old item. So
 //! while reads are slow, a write first fetches its items into the cache.
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use futures::future::join_all;
-use stator_model::key::Key;
+use stator_model::key::{Key, hash64};
 use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
 use stator_storage::engine::Engine;
@@ -52,7 +51,8 @@ const QUICK_KEYS: usize = 4096;
 type Found = Result<Option<EncodedItem>, ReadError>;
 
 /// Judges from the times of reads whether the next one will wait for the disk.
-struct Pace {
+struct Forecast {
+    /// Threads may overwrite each other's changes, which only loses samples.
     score: AtomicU32,
     /// Reads use the pool until this time of the monotonic clock.
     pool_until_ns: AtomicU64,
@@ -60,7 +60,7 @@ struct Pace {
     quick_keys: Box<[AtomicU64]>,
 }
 
-impl Pace {
+impl Forecast {
     fn new() -> Self {
         let quick_keys = (0..QUICK_KEYS).map(|_| AtomicU64::new(0)).collect();
         Self { score: AtomicU32::new(0), pool_until_ns: AtomicU64::new(0), quick_keys }
@@ -96,25 +96,24 @@ impl Pace {
         }
         // The score stays just below the limit, so that one or two slow reads renew the pool's
         // time.
-        let change = |score: u32| match is_slow {
-            true if score + SLOW_SCORE >= POOL_SCORE => Some(POOL_SCORE - SLOW_SCORE),
-            true => Some(score + SLOW_SCORE),
-            false => score.checked_sub(1),
-        };
-        let before = self.score.fetch_update(order, order, change).unwrap_or(0);
-        if is_slow && before + SLOW_SCORE >= POOL_SCORE {
+        let score =
+            if is_slow { self.score() + SLOW_SCORE } else { self.score().saturating_sub(1) };
+        if score >= POOL_SCORE {
+            self.score.store(POOL_SCORE - SLOW_SCORE, order);
             self.pool_until_ns.store(begun_ns.saturating_add(took_ns + POOL_NS), order);
+        } else if score != self.score() {
+            self.score.store(score, order);
         }
     }
 }
 
 fn fingerprint(spec: &PartitionSpec, key: &Key) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one((spec.group.0, key.bytes()))
+    hash64(key.bytes()) ^ spec.group.0
 }
 
 /// Times reads, and runs the slow ones on threads.
 pub(super) struct DiskReads {
-    pace: Pace,
+    forecast: Forecast,
     permits: Arc<Semaphore>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
@@ -123,14 +122,14 @@ pub(super) struct DiskReads {
 impl DiskReads {
     pub(super) fn new(clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Arc<Self> {
         let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        Arc::new(Self { pace: Pace::new(), permits, clock, metrics })
+        Arc::new(Self { forecast: Forecast::new(), permits, clock, metrics })
     }
 
     fn timed(&self, engine: &dyn Engine, spec: &PartitionSpec, key: &Key) -> Found {
         let begun_ns = self.clock.monotonic_ns();
         let found = get(engine, spec, key);
         let took_ns = self.clock.monotonic_ns().saturating_sub(begun_ns);
-        self.pace.record(fingerprint(spec, key), begun_ns, took_ns);
+        self.forecast.record(fingerprint(spec, key), begun_ns, took_ns);
         found
     }
 }
@@ -142,7 +141,7 @@ impl Service {
         if !self.is_timed(cx) {
             return get(engine, spec, key);
         }
-        if !reads.pace.expects_wait(fingerprint(spec, key), cx.arrived_ns) {
+        if !reads.forecast.expects_wait(fingerprint(spec, key), cx.arrived_ns) {
             return reads.timed(engine, spec, key);
         }
         let (spec, key) = (spec.clone(), key.clone());
@@ -162,12 +161,12 @@ impl Service {
             return;
         }
         let (reads, spec, mut keys) = (&self.disk_reads, &replica.spec, keys());
-        if !reads.pace.uses_pool(cx.arrived_ns) {
+        if !reads.forecast.uses_pool(cx.arrived_ns) {
             // Without this sample, a node that only writes would never notice slow reads.
             drop(keys.first().map(|key| reads.timed(self.engine.as_ref(), spec, key)));
             return;
         }
-        keys.retain(|key| reads.pace.expects_wait(fingerprint(spec, key), cx.arrived_ns));
+        keys.retain(|key| reads.forecast.expects_wait(fingerprint(spec, key), cx.arrived_ns));
         let parts = keys.chunks(keys.len().div_ceil(FETCHERS_MAX).max(1)).map(|keys| {
             let (spec, keys): (_, Vec<Key>) =
                 (spec.clone(), keys.iter().copied().cloned().collect());
@@ -182,7 +181,7 @@ impl Service {
     fn is_timed(&self, cx: &CallContext) -> bool {
         // The time of arrival picks the sample, so that threads share no counter.
         let is_sample = cx.arrived_ns.wrapping_mul(0x9E37_79B9_7F4A_7C15) < u64::MAX / SAMPLE;
-        (is_sample || self.disk_reads.pace.score() > 0) && !self.is_in_memory && !may_block()
+        (is_sample || self.disk_reads.forecast.score() > 0) && !self.is_in_memory && !may_block()
     }
 
     async fn read_on_pool<T: Send + 'static>(
@@ -231,45 +230,45 @@ mod tests {
     const UNKNOWN: u64 = u64::MAX;
 
     /// Records reads of different keys at one time, of which each `nth` is slow.
-    fn read(pace: &Pace, now_ns: u64, count: u64, nth: u64) {
+    fn read(forecast: &Forecast, now_ns: u64, count: u64, nth: u64) {
         for key in 1..=count {
-            pace.record(now_ns + key, now_ns, if key % nth == 0 { DISK_NS } else { QUICK_NS });
+            forecast.record(now_ns + key, now_ns, if key % nth == 0 { DISK_NS } else { QUICK_NS });
         }
     }
 
     #[test]
     fn the_pool_is_used_only_while_many_reads_are_slow() {
-        let pace = Pace::new();
+        let forecast = Forecast::new();
         for (second, (nth, is_pooled)) in
             (1..).zip([(50, false), (20, true), (1, true), (50, false)])
         {
             let now_ns = second * 1_000_000_000;
-            read(&pace, now_ns, 10_000, nth);
-            assert_eq!(pace.expects_wait(UNKNOWN, now_ns), is_pooled, "one slow read in {nth}");
+            read(&forecast, now_ns, 10_000, nth);
+            assert_eq!(forecast.expects_wait(UNKNOWN, now_ns), is_pooled, "one slow read in {nth}");
         }
     }
 
     #[test]
     fn only_a_direct_read_renews_the_time_of_the_pool() {
-        let pace = Pace::new();
-        read(&pace, 0, 8, 1);
-        read(&pace, POOL_NS, 10_000, 1);
+        let forecast = Forecast::new();
+        read(&forecast, 0, 8, 1);
+        read(&forecast, POOL_NS, 10_000, 1);
         let later_ns = POOL_NS + DISK_NS;
-        assert!(pace.uses_pool(POOL_NS) && !pace.uses_pool(later_ns));
-        read(&pace, later_ns, 1, 1);
-        assert!(pace.uses_pool(later_ns));
+        assert!(forecast.uses_pool(POOL_NS) && !forecast.uses_pool(later_ns));
+        read(&forecast, later_ns, 1, 1);
+        assert!(forecast.uses_pool(later_ns));
     }
 
     #[test]
     fn a_hot_key_stays_direct_and_does_not_hide_the_slow_ones() {
-        let (pace, hot, later_ns) = (Pace::new(), 1 << 40, POOL_NS + DISK_NS);
-        read(&pace, 0, 8, 1);
+        let (forecast, hot, later_ns) = (Forecast::new(), 1 << 40, POOL_NS + DISK_NS);
+        read(&forecast, 0, 8, 1);
         for now_ns in [0, later_ns] {
-            (0..10_000).for_each(|_| pace.record(hot, now_ns, QUICK_NS));
-            read(&pace, now_ns, 1, 1);
-            assert!(pace.expects_wait(UNKNOWN, now_ns) && !pace.expects_wait(hot, now_ns));
+            (0..10_000).for_each(|_| forecast.record(hot, now_ns, QUICK_NS));
+            read(&forecast, now_ns, 1, 1);
+            assert!(forecast.expects_wait(UNKNOWN, now_ns) && !forecast.expects_wait(hot, now_ns));
         }
-        pace.record(hot, later_ns, DISK_NS);
-        assert!(pace.expects_wait(hot, later_ns), "it has left the cache");
+        forecast.record(hot, later_ns, DISK_NS);
+        assert!(forecast.expects_wait(hot, later_ns), "it has left the cache");
     }
 }

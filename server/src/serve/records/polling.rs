@@ -11,8 +11,8 @@ use crate::serve::Service;
 const HOLD_MAX: Duration = Duration::from_secs(5);
 /// The longest pause between two reads of a record that is expected to change.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The shortest such pause on the catalog's leader, which writes wake anyway. Setting a shorter timer
-/// would wake another thread each time.
+/// The shortest such pause on the catalog's leader, which writes wake anyway. Setting a shorter
+/// timer would wake another thread each time.
 const LEADER_PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The pause before the next check of something that has been pending for `elapsed`. The check then
