@@ -100,7 +100,7 @@ pub trait Cluster {
 /// A table for the controller to check.
 enum Work<'a> {
     Table(&'a TableRecord),
-    /// A table that has only its `dropped` record, with its id and partitions.
+    /// A table's `dropped` record: its id and partitions.
     Dropped(u32, &'a [PartitionRecord]),
 }
 

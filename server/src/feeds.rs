@@ -86,12 +86,7 @@ impl FeedTransport for FeedRoutes {
                 Follower::Region(_) => self.merge_remote(target, request).await?,
                 Follower::Index(_) => {
                     let cx = self.service.background_context(ANSWER_TIMEOUT);
-                    let answer = self.service.merge_items(&request, &cx).await?;
-                    if request.source.deliveries == 1 && request.source.is_whole {
-                        // A small table's index is complete, and a client waits for the controller.
-                        self.catalog.changed.notify_waiters();
-                    }
-                    answer
+                    self.service.merge_items(&request, &cx).await?
                 }
             };
             Ok(Merged { source, taken: taken as usize, conflicts })

@@ -22,7 +22,6 @@ use tonic::transport::server::Connected;
 
 use super::budget::{ConnectionBudget, RequestBudget};
 use super::connections::{ConnectionLimits, ConnectionState};
-use super::gathering::Gathering;
 use super::peer::PeerService;
 use super::{HttpOptions, lane, messages};
 use crate::entry::Entry;
@@ -63,7 +62,7 @@ pub(super) fn connections(
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
-) -> (impl Stream<Item = io::Result<Gathering<Connection>>>, oneshot::Receiver<()>) {
+) -> (impl Stream<Item = io::Result<Connection>>, oneshot::Receiver<()>) {
     let (taken, stream) = mpsc::channel(1);
     let serve = move |entry, stream, conn| {
         receive(node.clone(), entry, stream, conn, taken.clone(), options)
@@ -171,7 +170,7 @@ async fn receive(
     entry: Arc<Entry>,
     mut stream: TcpStream,
     conn: Arc<ConnectionState>,
-    taken: mpsc::Sender<io::Result<Gathering<Connection>>>,
+    taken: mpsc::Sender<io::Result<Connection>>,
     #[cfg_attr(
         not(feature = "server"),
         expect(unused_variables, reason = "this build has no HTTP")
@@ -200,9 +199,7 @@ async fn receive(
             Box::pin(super::http::serve(entry, Connection::new(stream, conn), options)).await;
         }
         // If the receiver is dropped, the node is stopping.
-        Ok(Protocol::Http2) => {
-            _ = taken.send(Ok(Gathering::new(Connection::new(stream, conn)))).await
-        }
+        Ok(Protocol::Http2) => _ = taken.send(Ok(Connection::new(stream, conn))).await,
         Ok(_) | Err(_) => {}
     }
 }

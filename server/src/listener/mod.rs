@@ -10,7 +10,6 @@ mod client;
 mod connections;
 mod date;
 mod fuzz;
-mod gathering;
 #[cfg(feature = "server")]
 mod gauges;
 mod health;
