@@ -209,10 +209,9 @@ async fn replicas_can_be_removed_and_invalid_updates_are_refused() {
     })
     .await;
     wait_for_table(&eu.any(), |table| {
-        table.as_ref().is_ok_and(|it| it.status == TableStatus::Active)
+        table.as_ref().is_ok_and(|it| it.status == TableStatus::Active && it.replicas.is_empty())
     })
     .await;
-    assert_eq!(described(&eu.any()).await.expect("there").replicas, []);
     put(&eu.any(), TABLE, "b", "2").await;
     // The replica can be added again. Deleting the table in one region keeps it in the other.
     update(&eu.any(), create("us")).await.expect("updated");
