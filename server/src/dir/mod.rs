@@ -27,21 +27,22 @@
 //! the file system.
 
 use std::fmt;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, Write as _};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{FlockOperation, flock};
 pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
 pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode};
+use self::lock::DirLock;
 pub(crate) use self::rebuild::ASIDE;
 use crate::config::EngineKind;
 
 mod error;
 mod identity;
+mod lock;
 pub(crate) mod members;
 mod rebuild;
 pub(crate) mod runs;
@@ -64,8 +65,7 @@ const SUBDIRECTORIES: [&str; 3] = ["log", "engine", "snapshots"];
 pub struct DataDir {
     path: PathBuf,
     identity: Mutex<Identity>,
-    /// The lock ends when this file is closed.
-    _lock: File,
+    _lock: DirLock,
 }
 
 impl DataDir {
@@ -78,7 +78,7 @@ impl DataDir {
     pub fn open(path: &Path, engine: EngineKind, mode: Mode) -> Result<Self, DirError> {
         make(path)?;
         refuse_foreign(path)?;
-        let mut lock = lock(path)?;
+        let mut lock = DirLock::take(path)?;
         let identity = match identity::read(&path.join(IDENTITY))? {
             Some(found) => {
                 check_engine_and_mode(path, &found, engine, mode)?;
@@ -93,7 +93,7 @@ impl DataDir {
         for name in SUBDIRECTORIES {
             make(&path.join(name))?;
         }
-        write_pid(&mut lock);
+        lock.write_pid();
         Ok(Self { path: path.to_owned(), identity: Mutex::new(identity), _lock: lock })
     }
 
@@ -237,35 +237,6 @@ fn refuse_foreign(path: &Path) -> Result<(), DirError> {
         Some(found) => Err(DirError::Foreign { dir: path.to_owned(), found: found.into() }),
         None => Ok(()),
     }
-}
-
-/// Locks the directory, or reports the process that has locked it.
-fn lock(path: &Path) -> Result<File, DirError> {
-    let file = path.join(LOCK);
-    // Do not truncate the file, because it contains the id of the process that holds the lock.
-    let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&file);
-    let mut opened = opened.map_err(DirError::io("open", &file))?;
-    match flock(&opened, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(opened),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            Err(DirError::InUse { dir: path.to_owned(), process: holder(&mut opened) })
-        }
-        Err(error) => Err(DirError::io("lock", &file)(error.into())),
-    }
-}
-
-/// Reads the process id in a lock file, if there is one.
-fn holder(lock: &mut File) -> Option<u32> {
-    let mut text = String::new();
-    lock.take(16).read_to_string(&mut text).ok()?;
-    text.trim().parse().ok()
-}
-
-/// Writes the id of this process into its lock file. Only error messages use it, so it is not
-/// synced and may fail on a full disk. It always has the same length, so the file needs no
-/// truncation.
-fn write_pid(lock: &mut File) {
-    let _ = lock.rewind().and_then(|()| writeln!(lock, "{:<10}", std::process::id()));
 }
 
 /// Refuses a directory with another engine, or of the other mode.
