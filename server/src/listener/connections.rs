@@ -18,11 +18,12 @@ use tokio::time::Instant;
 
 use super::answers::{self, ConnectionAnswers};
 use super::budget::ConnectionBudget;
+use crate::membership::joining::NODES_MAX;
 use crate::metrics::Metrics;
 
 /// The maximum number of connections of other nodes. Each node has one for its stream of messages,
 /// two for lanes, one for calls, and one for each snapshot.
-const PEERS_MAX: usize = 336;
+const PEERS_MAX: usize = 5 * NODES_MAX;
 /// The maximum number of connections that have not had a call admitted yet.
 const WAITING_MAX: usize = 256;
 /// How long a connection may wait for its first call.

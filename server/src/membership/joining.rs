@@ -26,7 +26,7 @@ use crate::peers::grpc;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum nodes in a cluster. A limit is needed because every node tracks all others.
-pub(super) const NODES_MAX: usize = 256;
+pub(crate) const NODES_MAX: usize = 256;
 const VERSION_BYTES_MAX: usize = 64;
 
 /// Validates a join request before its fields are stored in the catalog. Returns the reason if it
