@@ -130,3 +130,35 @@ async fn slow_reads_wait_for_the_disk_together() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn expiring_items_are_read_before_their_host_needs_them() {
+    use stator_model::api::{PutItem, UpdateTimeToLive};
+    use stator_model::{AttributeValue, EncodedItem, Item, Number, Request};
+
+    use crate::testing::{metric, new_table, wait_until};
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = NodeConfig { data_dir: directory.path().join("node"), ..NodeConfig::default() };
+    let node = crate::Node::embedded(config, false).await.expect("starts");
+    node.wait_ready(PATIENCE).await.expect("ready");
+    let ends = AttributeValue::N(Number::from(node.inner.clock.wall_ms() / 1000 - 1));
+    let item = EncodedItem::encode(&Item::from([("id".into(), "a".into()), ("ends".into(), ends)]));
+    let requests: [Request; 3] = [
+        new_table("songs").into(),
+        PutItem { table_name: "songs".into(), item, ..PutItem::default() }.into(),
+        UpdateTimeToLive {
+            table_name: "songs".into(),
+            attribute_name: "ends".into(),
+            enabled: true,
+            hide_expired: false,
+        }
+        .into(),
+    ];
+    for request in requests {
+        node.call(&request, "test".into(), Some(PATIENCE)).await.expect("served");
+    }
+    wait_until("the item expires", || metric(&node, "stator_expired_total") > 0).await;
+    assert!(metric(&node, "stator_disk_reads_total") > 0);
+    node.shutdown().await;
+}

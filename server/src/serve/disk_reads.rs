@@ -23,7 +23,8 @@ use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::ReadError;
-use stator_storage::partition::{PartitionRequest, PartitionSpec, get};
+use stator_storage::partition::{Due, PartitionRequest, PartitionSpec, get};
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::clock::Clock;
@@ -42,7 +43,10 @@ const POOL_SCORE: u32 = 256;
 const POOL_NS: u64 = 250_000_000;
 /// One of so many reads is timed while the score is 0.
 const SAMPLE: u64 = 16;
-/// The most reads that wait for the disk at the same time.
+/// So many reads for each thread of the runtime wait for the disk at the same time. More would keep
+/// the processors from cached reads.
+const IN_FLIGHT_PER_THREAD: usize = 16;
+const IN_FLIGHT_MIN: usize = 32;
 const IN_FLIGHT_MAX: usize = 128;
 /// The most threads that fetch the items of one request.
 const FETCHERS_MAX: usize = 8;
@@ -78,14 +82,18 @@ impl Forecast {
         now_ns < self.pool_until_ns.load(Ordering::Relaxed)
     }
 
-    fn expects_wait(&self, fingerprint: u64, now_ns: u64) -> bool {
-        self.uses_pool(now_ns) && self.slot(fingerprint).load(Ordering::Relaxed) != fingerprint
+    fn was_quick(&self, fingerprint: u64) -> bool {
+        self.slot(fingerprint).load(Ordering::Relaxed) == fingerprint
+    }
+
+    fn expects_wait(&self, fingerprint: impl FnOnce() -> u64, now_ns: u64) -> bool {
+        self.uses_pool(now_ns) && !self.was_quick(fingerprint())
     }
 
     /// Records a read that began at `begun_ns`, and took `took_ns`.
     fn record(&self, fingerprint: u64, begun_ns: u64, took_ns: u64) {
         let (is_slow, order) = (took_ns > SLOW_NS, Ordering::Relaxed);
-        let was_quick = self.slot(fingerprint).load(order) == fingerprint;
+        let was_quick = self.was_quick(fingerprint);
         if was_quick == is_slow {
             self.slot(fingerprint).store(if is_slow { 0 } else { fingerprint }, order);
         }
@@ -96,12 +104,12 @@ impl Forecast {
         }
         // The score stays just below the limit, so that one or two slow reads renew the pool's
         // time.
-        let score =
-            if is_slow { self.score() + SLOW_SCORE } else { self.score().saturating_sub(1) };
+        let old = self.score();
+        let score = if is_slow { old + SLOW_SCORE } else { old.saturating_sub(1) };
         if score >= POOL_SCORE {
             self.score.store(POOL_SCORE - SLOW_SCORE, order);
             self.pool_until_ns.store(begun_ns.saturating_add(took_ns + POOL_NS), order);
-        } else if score != self.score() {
+        } else if score != old {
             self.score.store(score, order);
         }
     }
@@ -121,7 +129,9 @@ pub(super) struct DiskReads {
 
 impl DiskReads {
     pub(super) fn new(clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> Arc<Self> {
-        let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let threads = Handle::try_current().map_or(0, |runtime| runtime.metrics().num_workers());
+        let in_flight = (threads * IN_FLIGHT_PER_THREAD).clamp(IN_FLIGHT_MIN, IN_FLIGHT_MAX);
+        let permits = Arc::new(Semaphore::new(in_flight));
         Arc::new(Self { forecast: Forecast::new(), permits, clock, metrics })
     }
 
@@ -141,7 +151,7 @@ impl Service {
         if !self.is_timed(cx) {
             return get(engine, spec, key);
         }
-        if !reads.forecast.expects_wait(fingerprint(spec, key), cx.arrived_ns) {
+        if !reads.forecast.expects_wait(|| fingerprint(spec, key), cx.arrived_ns) {
             return reads.timed(engine, spec, key);
         }
         let (spec, key) = (spec.clone(), key.clone());
@@ -166,7 +176,7 @@ impl Service {
             drop(keys.first().map(|key| reads.timed(self.engine.as_ref(), spec, key)));
             return;
         }
-        keys.retain(|key| reads.forecast.expects_wait(fingerprint(spec, key), cx.arrived_ns));
+        keys.retain(|key| reads.forecast.expects_wait(|| fingerprint(spec, key), cx.arrived_ns));
         let parts = keys.chunks(keys.len().div_ceil(FETCHERS_MAX).max(1)).map(|keys| {
             let (spec, keys): (_, Vec<Key>) =
                 (spec.clone(), keys.iter().copied().cloned().collect());
@@ -175,6 +185,20 @@ impl Service {
             })
         });
         Box::pin(join_all(parts)).await;
+    }
+
+    /// Brings expiring items into the cache. They are old, so most are only on the disk, however
+    /// quick the reads of clients are.
+    pub(super) async fn fetch_due(&self, replica: &Replica, due: &[Due], cx: &CallContext) {
+        if self.is_in_memory {
+            return;
+        }
+        let keys: Vec<_> = due.iter().map(|due| due.item_key(replica.spec.table_id)).collect();
+        let read = move |_: &DiskReads, engine: &dyn Engine| {
+            Ok(keys.iter().try_for_each(|key| engine.get(key).map(drop))?)
+        };
+        // The host's own read reports a failure.
+        let _ = self.read_on_pool(cx, read).await;
     }
 
     /// Whether the reads of a request are timed. A thread that may block serves only one caller.
@@ -244,7 +268,11 @@ mod tests {
         {
             let now_ns = second * 1_000_000_000;
             read(&forecast, now_ns, 10_000, nth);
-            assert_eq!(forecast.expects_wait(UNKNOWN, now_ns), is_pooled, "one slow read in {nth}");
+            assert_eq!(
+                forecast.expects_wait(|| UNKNOWN, now_ns),
+                is_pooled,
+                "one slow read in {nth}"
+            );
         }
     }
 
@@ -266,9 +294,11 @@ mod tests {
         for now_ns in [0, later_ns] {
             (0..10_000).for_each(|_| forecast.record(hot, now_ns, QUICK_NS));
             read(&forecast, now_ns, 1, 1);
-            assert!(forecast.expects_wait(UNKNOWN, now_ns) && !forecast.expects_wait(hot, now_ns));
+            assert!(
+                forecast.expects_wait(|| UNKNOWN, now_ns) && !forecast.expects_wait(|| hot, now_ns)
+            );
         }
         forecast.record(hot, later_ns, DISK_NS);
-        assert!(forecast.expects_wait(hot, later_ns), "it has left the cache");
+        assert!(forecast.expects_wait(|| hot, later_ns), "it has left the cache");
     }
 }

@@ -16,6 +16,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 impl UpkeepService for Service {
     fn write<'a>(&'a self, replica: &'a Replica, request: PartitionRequest) -> BoxFuture<'a, bool> {
         Box::pin(async move {
+            if let PartitionRequest::Expire(due) = &request {
+                self.fetch_due(replica, due, &self.background_context(WRITE_TIMEOUT)).await;
+            }
             let cx = self.background_context(WRITE_TIMEOUT);
             let written = self.write_here(replica, request, &cx).await;
             matches!(written, Attempt::Done(Ok(PartitionOutcome::Done)))
