@@ -11,9 +11,6 @@ use crate::serve::Service;
 const HOLD_MAX: Duration = Duration::from_secs(5);
 /// The longest pause between two reads of a record that is expected to change.
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The shortest such pause on the catalog's leader, which writes wake anyway. Setting a shorter
-/// timer would wake another thread each time.
-const LEADER_PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// The pause before the next check of something that has been pending for `elapsed`. The check then
 /// adds at most a quarter to the time, or one tick of the timer.
@@ -36,9 +33,7 @@ impl Service {
                 if let Some(value) = check().await {
                     return value;
                 }
-                let shortest = if self.leads_catalog() { LEADER_PAUSE_MIN } else { Duration::ZERO };
-                let pause = poll_pause(begun.elapsed(), POLL_PAUSE_MAX).max(shortest);
-                let _ = timeout(pause, changed).await;
+                let _ = timeout(poll_pause(begun.elapsed(), POLL_PAUSE_MAX), changed).await;
             }
         };
         timeout(limit, polled).await.ok()
