@@ -4,17 +4,16 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use super::report::{MISSING, Violation, report};
+use super::constraint::Constraint;
+use super::report::{Violation, report};
 use super::{Document, Field, Kind, Member, STREAMS_OPERATIONS, Shape};
 use crate::error::Result;
-use crate::limits::{TABLE_NAME_BYTES_MAX, TABLE_NAME_BYTES_MIN};
 
 /// The maximum number of violations that one error reports, as in DynamoDB.
 pub(super) const REPORTED_MAX: usize = 10;
 /// The maximum bytes of an invalid value to quote in an error message. A name that is slightly too
 /// long is still quoted in full.
 const SHOWN_BYTES_MAX: usize = 1024;
-const PATTERN: &str = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+";
 
 /// Checks the members of an operation's request.
 ///
@@ -107,7 +106,7 @@ impl Violations {
                 Some((_, value)) if *value != Document::Null => {
                     self.check(&path, member.shape, value);
                 }
-                _ if member.required => self.add(&path, "null", MISSING),
+                _ if member.required => self.add(&path, "null", Constraint::Required),
                 _ => {}
             }
         }
@@ -115,7 +114,7 @@ impl Violations {
 
     fn check(&mut self, path: &Path<'_>, shape: &'static Shape, value: &Document<'_>) {
         for constraint in shape.violated_by(value) {
-            self.add(path, &shown(value), &constraint);
+            self.add(path, &shown(value), constraint);
         }
         self.check_contents(path, shape, value);
     }
@@ -137,20 +136,16 @@ impl Violations {
                     !key.violated_by(&Document::Text(name.as_ref().into())).is_empty()
                 };
                 if entries.iter().any(is_invalid) {
-                    let constraints =
-                        format!("Map keys must satisfy constraint: [{}]", key.constraints());
-                    self.add(path, &shown(value), &constraints);
+                    self.add(path, &shown(value), Constraint::MapKeys(key));
                 }
                 let by_entry = entries.iter().flat_map(|(name, value)| {
                     let path = Path { parent: Some(path), step: Step::Entry(name) };
                     let violated = element.violated_by(value).into_iter();
-                    violated.map(move |constraint| newer_text(&path, &constraint))
+                    violated.map(move |constraint| newer_text(&path, constraint))
                 });
                 let by_entry: Vec<_> = by_entry.take(REPORTED_MAX).collect();
                 if !by_entry.is_empty() {
-                    let constraints = element.constraints();
-                    let constraints = format!("Map value must satisfy constraint: [{constraints}]");
-                    self.push(path, &shown(value), &constraints, by_entry);
+                    self.push(path, &shown(value), Constraint::MapValues(element), by_entry);
                 }
                 for (name, value) in entries {
                     let path = Path { parent: Some(path), step: Step::Entry(name) };
@@ -163,13 +158,13 @@ impl Violations {
 
     /// Records a violation of `constraint` at `path`. `value` must already be formatted for the
     /// message, including its quotes.
-    fn add(&mut self, path: &Path<'_>, value: &str, constraint: &str) {
+    fn add(&mut self, path: &Path<'_>, value: &str, constraint: Constraint) {
         self.push(path, value, constraint, vec![newer_text(path, constraint)]);
     }
 
     /// Records a violation, unless `REPORTED_MAX` are recorded already. `newer` contains its
     /// messages in DynamoDB's newer error format.
-    fn push(&mut self, path: &Path<'_>, value: &str, constraint: &str, newer: Vec<String>) {
+    fn push(&mut self, path: &Path<'_>, value: &str, constraint: Constraint, newer: Vec<String>) {
         if self.found.len() < REPORTED_MAX {
             let member = if let Step::Member(name) = path.step { Some(name) } else { None };
             let path = path.to_string();
@@ -177,7 +172,7 @@ impl Violations {
             self.found.push(Violation {
                 member,
                 what: format!("Value{space}{value} at '{}'", shortened(&path)),
-                constraint: constraint.to_owned(),
+                constraint,
                 newer,
             });
         }
@@ -186,7 +181,7 @@ impl Violations {
 
 /// Formats a violation in DynamoDB's newer error format, which omits the value and capitalizes
 /// member names as in requests.
-fn newer_text(path: &Path<'_>, constraint: &str) -> String {
+fn newer_text(path: &Path<'_>, constraint: Constraint) -> String {
     format!("Value at '{}' failed to satisfy constraint: {constraint}", shortened(&path.as_sent()))
 }
 
@@ -214,80 +209,5 @@ fn shown(value: &Document<'_>) -> String {
             format!("'{{{names}}}'")
         }
         _ => "'...'".to_owned(),
-    }
-}
-
-fn at_least(what: &str, min: i64) -> String {
-    format!("Member must have {what} greater than or equal to {min}")
-}
-
-fn at_most(what: &str, max: i64) -> String {
-    format!("Member must have {what} less than or equal to {max}")
-}
-
-/// The constraints on a plain table name. DynamoDB's service model declares only looser ones,
-/// because it also allows ARNs.
-const TABLE_NAME: Shape =
-    Shape { kind: Kind::Name, min: TABLE_NAME_BYTES_MIN as i64, max: TABLE_NAME_BYTES_MAX as i64 };
-
-impl Shape {
-    /// Returns the constraints that a value violates, in DynamoDB's order. Nested values are not
-    /// checked.
-    fn violated_by(&self, value: &Document<'_>) -> Vec<String> {
-        let mut violated = Vec::new();
-        let (what, size) = match (&self.kind, value) {
-            (Kind::Enum(values), Document::Text(text)) => {
-                if !values.contains(&text.as_ref()) {
-                    let values = values.join(", ");
-                    violated.push(format!("Member must satisfy enum value set: [{values}]"));
-                }
-                return violated;
-            }
-            (Kind::TableName, Document::Text(text)) if !text.is_empty() => {
-                return TABLE_NAME.violated_by(value);
-            }
-            (Kind::Name, Document::Text(text)) => {
-                let in_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-                if text.is_empty() || !text.chars().all(in_name) {
-                    violated.push(PATTERN.to_owned());
-                }
-                ("length", text.chars().count())
-            }
-            (_, Document::Text(text)) => ("length", text.chars().count()),
-            (_, Document::List(list)) => ("length", list.len()),
-            (_, Document::Map(entries)) => ("length", entries.len()),
-            (_, Document::Number(number)) => {
-                self.check_size("value", *number, &mut violated);
-                return violated;
-            }
-            _ => return violated,
-        };
-        self.check_size(what, i64::try_from(size).unwrap_or(i64::MAX), &mut violated);
-        violated
-    }
-
-    fn check_size(&self, what: &str, size: i64, violated: &mut Vec<String>) {
-        if size < self.min {
-            violated.push(at_least(what, self.min));
-        }
-        if size > self.max {
-            violated.push(at_most(what, self.max));
-        }
-    }
-
-    /// Lists all constraints of this shape, for the error message about an invalid map key or map
-    /// value.
-    fn constraints(&self) -> String {
-        match &self.kind {
-            Kind::TableName => TABLE_NAME.constraints(),
-            Kind::Name => format!(
-                "{}, {}, {PATTERN}",
-                at_most("length", self.max),
-                at_least("length", self.min)
-            ),
-            _ => {
-                format!("{}, {}", at_most("length", self.max), at_least("length", self.min.max(0)))
-            }
-        }
     }
 }

@@ -17,6 +17,7 @@
 //!   check.
 
 mod check;
+mod constraint;
 mod document;
 mod report;
 mod table;

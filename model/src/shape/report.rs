@@ -6,6 +6,7 @@
 //! `ConditionalOperator` and `Select` later, when the request is converted.
 
 use super::check::REPORTED_MAX;
+use super::constraint::Constraint;
 use crate::error::{Error, Result};
 
 /// A violated constraint.
@@ -16,7 +17,7 @@ pub(super) struct Violation {
     /// The start of the message, with the invalid value and its path, such as
     /// `Value 'a' at 'tableName'`.
     pub(super) what: String,
-    pub(super) constraint: String,
+    pub(super) constraint: Constraint,
     /// The messages in DynamoDB's newer error format. A map has one message for each invalid value.
     pub(super) newer: Vec<String>,
 }
@@ -26,14 +27,18 @@ impl Violation {
         self.member == Some(member)
     }
 
+    fn is_empty_value(&self) -> bool {
+        matches!(self.constraint, Constraint::AtLeast(_, 1))
+    }
+
     /// Whether the operation reports this violation in the newer format.
     fn is_newer(&self, operation: &str) -> bool {
         let Some(member) = self.member else { return false };
         let is_checked = match member {
             // Only an empty table name is reported in the newer format. Other invalid names use the
             // older format.
-            "TableName" => self.constraint.ends_with(" greater than or equal to 1"),
-            _ => self.constraint != MISSING && !self.constraint.starts_with("Map keys "),
+            "TableName" => self.is_empty_value(),
+            _ => !matches!(self.constraint, Constraint::Required | Constraint::MapKeys(_)),
         };
         is_checked && newer_members(operation).contains(&member)
     }
@@ -52,8 +57,6 @@ impl Violation {
     }
 }
 
-/// The message for a required member that is missing.
-pub(super) const MISSING: &str = "Member must not be null";
 const CAPACITY: &str = "ReturnConsumedCapacity";
 const METRICS: &str = "ReturnItemCollectionMetrics";
 /// DynamoDB's message has the same typo, `UPDATE_NEW`.
@@ -97,7 +100,7 @@ pub(super) fn report(operation: &str, violations: Vec<Violation>) -> Result<()> 
             return Err(Error::validation(violation.text()));
         }
     }
-    if operation == "BatchWriteItem" && violations.iter().any(|it| it.what.contains(" '{}' ")) {
+    if operation == "BatchWriteItem" && violations.iter().any(Violation::is_empty_value) {
         return Err(Error::validation("The requestItems parameter is required for BatchWriteItem"));
     }
     together(violations.iter().flat_map(Violation::newer_texts).take(REPORTED_MAX))
