@@ -15,14 +15,10 @@ from pathlib import Path
 
 TABLE = Path(__file__).parent.parent / "model/src/shape/table.rs"
 
-OPERATIONS = """
-    PutItem GetItem UpdateItem DeleteItem Query Scan BatchGetItem BatchWriteItem ExecuteStatement BatchExecuteStatement
-    CreateTable DescribeTable ListTables UpdateTable DeleteTable UpdateTimeToLive DescribeTimeToLive DescribeEndpoints
-    ListStreams DescribeStream GetShardIterator GetRecords
-    DescribeLimits TagResource UntagResource ListTagsOfResource
-    DescribeContinuousBackups DescribeContributorInsights ListContributorInsights DescribeKinesisStreamingDestination
-    DescribeTableReplicaAutoScaling GetResourcePolicy ListBackups ListExports ListImports ListGlobalTables ListBulkOperations
-""".split()
+# Every row of the table of operations gets a shape, if DynamoDB has that operation.
+ROWS = re.findall(r"^ +([A-Z]\w+)(?: ->|:)", (TABLE.parents[1] / "api/table.rs").read_text(), re.M)
+# These are read with the shape of GetResourcePolicy, and then refused.
+REFUSED = ["PutResourcePolicy", "DeleteResourcePolicy"]
 
 # The service lists members and enum values in an order that the models do not contain. These are recorded from its answers; whatever is
 # not listed follows in the model's order.
@@ -184,8 +180,10 @@ def main():
     check = "--check" in arguments
     models = [load(path) for path in [path for path in arguments if path != "--check"] or installed()]
     generator, arms = Generator(), []
-    for operation in OPERATIONS:
-        model = next(model for model in models if operation in model["operations"])
+    for operation in ROWS:
+        model = next((model for model in models if operation in model["operations"]), None)
+        if model is None or operation in REFUSED:
+            continue
         shape = generator.shape(model, model["operations"][operation]["input"]["shape"])
         arms.append(f'"{operation}" => {shape},')
     lookup = (

@@ -1,5 +1,8 @@
 //! Expiry of items (DynamoDB's time to live).
 
+use crate::error::Result;
+use crate::shape::{Document, check};
+
 /// Enables or disables the expiry of items.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateTimeToLive {
@@ -13,6 +16,24 @@ pub struct UpdateTimeToLive {
     /// Whether reads hide items that have expired but are not deleted yet. DynamoDB always returns
     /// them.
     pub hide_expired: bool,
+}
+
+impl UpdateTimeToLive {
+    /// Checks everything that does not depend on the table's key schema.
+    ///
+    /// # Errors
+    /// `ValidationException` with DynamoDB's text.
+    pub fn validate(&self) -> Result<()> {
+        let specification = vec![
+            Document::text("AttributeName", &self.attribute_name),
+            Document::present("Enabled"),
+        ];
+        let request = [
+            Document::text("TableName", &self.table_name),
+            ("TimeToLiveSpecification".into(), Document::Map(specification)),
+        ];
+        check("UpdateTimeToLive", &request)
+    }
 }
 
 /// The answer of UpdateTimeToLive, which repeats the request.
@@ -29,6 +50,16 @@ pub struct UpdateTimeToLiveAnswer {
 pub struct DescribeTimeToLive {
     /// The table's name.
     pub table_name: String,
+}
+
+impl DescribeTimeToLive {
+    /// Checks everything that does not depend on the table's key schema.
+    ///
+    /// # Errors
+    /// `ValidationException` with DynamoDB's text.
+    pub fn validate(&self) -> Result<()> {
+        check("DescribeTimeToLive", &[Document::text("TableName", &self.table_name)])
+    }
 }
 
 /// The answer of DescribeTimeToLive.

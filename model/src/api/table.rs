@@ -1,4 +1,5 @@
-//! The table of all operations. Every list of operations in the other crates is derived from it.
+//! The table of all operations. The types of requests, their dispatch and the gRPC methods are
+//! derived from it.
 //!
 //! | column | meaning |
 //! |---|---|

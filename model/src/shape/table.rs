@@ -91,200 +91,6 @@ pub const OPERATIONS: [&str; 66] = [
     "UpdateTimeToLive",
 ];
 
-static RETURN_CONSUMED_CAPACITY: Shape = unbounded(Kind::Enum(&["INDEXES", "TOTAL", "NONE"]));
-static CONDITIONAL_OPERATOR: Shape = unbounded(Kind::Enum(&["OR", "AND"]));
-static TABLE_ARN: Shape = bounded(Kind::TableName, 1, 1024);
-static ITEM: Shape = unbounded(Kind::Item);
-static RETURN_VALUE: Shape =
-    unbounded(Kind::Enum(&["ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW"]));
-static RETURN_ITEM_COLLECTION_METRICS: Shape = unbounded(Kind::Enum(&["SIZE", "NONE"]));
-static ATTRIBUTE_NAME: Shape = bounded(Kind::Text, i64::MIN, 65535);
-static VALUE: Shape = unbounded(Kind::Value);
-static BOOLEAN: Shape = unbounded(Kind::Boolean);
-static COMPARISON_OPERATOR: Shape = unbounded(Kind::Enum(&[
-    "IN",
-    "NULL",
-    "BETWEEN",
-    "LT",
-    "NOT_CONTAINS",
-    "EQ",
-    "GT",
-    "NOT_NULL",
-    "NE",
-    "LE",
-    "BEGINS_WITH",
-    "GE",
-    "CONTAINS",
-]));
-static ATTRIBUTE_VALUE_LIST: Shape = unbounded(Kind::List(&VALUE));
-static EXPECTED_ATTRIBUTE_VALUE: Shape = unbounded(Kind::Structure(&[
-    member("Value", &VALUE),
-    member("Exists", &BOOLEAN),
-    member("ComparisonOperator", &COMPARISON_OPERATOR),
-    member("AttributeValueList", &ATTRIBUTE_VALUE_LIST),
-]));
-static EXPECTED_ATTRIBUTE_MAP: Shape =
-    unbounded(Kind::Map(&ATTRIBUTE_NAME, &EXPECTED_ATTRIBUTE_VALUE));
-static TEXT: Shape = unbounded(Kind::Text);
-static EXPRESSION_ATTRIBUTE_NAME_MAP: Shape = unbounded(Kind::Map(&TEXT, &ATTRIBUTE_NAME));
-static RETURN_VALUES_ON_CONDITION_CHECK_FAILURE: Shape =
-    unbounded(Kind::Enum(&["ALL_OLD", "NONE"]));
-static PUT_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
-    required("TableName", &TABLE_ARN),
-    required("Item", &ITEM),
-    member("ReturnValues", &RETURN_VALUE),
-    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
-    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
-    member("ConditionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static ATTRIBUTE_NAME_LIST: Shape = bounded(Kind::List(&ATTRIBUTE_NAME), 1, i64::MAX);
-static GET_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    required("TableName", &TABLE_ARN),
-    required("Key", &ITEM),
-    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
-    member("ConsistentRead", &BOOLEAN),
-    member("ProjectionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-]));
-static ATTRIBUTE_ACTION: Shape = unbounded(Kind::Enum(&["ADD", "PUT", "DELETE"]));
-static ATTRIBUTE_VALUE_UPDATE: Shape =
-    unbounded(Kind::Structure(&[member("Value", &VALUE), member("Action", &ATTRIBUTE_ACTION)]));
-static ATTRIBUTE_UPDATES: Shape = unbounded(Kind::Map(&ATTRIBUTE_NAME, &ATTRIBUTE_VALUE_UPDATE));
-static UPDATE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
-    required("TableName", &TABLE_ARN),
-    member("ReturnValues", &RETURN_VALUE),
-    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
-    required("Key", &ITEM),
-    member("AttributeUpdates", &ATTRIBUTE_UPDATES),
-    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
-    member("UpdateExpression", &TEXT),
-    member("ConditionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static DELETE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
-    required("TableName", &TABLE_ARN),
-    member("ReturnValues", &RETURN_VALUE),
-    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
-    required("Key", &ITEM),
-    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
-    member("ConditionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static SELECT: Shape = unbounded(Kind::Enum(&[
-    "SPECIFIC_ATTRIBUTES",
-    "COUNT",
-    "ALL_ATTRIBUTES",
-    "ALL_PROJECTED_ATTRIBUTES",
-]));
-static INDEX_NAME: Shape = bounded(Kind::Name, 3, 255);
-static CONDITION: Shape = unbounded(Kind::Structure(&[
-    member("AttributeValueList", &ATTRIBUTE_VALUE_LIST),
-    required("ComparisonOperator", &COMPARISON_OPERATOR),
-]));
-static FILTER_CONDITION_MAP: Shape = unbounded(Kind::Map(&ATTRIBUTE_NAME, &CONDITION));
-static POSITIVE_INTEGER_OBJECT: Shape = bounded(Kind::Integer, 1, i64::MAX);
-static QUERY_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("Select", &SELECT),
-    member("IndexName", &INDEX_NAME),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("QueryFilter", &FILTER_CONDITION_MAP),
-    required("TableName", &TABLE_ARN),
-    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
-    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
-    member("Limit", &POSITIVE_INTEGER_OBJECT),
-    member("ConsistentRead", &BOOLEAN),
-    member("KeyConditions", &FILTER_CONDITION_MAP),
-    member("ScanIndexForward", &BOOLEAN),
-    member("ExclusiveStartKey", &ITEM),
-    member("ProjectionExpression", &TEXT),
-    member("FilterExpression", &TEXT),
-    member("KeyConditionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-]));
-static SCAN_TOTAL_SEGMENTS: Shape = bounded(Kind::Integer, 1, 1000000);
-static SCAN_SEGMENT: Shape = bounded(Kind::Integer, 0, 999999);
-static SCAN_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("Select", &SELECT),
-    member("IndexName", &INDEX_NAME),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("ScanFilter", &FILTER_CONDITION_MAP),
-    required("TableName", &TABLE_ARN),
-    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
-    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
-    member("Limit", &POSITIVE_INTEGER_OBJECT),
-    member("ExclusiveStartKey", &ITEM),
-    member("TotalSegments", &SCAN_TOTAL_SEGMENTS),
-    member("Segment", &SCAN_SEGMENT),
-    member("ProjectionExpression", &TEXT),
-    member("FilterExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-    member("ExpressionAttributeValues", &ITEM),
-    member("ConsistentRead", &BOOLEAN),
-]));
-static KEY_LIST: Shape = bounded(Kind::List(&ITEM), 1, 100);
-static KEYS_AND_ATTRIBUTES: Shape = unbounded(Kind::Structure(&[
-    required("Keys", &KEY_LIST),
-    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
-    member("ConsistentRead", &BOOLEAN),
-    member("ProjectionExpression", &TEXT),
-    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
-]));
-static BATCH_GET_REQUEST_MAP: Shape = bounded(Kind::Map(&TABLE_ARN, &KEYS_AND_ATTRIBUTES), 1, 100);
-static BATCH_GET_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("RequestItems", &BATCH_GET_REQUEST_MAP),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-]));
-static PUT_REQUEST: Shape = unbounded(Kind::Structure(&[required("Item", &ITEM)]));
-static DELETE_REQUEST: Shape = unbounded(Kind::Structure(&[required("Key", &ITEM)]));
-static WRITE_REQUEST: Shape = unbounded(Kind::Structure(&[
-    member("PutRequest", &PUT_REQUEST),
-    member("DeleteRequest", &DELETE_REQUEST),
-]));
-static WRITE_REQUESTS: Shape = bounded(Kind::List(&WRITE_REQUEST), 1, 25);
-static BATCH_WRITE_ITEM_REQUEST_MAP: Shape = bounded(Kind::Map(&TABLE_ARN, &WRITE_REQUESTS), 1, 25);
-static BATCH_WRITE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("RequestItems", &BATCH_WRITE_ITEM_REQUEST_MAP),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
-]));
-static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
-static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
-static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
-static EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("Statement", &PARTIQL_STATEMENT),
-    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
-    member("ConsistentRead", &BOOLEAN),
-    member("NextToken", &PARTIQL_NEXT_TOKEN),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-    member("Limit", &POSITIVE_INTEGER_OBJECT),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static BATCH_STATEMENT_REQUEST: Shape = unbounded(Kind::Structure(&[
-    required("Statement", &PARTIQL_STATEMENT),
-    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
-    member("ConsistentRead", &BOOLEAN),
-    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
-]));
-static PARTIQL_BATCH_REQUEST: Shape = bounded(Kind::List(&BATCH_STATEMENT_REQUEST), 1, 25);
-static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
-    required("Statements", &PARTIQL_BATCH_REQUEST),
-    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
-]));
 static KEY_SCHEMA_ATTRIBUTE_NAME: Shape = bounded(Kind::Text, 1, 255);
 static SCALAR_ATTRIBUTE_TYPE: Shape = unbounded(Kind::Enum(&["B", "N", "S"]));
 static ATTRIBUTE_DEFINITION: Shape = unbounded(Kind::Structure(&[
@@ -292,6 +98,7 @@ static ATTRIBUTE_DEFINITION: Shape = unbounded(Kind::Structure(&[
     required("AttributeType", &SCALAR_ATTRIBUTE_TYPE),
 ]));
 static ATTRIBUTE_DEFINITIONS: Shape = unbounded(Kind::List(&ATTRIBUTE_DEFINITION));
+static TABLE_ARN: Shape = bounded(Kind::TableName, 1, 1024);
 static BILLING_MODE: Shape = unbounded(Kind::Enum(&["PROVISIONED", "PAY_PER_REQUEST"]));
 static POSITIVE_LONG_OBJECT: Shape = bounded(Kind::Long, 1, i64::MAX);
 static PROVISIONED_THROUGHPUT: Shape = unbounded(Kind::Structure(&[
@@ -304,6 +111,7 @@ static KEY_SCHEMA_ELEMENT: Shape = unbounded(Kind::Structure(&[
     required("KeyType", &KEY_TYPE),
 ]));
 static CREATE_TABLE_INPUT_KEY_SCHEMA: Shape = bounded(Kind::List(&KEY_SCHEMA_ELEMENT), 1, 2);
+static INDEX_NAME: Shape = bounded(Kind::Name, 3, 255);
 static KEY_SCHEMA: Shape = bounded(Kind::List(&KEY_SCHEMA_ELEMENT), 1, i64::MAX);
 static PROJECTION_TYPE: Shape = unbounded(Kind::Enum(&["ALL", "INCLUDE", "KEYS_ONLY"]));
 static NON_KEY_ATTRIBUTE_NAME_LIST: Shape = bounded(Kind::List(&KEY_SCHEMA_ATTRIBUTE_NAME), 1, 20);
@@ -335,6 +143,7 @@ static LOCAL_SECONDARY_INDEX: Shape = unbounded(Kind::Structure(&[
     required("Projection", &PROJECTION),
 ]));
 static LOCAL_SECONDARY_INDEX_LIST: Shape = unbounded(Kind::List(&LOCAL_SECONDARY_INDEX));
+static BOOLEAN: Shape = unbounded(Kind::Boolean);
 static STREAM_VIEW_TYPE: Shape =
     unbounded(Kind::Enum(&["OLD_IMAGE", "KEYS_ONLY", "NEW_AND_OLD_IMAGES", "NEW_IMAGE"]));
 static STREAM_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
@@ -342,6 +151,7 @@ static STREAM_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
     member("StreamViewType", &STREAM_VIEW_TYPE),
 ]));
 static SSETYPE: Shape = unbounded(Kind::Enum(&["AES256", "KMS"]));
+static TEXT: Shape = unbounded(Kind::Text);
 static SSESPECIFICATION: Shape = unbounded(Kind::Structure(&[
     member("Enabled", &BOOLEAN),
     member("SSEType", &SSETYPE),
@@ -353,6 +163,7 @@ static GLOBAL_TABLE_SETTINGS_REPLICATION_MODE: Shape =
     unbounded(Kind::Enum(&["ENABLED", "DISABLED", "ENABLED_WITH_OVERRIDES"]));
 static VECTOR_ATTRIBUTE_DEFINITION: Shape =
     unbounded(Kind::Structure(&[required("AttributeName", &KEY_SCHEMA_ATTRIBUTE_NAME)]));
+static ATTRIBUTE_NAME: Shape = bounded(Kind::Text, i64::MIN, 65535);
 static SEARCH_SCHEMA_ELEMENT_TYPE: Shape = unbounded(Kind::Enum(&["HASH", "INLINE_FILTER"]));
 static SEARCH_SCHEMA_ELEMENT: Shape = unbounded(Kind::Structure(&[
     required("AttributeName", &ATTRIBUTE_NAME),
@@ -479,15 +290,172 @@ static UPDATE_TABLE_INPUT: Shape = unbounded(Kind::Structure(&[
     member("DisassociationProtectionEnabled", &BOOLEAN),
     member("VectorIndexUpdates", &VECTOR_INDEX_UPDATE_LIST),
 ]));
-static TIME_TO_LIVE_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
-    required("Enabled", &BOOLEAN),
-    required("AttributeName", &KEY_SCHEMA_ATTRIBUTE_NAME),
+static RETURN_CONSUMED_CAPACITY: Shape = unbounded(Kind::Enum(&["INDEXES", "TOTAL", "NONE"]));
+static CONDITIONAL_OPERATOR: Shape = unbounded(Kind::Enum(&["OR", "AND"]));
+static ITEM: Shape = unbounded(Kind::Item);
+static RETURN_VALUE: Shape =
+    unbounded(Kind::Enum(&["ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW"]));
+static RETURN_ITEM_COLLECTION_METRICS: Shape = unbounded(Kind::Enum(&["SIZE", "NONE"]));
+static VALUE: Shape = unbounded(Kind::Value);
+static COMPARISON_OPERATOR: Shape = unbounded(Kind::Enum(&[
+    "IN",
+    "NULL",
+    "BETWEEN",
+    "LT",
+    "NOT_CONTAINS",
+    "EQ",
+    "GT",
+    "NOT_NULL",
+    "NE",
+    "LE",
+    "BEGINS_WITH",
+    "GE",
+    "CONTAINS",
 ]));
-static UPDATE_TIME_TO_LIVE_INPUT: Shape = unbounded(Kind::Structure(&[
+static ATTRIBUTE_VALUE_LIST: Shape = unbounded(Kind::List(&VALUE));
+static EXPECTED_ATTRIBUTE_VALUE: Shape = unbounded(Kind::Structure(&[
+    member("Value", &VALUE),
+    member("Exists", &BOOLEAN),
+    member("ComparisonOperator", &COMPARISON_OPERATOR),
+    member("AttributeValueList", &ATTRIBUTE_VALUE_LIST),
+]));
+static EXPECTED_ATTRIBUTE_MAP: Shape =
+    unbounded(Kind::Map(&ATTRIBUTE_NAME, &EXPECTED_ATTRIBUTE_VALUE));
+static EXPRESSION_ATTRIBUTE_NAME_MAP: Shape = unbounded(Kind::Map(&TEXT, &ATTRIBUTE_NAME));
+static RETURN_VALUES_ON_CONDITION_CHECK_FAILURE: Shape =
+    unbounded(Kind::Enum(&["ALL_OLD", "NONE"]));
+static PUT_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
     required("TableName", &TABLE_ARN),
-    required("TimeToLiveSpecification", &TIME_TO_LIVE_SPECIFICATION),
+    required("Item", &ITEM),
+    member("ReturnValues", &RETURN_VALUE),
+    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
+    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
 ]));
-static DESCRIBE_ENDPOINTS_REQUEST: Shape = unbounded(Kind::Structure(&[]));
+static ATTRIBUTE_NAME_LIST: Shape = bounded(Kind::List(&ATTRIBUTE_NAME), 1, i64::MAX);
+static GET_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    required("TableName", &TABLE_ARN),
+    required("Key", &ITEM),
+    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
+    member("ConsistentRead", &BOOLEAN),
+    member("ProjectionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+]));
+static ATTRIBUTE_ACTION: Shape = unbounded(Kind::Enum(&["ADD", "PUT", "DELETE"]));
+static ATTRIBUTE_VALUE_UPDATE: Shape =
+    unbounded(Kind::Structure(&[member("Value", &VALUE), member("Action", &ATTRIBUTE_ACTION)]));
+static ATTRIBUTE_UPDATES: Shape = unbounded(Kind::Map(&ATTRIBUTE_NAME, &ATTRIBUTE_VALUE_UPDATE));
+static UPDATE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
+    required("TableName", &TABLE_ARN),
+    member("ReturnValues", &RETURN_VALUE),
+    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
+    required("Key", &ITEM),
+    member("AttributeUpdates", &ATTRIBUTE_UPDATES),
+    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
+    member("UpdateExpression", &TEXT),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static DELETE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
+    required("TableName", &TABLE_ARN),
+    member("ReturnValues", &RETURN_VALUE),
+    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
+    required("Key", &ITEM),
+    member("Expected", &EXPECTED_ATTRIBUTE_MAP),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static SELECT: Shape = unbounded(Kind::Enum(&[
+    "SPECIFIC_ATTRIBUTES",
+    "COUNT",
+    "ALL_ATTRIBUTES",
+    "ALL_PROJECTED_ATTRIBUTES",
+]));
+static CONDITION: Shape = unbounded(Kind::Structure(&[
+    member("AttributeValueList", &ATTRIBUTE_VALUE_LIST),
+    required("ComparisonOperator", &COMPARISON_OPERATOR),
+]));
+static FILTER_CONDITION_MAP: Shape = unbounded(Kind::Map(&ATTRIBUTE_NAME, &CONDITION));
+static POSITIVE_INTEGER_OBJECT: Shape = bounded(Kind::Integer, 1, i64::MAX);
+static QUERY_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("Select", &SELECT),
+    member("IndexName", &INDEX_NAME),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("QueryFilter", &FILTER_CONDITION_MAP),
+    required("TableName", &TABLE_ARN),
+    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
+    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
+    member("Limit", &POSITIVE_INTEGER_OBJECT),
+    member("ConsistentRead", &BOOLEAN),
+    member("KeyConditions", &FILTER_CONDITION_MAP),
+    member("ScanIndexForward", &BOOLEAN),
+    member("ExclusiveStartKey", &ITEM),
+    member("ProjectionExpression", &TEXT),
+    member("FilterExpression", &TEXT),
+    member("KeyConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+]));
+static SCAN_TOTAL_SEGMENTS: Shape = bounded(Kind::Integer, 1, 1000000);
+static SCAN_SEGMENT: Shape = bounded(Kind::Integer, 0, 999999);
+static SCAN_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("Select", &SELECT),
+    member("IndexName", &INDEX_NAME),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ScanFilter", &FILTER_CONDITION_MAP),
+    required("TableName", &TABLE_ARN),
+    member("ConditionalOperator", &CONDITIONAL_OPERATOR),
+    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
+    member("Limit", &POSITIVE_INTEGER_OBJECT),
+    member("ExclusiveStartKey", &ITEM),
+    member("TotalSegments", &SCAN_TOTAL_SEGMENTS),
+    member("Segment", &SCAN_SEGMENT),
+    member("ProjectionExpression", &TEXT),
+    member("FilterExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ConsistentRead", &BOOLEAN),
+]));
+static KEY_LIST: Shape = bounded(Kind::List(&ITEM), 1, 100);
+static KEYS_AND_ATTRIBUTES: Shape = unbounded(Kind::Structure(&[
+    required("Keys", &KEY_LIST),
+    member("AttributesToGet", &ATTRIBUTE_NAME_LIST),
+    member("ConsistentRead", &BOOLEAN),
+    member("ProjectionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+]));
+static BATCH_GET_REQUEST_MAP: Shape = bounded(Kind::Map(&TABLE_ARN, &KEYS_AND_ATTRIBUTES), 1, 100);
+static BATCH_GET_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("RequestItems", &BATCH_GET_REQUEST_MAP),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+]));
+static PUT_REQUEST: Shape = unbounded(Kind::Structure(&[required("Item", &ITEM)]));
+static DELETE_REQUEST: Shape = unbounded(Kind::Structure(&[required("Key", &ITEM)]));
+static WRITE_REQUEST: Shape = unbounded(Kind::Structure(&[
+    member("PutRequest", &PUT_REQUEST),
+    member("DeleteRequest", &DELETE_REQUEST),
+]));
+static WRITE_REQUESTS: Shape = bounded(Kind::List(&WRITE_REQUEST), 1, 25);
+static BATCH_WRITE_ITEM_REQUEST_MAP: Shape = bounded(Kind::Map(&TABLE_ARN, &WRITE_REQUESTS), 1, 25);
+static BATCH_WRITE_ITEM_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("RequestItems", &BATCH_WRITE_ITEM_REQUEST_MAP),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
+]));
 static STREAM_ARN: Shape = bounded(Kind::Text, 37, 1024);
 static LIST_STREAMS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("TableName", &TEXT),
@@ -525,6 +493,37 @@ static GET_RECORDS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("ShardIterator", &SHARD_ITERATOR),
     member("Limit", &POSITIVE_INTEGER_OBJECT),
 ]));
+static TIME_TO_LIVE_SPECIFICATION: Shape = unbounded(Kind::Structure(&[
+    required("Enabled", &BOOLEAN),
+    required("AttributeName", &KEY_SCHEMA_ATTRIBUTE_NAME),
+]));
+static UPDATE_TIME_TO_LIVE_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TableName", &TABLE_ARN),
+    required("TimeToLiveSpecification", &TIME_TO_LIVE_SPECIFICATION),
+]));
+static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
+static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
+static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
+static EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("Statement", &PARTIQL_STATEMENT),
+    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
+    member("ConsistentRead", &BOOLEAN),
+    member("NextToken", &PARTIQL_NEXT_TOKEN),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("Limit", &POSITIVE_INTEGER_OBJECT),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static BATCH_STATEMENT_REQUEST: Shape = unbounded(Kind::Structure(&[
+    required("Statement", &PARTIQL_STATEMENT),
+    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
+    member("ConsistentRead", &BOOLEAN),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static PARTIQL_BATCH_REQUEST: Shape = bounded(Kind::List(&BATCH_STATEMENT_REQUEST), 1, 25);
+static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("Statements", &PARTIQL_BATCH_REQUEST),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+]));
 static TAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("Tags", &TAG_LIST)]));
 static TAG_KEY_LIST: Shape = unbounded(Kind::List(&TEXT));
@@ -532,18 +531,12 @@ static UNTAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("TagKeys", &TAG_KEY_LIST)]));
 static LIST_TAGS_OF_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("NextToken", &TEXT)]));
+static GET_RESOURCE_POLICY_INPUT: Shape =
+    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT)]));
 static DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TableName", &TABLE_ARN),
     member("IndexName", &INDEX_NAME),
 ]));
-static LIST_CONTRIBUTOR_INSIGHTS_LIMIT: Shape = bounded(Kind::Integer, i64::MIN, 100);
-static LIST_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("TableName", &TABLE_ARN),
-    member("NextToken", &TEXT),
-    member("MaxResults", &LIST_CONTRIBUTOR_INSIGHTS_LIMIT),
-]));
-static GET_RESOURCE_POLICY_INPUT: Shape =
-    unbounded(Kind::Structure(&[member("ResourceArn", &TEXT)]));
 static BACKUP_TYPE_FILTER: Shape = unbounded(Kind::Enum(&["USER", "SYSTEM", "AWS_BACKUP", "ALL"]));
 static LIST_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("TableName", &TABLE_ARN),
@@ -553,15 +546,20 @@ static LIST_BACKUPS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("ExclusiveStartBackupArn", &STREAM_ARN),
     member("BackupType", &BACKUP_TYPE_FILTER),
 ]));
-static LIST_EXPORTS_MAX_LIMIT: Shape = bounded(Kind::Integer, 1, 25);
-static LIST_EXPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("TableArn", &TABLE_ARN),
-    member("MaxResults", &LIST_EXPORTS_MAX_LIMIT),
+static LIST_BULK_OPERATIONS_MAX_LIMIT: Shape = bounded(Kind::Integer, 1, 25);
+static LIST_BULK_OPERATIONS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("MaxResults", &LIST_BULK_OPERATIONS_MAX_LIMIT),
     member("NextToken", &TEXT),
 ]));
-static LIST_IMPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
+static LIST_CONTRIBUTOR_INSIGHTS_LIMIT: Shape = bounded(Kind::Integer, i64::MIN, 100);
+static LIST_CONTRIBUTOR_INSIGHTS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("TableName", &TABLE_ARN),
+    member("NextToken", &TEXT),
+    member("MaxResults", &LIST_CONTRIBUTOR_INSIGHTS_LIMIT),
+]));
+static LIST_EXPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
     member("TableArn", &TABLE_ARN),
-    member("PageSize", &LIST_EXPORTS_MAX_LIMIT),
+    member("MaxResults", &LIST_BULK_OPERATIONS_MAX_LIMIT),
     member("NextToken", &TEXT),
 ]));
 static LIST_GLOBAL_TABLES_INPUT: Shape = unbounded(Kind::Structure(&[
@@ -569,14 +567,21 @@ static LIST_GLOBAL_TABLES_INPUT: Shape = unbounded(Kind::Structure(&[
     member("Limit", &POSITIVE_INTEGER_OBJECT),
     member("RegionName", &TEXT),
 ]));
-static LIST_BULK_OPERATIONS_INPUT: Shape = unbounded(Kind::Structure(&[
-    member("MaxResults", &LIST_EXPORTS_MAX_LIMIT),
+static LIST_IMPORTS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("TableArn", &TABLE_ARN),
+    member("PageSize", &LIST_BULK_OPERATIONS_MAX_LIMIT),
     member("NextToken", &TEXT),
 ]));
+static DESCRIBE_ENDPOINTS_REQUEST: Shape = unbounded(Kind::Structure(&[]));
 
 /// The shape of an operation's request.
 pub(super) fn request(operation: &str) -> Option<&'static Shape> {
     Some(match operation {
+        "CreateTable" => &CREATE_TABLE_INPUT,
+        "DescribeTable" => &DESCRIBE_TABLE_INPUT,
+        "ListTables" => &LIST_TABLES_INPUT,
+        "UpdateTable" => &UPDATE_TABLE_INPUT,
+        "DeleteTable" => &DESCRIBE_TABLE_INPUT,
         "PutItem" => &PUT_ITEM_INPUT,
         "GetItem" => &GET_ITEM_INPUT,
         "UpdateItem" => &UPDATE_ITEM_INPUT,
@@ -585,35 +590,30 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "Scan" => &SCAN_INPUT,
         "BatchGetItem" => &BATCH_GET_ITEM_INPUT,
         "BatchWriteItem" => &BATCH_WRITE_ITEM_INPUT,
-        "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
-        "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
-        "CreateTable" => &CREATE_TABLE_INPUT,
-        "DescribeTable" => &DESCRIBE_TABLE_INPUT,
-        "ListTables" => &LIST_TABLES_INPUT,
-        "UpdateTable" => &UPDATE_TABLE_INPUT,
-        "DeleteTable" => &DESCRIBE_TABLE_INPUT,
-        "UpdateTimeToLive" => &UPDATE_TIME_TO_LIVE_INPUT,
-        "DescribeTimeToLive" => &DESCRIBE_TABLE_INPUT,
-        "DescribeEndpoints" => &DESCRIBE_ENDPOINTS_REQUEST,
         "ListStreams" => &LIST_STREAMS_INPUT,
         "DescribeStream" => &DESCRIBE_STREAM_INPUT,
         "GetShardIterator" => &GET_SHARD_ITERATOR_INPUT,
         "GetRecords" => &GET_RECORDS_INPUT,
-        "DescribeLimits" => &DESCRIBE_ENDPOINTS_REQUEST,
+        "UpdateTimeToLive" => &UPDATE_TIME_TO_LIVE_INPUT,
+        "DescribeTimeToLive" => &DESCRIBE_TABLE_INPUT,
+        "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
+        "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
         "TagResource" => &TAG_RESOURCE_INPUT,
         "UntagResource" => &UNTAG_RESOURCE_INPUT,
         "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,
+        "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
         "DescribeContinuousBackups" => &DESCRIBE_TABLE_INPUT,
         "DescribeContributorInsights" => &DESCRIBE_CONTRIBUTOR_INSIGHTS_INPUT,
-        "ListContributorInsights" => &LIST_CONTRIBUTOR_INSIGHTS_INPUT,
         "DescribeKinesisStreamingDestination" => &DESCRIBE_TABLE_INPUT,
         "DescribeTableReplicaAutoScaling" => &DESCRIBE_TABLE_INPUT,
-        "GetResourcePolicy" => &GET_RESOURCE_POLICY_INPUT,
         "ListBackups" => &LIST_BACKUPS_INPUT,
-        "ListExports" => &LIST_EXPORTS_INPUT,
-        "ListImports" => &LIST_IMPORTS_INPUT,
-        "ListGlobalTables" => &LIST_GLOBAL_TABLES_INPUT,
         "ListBulkOperations" => &LIST_BULK_OPERATIONS_INPUT,
+        "ListContributorInsights" => &LIST_CONTRIBUTOR_INSIGHTS_INPUT,
+        "ListExports" => &LIST_EXPORTS_INPUT,
+        "ListGlobalTables" => &LIST_GLOBAL_TABLES_INPUT,
+        "ListImports" => &LIST_IMPORTS_INPUT,
+        "DescribeEndpoints" => &DESCRIBE_ENDPOINTS_REQUEST,
+        "DescribeLimits" => &DESCRIBE_ENDPOINTS_REQUEST,
         _ => return None,
     })
 }

@@ -5,9 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use stator_model::api::{
-    CreateTable, GlobalIndexUpdate, ListTables, StreamSwitch, UpdateTable, UpdateTimeToLive,
-};
+use stator_model::api::{CreateTable, GlobalIndexUpdate, ListTables, StreamSwitch, UpdateTable};
 use stator_model::schema::StreamView;
 use stator_model::{Error, ErrorKind, Result};
 
@@ -260,15 +258,5 @@ pub(super) fn list_tables(mut fields: Fields<'_>) -> ListTables {
     ListTables {
         exclusive_start_table_name: fields.text("ExclusiveStartTableName"),
         limit: fields.number("Limit"),
-    }
-}
-
-pub(super) fn update_time_to_live(mut fields: Fields<'_>) -> UpdateTimeToLive {
-    let mut specification = fields.structure("TimeToLiveSpecification").unwrap_or_default();
-    UpdateTimeToLive {
-        table_name: fields.table_name(),
-        attribute_name: specification.text("AttributeName").unwrap_or_default(),
-        enabled: specification.boolean("Enabled").unwrap_or_default(),
-        hide_expired: false,
     }
 }

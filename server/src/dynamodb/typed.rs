@@ -2,7 +2,9 @@
 
 use serde_json::json;
 use stator_model::Result;
-use stator_model::api::{Answer, ConsumedCapacity, DescribeTimeToLive, OperationKind, Request};
+use stator_model::api::{
+    Answer, ConsumedCapacity, DescribeTimeToLive, OperationKind, Request, UpdateTimeToLive,
+};
 
 use super::answer::{write_batch_get, write_batch_write, write_got, write_item, write_page};
 use super::fields::Fields;
@@ -21,7 +23,7 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
         Kind::BatchGetItem => items::batch_get_item(fields)?.into(),
         Kind::BatchWriteItem => items::batch_write_item(fields)?.into(),
         Kind::ListTables => tables::list_tables(fields).into(),
-        Kind::UpdateTimeToLive => tables::update_time_to_live(fields).into(),
+        Kind::UpdateTimeToLive => update_time_to_live(fields).into(),
         Kind::DescribeTimeToLive => DescribeTimeToLive { table_name: fields.table_name() }.into(),
         Kind::ListStreams => streams::list_streams(fields).into(),
         Kind::DescribeStream => streams::describe_stream(fields)?.into(),
@@ -29,6 +31,16 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
         Kind::GetRecords => streams::get_records(fields).into(),
         _ => return Err(operations::refused(kind.name())),
     })
+}
+
+fn update_time_to_live(mut fields: Fields<'_>) -> UpdateTimeToLive {
+    let mut specification = fields.structure("TimeToLiveSpecification").unwrap_or_default();
+    UpdateTimeToLive {
+        table_name: fields.table_name(),
+        attribute_name: specification.text("AttributeName").unwrap_or_default(),
+        enabled: specification.boolean("Enabled").unwrap_or_default(),
+        hide_expired: false,
+    }
 }
 
 /// Writes the answer to a request. `streams` writes that of GetRecords, which needs the stream's

@@ -48,9 +48,7 @@ pub(super) trait OtherRequest: prost::Message {
     const TIME_MAX: Option<Duration> = None;
 
     /// The table that the request is about.
-    fn table_name(&self) -> Option<&str> {
-        None
-    }
+    fn table_name(&self) -> Option<&str>;
 }
 
 pub(crate) struct ClientService {

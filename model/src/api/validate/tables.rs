@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::api::regions::is_region_name;
 use crate::api::{
-    CreateTable, CreateTableWithCopies, DeleteTable, DescribeTable, DescribeTimeToLive,
-    GlobalIndexUpdate, ListTables, UpdateTable, UpdateTimeToLive,
+    CreateTable, CreateTableWithCopies, DeleteTable, DescribeTable, GlobalIndexUpdate, ListTables,
+    UpdateTable,
 };
 use crate::error::{Error, Result};
 use crate::limits::{
@@ -333,33 +333,5 @@ impl DeleteTable {
     /// `ValidationException` with DynamoDB's text.
     pub fn validate(&self) -> Result<()> {
         check("DeleteTable", &[Document::text("TableName", &self.table_name)])
-    }
-}
-
-impl UpdateTimeToLive {
-    /// Checks everything that does not depend on the table's key schema.
-    ///
-    /// # Errors
-    /// `ValidationException` with DynamoDB's text.
-    pub fn validate(&self) -> Result<()> {
-        let specification = vec![
-            Document::text("AttributeName", &self.attribute_name),
-            Document::present("Enabled"),
-        ];
-        let request = [
-            Document::text("TableName", &self.table_name),
-            ("TimeToLiveSpecification".into(), Document::Map(specification)),
-        ];
-        check("UpdateTimeToLive", &request)
-    }
-}
-
-impl DescribeTimeToLive {
-    /// Checks everything that does not depend on the table's key schema.
-    ///
-    /// # Errors
-    /// `ValidationException` with DynamoDB's text.
-    pub fn validate(&self) -> Result<()> {
-        check("DescribeTimeToLive", &[Document::text("TableName", &self.table_name)])
     }
 }

@@ -9,31 +9,37 @@ use super::OtherRequest;
 use crate::verify::VERIFY_TIME_MAX;
 
 macro_rules! other_requests {
-    ($($message:ident: $kind:ident $(of $table:ident)?,)*) => { $(
+    ($($message:ident: $kind:ident, |$it:pat_param| $table:expr;)*) => { $(
         impl OtherRequest for v1::$message {
             const KIND: OperationKind = OperationKind::$kind;
-            $(fn table_name(&self) -> Option<&str> {
-                Some(&self.$table)
-            })?
+
+            fn table_name(&self) -> Option<&str> {
+                let $it = self;
+                $table
+            }
         }
     )* };
 }
 
 other_requests! {
-    DescribeRoutesRequest: DescribeRoutes of table_name,
-    SetTableCopiesRequest: SetTableCopies of table_name,
-    ShareTableRequest: ShareTable of table_name,
-    DescribeClusterRequest: DescribeCluster,
-    ListRegionsRequest: ListRegions,
-    AddRegionRequest: AddRegion,
-    RemoveRegionRequest: RemoveRegion,
-    MeetRequest: Meet,
-    SetNodeStateRequest: SetNodeState,
-    RemoveLostNodesRequest: RemoveLostNodes,
-    SetClusterCopiesRequest: SetClusterCopies,
+    DescribeRoutesRequest: DescribeRoutes, |it| Some(&it.table_name);
+    SetTableCopiesRequest: SetTableCopies, |it| Some(&it.table_name);
+    ShareTableRequest: ShareTable, |it| Some(&it.table_name);
+    DescribeClusterRequest: DescribeCluster, |_| None;
+    ListRegionsRequest: ListRegions, |_| None;
+    AddRegionRequest: AddRegion, |_| None;
+    RemoveRegionRequest: RemoveRegion, |_| None;
+    MeetRequest: Meet, |_| None;
+    SetNodeStateRequest: SetNodeState, |_| None;
+    RemoveLostNodesRequest: RemoveLostNodes, |_| None;
+    SetClusterCopiesRequest: SetClusterCopies, |_| None;
 }
 
 impl OtherRequest for v1::VerifyPartitionRequest {
     const KIND: OperationKind = OperationKind::VerifyPartition;
     const TIME_MAX: Option<Duration> = Some(VERIFY_TIME_MAX);
+
+    fn table_name(&self) -> Option<&str> {
+        None
+    }
 }
