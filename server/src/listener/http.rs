@@ -80,6 +80,9 @@ async fn respond(
     mut request: Request<Body>,
 ) -> Response<Body> {
     let entry = &*clients.entry;
+    if request.method() == Method::POST {
+        entry.metrics().http_fallback();
+    }
     let id = entry.request_ids().make_long();
     let page = Page::take(request.headers_mut(), &entry.config().cors);
     let admitted = clients.admit(&mut request);

@@ -43,6 +43,12 @@ impl Metrics {
         self.forwarded_by_grpc.inc();
     }
 
+    /// Counts a request of DynamoDB's API that hyper has read.
+    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no HTTP"))]
+    pub(crate) fn http_fallback(&self) {
+        self.http_fallbacks.inc();
+    }
+
     /// Counts a read of an item that starts on a thread for the disk.
     pub(crate) fn disk_read_started(&self) {
         self.disk_reads.inc();

@@ -139,6 +139,8 @@ async fn hyper_gives_the_same_answers() {
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
         "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}]}"#;
     plain.send(&request("CreateTable", "", table)).await.answer().await;
+    let fallbacks = || crate::testing::metric(&node, "stator_http_fallbacks_total");
+    assert_eq!(fallbacks(), 0);
     let text = "a".repeat(200_000);
     let put =
         format!(r#"{{"TableName":"songs","Item":{{"id":{{"S":"a"}},"t":{{"S":"{text}"}}}}}}"#);
@@ -158,6 +160,7 @@ async fn hyper_gives_the_same_answers() {
         assert!(expected.0[0].contains(status), "{operation}: {:?}", expected.0);
         assert_eq!(plain.send(&usual).await.answer().await, expected, "{operation} {headers}");
     }
+    assert!(fallbacks() >= 7);
     node.shutdown().await;
 }
 
