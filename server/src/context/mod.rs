@@ -29,7 +29,7 @@ pub(crate) enum Caller {
     Client(Option<Arc<str>>),
     /// Another cluster.
     Region,
-    /// Another node of this cluster, which has authorized the request itself.
+    /// Another node of this cluster, which has authorized the original caller itself.
     Node(NodeId),
     /// A task of this node.
     Background,

@@ -1,4 +1,4 @@
-//! The one way into a node, for every operation of every protocol.
+//! The one way into a node, for every operation of clients and other regions.
 //!
 //! ```text
 //! listener decodes ──▶ Entry::enter: authorize ─▶ admit ─▶ run ─▶ record ──▶ listener encodes

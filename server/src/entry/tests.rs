@@ -10,10 +10,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use stator_catalog::records::TableRecord;
 use stator_model::ErrorKind;
 use stator_model::api::{GetItem, ListTables, PutItem};
 use stator_model::shape::{OPERATIONS, STREAMS_OPERATIONS, Shape};
 use stator_proto::lane::caller::Lane;
+use stator_proto::operation::encode_request;
+use stator_proto::peer::v1 as wire;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -39,7 +42,7 @@ struct Guarded {
     address: SocketAddr,
     asked: Arc<Mutex<Vec<Asked>>>,
     denies: Arc<AtomicBool>,
-    before: Vec<Answer>,
+    before: (Vec<Answer>, Option<TableRecord>),
     _directory: tempfile::TempDir,
 }
 
@@ -137,13 +140,16 @@ impl Guarded {
     }
 }
 
-async fn contents(node: &Node) -> Vec<Answer> {
+/// The names of the tables, the item, and the settings and tags of its table.
+async fn contents(node: &Node) -> (Vec<Answer>, Option<TableRecord>) {
     let get = GetItem { table_name: "songs".into(), key: samples::key(), ..GetItem::default() };
     let mut answers = Vec::new();
     for request in [Request::from(ListTables::default()), get.into()] {
         answers.push(node.call(&request, "test".into(), Some(PATIENCE)).await.expect("read"));
     }
-    answers
+    let service = &node.inner.service;
+    let cx = service.background_context(PATIENCE);
+    (answers, service.table_record("songs", &cx).await.expect("read"))
 }
 
 #[tokio::test]
@@ -177,9 +183,9 @@ async fn every_operation_over_http_is_denied() {
 async fn every_method_of_grpc_is_denied() {
     let guarded = Guarded::start().await;
     let files = FileDescriptorSet::decode(stator_proto::FILE_DESCRIPTOR_SET).expect("valid").file;
-    let files = files.iter().filter(|file| file.package() == "stator.v1");
     let mut called = 0;
-    for service in files.flat_map(|file| &file.service) {
+    // The service for nodes checks their identity instead.
+    for service in files.iter().flat_map(|file| &file.service).filter(|it| it.name() != "Peer") {
         let caller = if service.name() == "Region" { "region" } else { "client" };
         for method in service.method.iter().map(|method| method.name()) {
             let operation = method.trim_end_matches("Pages").trim_end_matches("Once");
@@ -212,5 +218,45 @@ async fn every_request_on_a_lane_or_in_the_process_is_denied() {
         }
     }
     assert!(on_lane >= 4, "{on_lane}");
+    guarded.assert_unchanged().await;
+}
+
+#[tokio::test]
+async fn a_forwarded_request_is_denied_and_needs_the_ticket_of_a_member() {
+    let guarded = Guarded::start().await;
+    let (peers, sender) = (guarded.node.inner.peers.clone().expect("it listens"), NodeId(2));
+    let partition = &guarded.before.1.as_ref().expect("a table").partitions[0];
+    let (address, ticket) = (guarded.address.to_string(), peers.tickets.give(sender, 7));
+    assert!(Lane::open_for_node(&address, !ticket.name).await.is_err());
+    let lane = Lane::open_for_node(&address, ticket.name).await.expect("a lane");
+    let forward = async |request: Request| {
+        let (operation, request) = encode_request(request).expect("an id");
+        let (group, generation) = (partition.group.0, partition.generation);
+        let message = wire::ForwardRequest {
+            operation: operation.into(),
+            request,
+            deadline_ms: 60_000,
+            target: Some(wire::PartitionTarget { group, generation }),
+            ..Default::default()
+        };
+        let reply = lane.forward(&message).await.expect("an answer").expect("a small request");
+        wire::ForwardResponse::decode(reply.message).expect("valid").result
+    };
+    let is_refused = async || {
+        let result = forward(GetItem::default().into()).await;
+        matches!(result, Some(wire::forward_response::Result::NotHere(_)))
+    };
+
+    peers.set_incarnation(sender, 8);
+    assert!(is_refused().await, "the sender has another data directory");
+    peers.set_incarnation(sender, 7);
+    for request in samples::typed().into_iter().filter(|it| it.kind().is_forwarded()) {
+        let operation = request.kind().name();
+        let result = format!("{:?}", forward(request).await);
+        assert!(result.contains(DENIED), "{operation}: {result}");
+        guarded.was_asked("node:2", operation);
+    }
+    peers.revoke(sender);
+    assert!(is_refused().await, "the sender is removed");
     guarded.assert_unchanged().await;
 }

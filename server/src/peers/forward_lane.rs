@@ -87,3 +87,40 @@ fn response(reply: Reply) -> Option<wire::ForwardResponse> {
         Kind::TooLarge | Kind::Pong | Kind::Goodbye => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use stator_proto::lane::FORWARD_HELLO;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Returns a lane whose other end breaks the connection when a call arrives.
+    async fn breaking_lane() -> ForwardLane {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address").to_string();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await?;
+            stream.read_exact(&mut [0; FORWARD_HELLO.len() + 8]).await?;
+            stream.write_all(&FORWARD_HELLO).await?;
+            stream.read_u8().await
+        });
+        let lane = ForwardLane::default();
+        lane.set(Some(Lane::open_for_node(&address, 1).await.expect("a lane")));
+        lane
+    }
+
+    #[tokio::test]
+    async fn a_write_falls_back_to_grpc_only_if_it_was_not_sent() {
+        let falls_back = async |lane: &ForwardLane, operation: wire::Operation| {
+            let request =
+                wire::ForwardRequest { operation: operation.into(), ..Default::default() };
+            matches!(lane.forward(&request, Duration::from_secs(60)).await, Ok(None))
+        };
+        assert!(falls_back(&breaking_lane().await, wire::Operation::GetItem).await);
+        let lane = breaking_lane().await;
+        assert!(!falls_back(&lane, wire::Operation::PutItem).await, "it may have arrived");
+        assert!(falls_back(&lane, wire::Operation::PutItem).await, "the lane is closed");
+    }
+}
