@@ -53,15 +53,11 @@ impl Cluster {
 
     fn status(&self, node: usize) -> Value {
         // The command fails for a moment while a full node hands over the catalog's leadership.
-        let run = || self.newest().run(&["status", "--output", "json"]);
-        let mut last = run();
+        let mut last = None;
         eventually(|| {
-            if last.code != Some(0) {
-                last = run();
-            }
-            last.code == Some(0)
+            last.insert(self.newest().run(&["status", "--output", "json"])).code == Some(0)
         });
-        last.json()["nodes"][node - 1].take()
+        last.expect("at least one try").json()["nodes"][node - 1].take()
     }
 
     #[track_caller]

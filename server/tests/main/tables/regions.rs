@@ -215,6 +215,7 @@ async fn replicas_can_be_removed_and_invalid_updates_are_refused() {
     put(&eu.any(), TABLE, "b", "2").await;
     // The replica can be added again. Deleting the table in one region keeps it in the other.
     update(&eu.any(), create("us")).await.expect("updated");
+    wait_for_table(&eu.any(), is_replicated).await;
     wait_for_table(&us.any(), is_replicated).await;
     assert_eq!(wait_converged(&eu, &us).await.len(), 2);
     call_with_retry(&eu.any(), DeleteTable { table_name: TABLE.into() }).await.expect("deleted");
@@ -253,6 +254,7 @@ async fn no_region_can_delete_the_last_copy_in_another_region() {
         }
     };
     tokio::time::timeout(TEST_TIMEOUT, added()).await.expect("the replica can be added again");
+    wait_for_table(&eu.any(), is_replicated).await;
     wait_for_table(&us.any(), is_replicated).await;
     let mut client = StatorClient::connect(endpoint(&eu)).await.expect("connected");
     let lost = v1::RemoveRegionRequest { region_name: "us".to_owned(), is_lost: true };
