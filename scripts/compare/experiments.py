@@ -132,7 +132,9 @@ def cpu(lab: Lab, _rows: set[str], folder: Path) -> None:
         old.client().fill(lab.records)
         new.client().fill(lab.records)
         load = replace(lab.load("put"), rate=LIGHT_RATE)
-        lab.compare(LIGHT_PUT, load, {NEW: new.http(), OLD: old.http()})
+        # The pace of the callers affects batching, so both get the same load generator.
+        of_old = replace(old.http(), program=lab.program)
+        lab.compare(LIGHT_PUT, load, {NEW: new.http(), OLD: of_old})
 
 
 def slow_disk(lab: Lab, rows: set[str], folder: Path) -> None:

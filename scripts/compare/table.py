@@ -64,13 +64,13 @@ def _outcome(target: Target, lab: ex.Lab) -> tuple[str, str, str]:
     if target.advice(lab):
         return "", "", "skipped"
     samples = lab.results.get((target.load, target.contender), [])
-    values: list[float] = [getattr(sample, target.measure) for sample in samples]
+    values: list[float] = [getattr(sample, target.measure) or math.nan for sample in samples]
     if target.baseline:
         baseline = lab.results.get((target.load, target.baseline), [])
         divisors = [getattr(sample, target.measure) or math.nan for sample in baseline]
         values = [value / divisor for value, divisor in zip(values, divisors, strict=False)]
         samples = samples + baseline
-    if not values:
+    if not values or any(map(math.isnan, values)):
         return "", "", "failed"
     median, meets = statistics.median(values), COMPARISONS[target.comparison]
     # Failed operations have no latency, so they could make a result look better.
