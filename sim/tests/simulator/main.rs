@@ -9,3 +9,7 @@ mod seeds;
 
 #[cfg(feature = "mutations")]
 mod mutations;
+
+/// Simulations allocate many small objects.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
