@@ -23,7 +23,7 @@ use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::ReadError;
-use stator_storage::partition::{Due, PartitionRequest, PartitionSpec, get};
+use stator_storage::partition::{PartitionRequest, PartitionSpec, get};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -185,20 +185,6 @@ impl Service {
             })
         });
         Box::pin(join_all(parts)).await;
-    }
-
-    /// Brings expiring items into the cache. They are old, so most are only on the disk, however
-    /// quick the reads of clients are.
-    pub(super) async fn fetch_due(&self, replica: &Replica, due: &[Due], cx: &CallContext) {
-        if self.is_in_memory {
-            return;
-        }
-        let keys: Vec<_> = due.iter().map(|due| due.item_key(replica.spec.table_id)).collect();
-        let read = move |_: &DiskReads, engine: &dyn Engine| {
-            Ok(keys.iter().try_for_each(|key| engine.get(key).map(drop))?)
-        };
-        // The host's own read reports a failure.
-        let _ = self.read_on_pool(cx, read).await;
     }
 
     /// Whether the reads of a request are timed. A thread that may block serves only one caller.

@@ -28,6 +28,7 @@ use stator_consensus::NodeId;
 use stator_replicas::disk_space::DiskSpace;
 use stator_replicas::feeds::FeedProgress;
 use stator_replicas::lifecycle::Lifecycle;
+use stator_replicas::runtime::Executor;
 use stator_replicas::{Replicas, Resources};
 use stator_storage::engine::Engine;
 use tokio::sync::Notify;
@@ -53,6 +54,7 @@ pub(crate) struct Service {
     time: Arc<ClusterClock>,
     engine: Arc<dyn Engine>,
     log: Arc<stator_storage::log::Log>,
+    executor: Arc<dyn Executor>,
     /// Whether the engine and the log are in memory, so that no thread waits for a disk.
     is_in_memory: bool,
     replicas: Arc<Replicas>,
@@ -98,6 +100,7 @@ impl Service {
             time: context.time,
             engine: resources.engine.clone(),
             log: resources.log.clone(),
+            executor: resources.runtime.executor.clone(),
             is_in_memory: context.is_in_memory,
             replicas: resources.replicas.clone(),
             disk_space: resources.disk_space.clone(),
