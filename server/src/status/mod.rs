@@ -137,7 +137,9 @@ impl StatusReader {
             false => wire::ReplicaRole::Lacking,
         };
         let compared = replica.compared.last();
-        let last_index = state.as_ref().map_or(0, |state| state.last_index);
+        // A host reports a new replica late, but a lost quorum is restored from the longest log.
+        let logged = || self.resources.log.last_index(spec.group).unwrap_or(0);
+        let last_index = state.as_ref().map_or_else(logged, |state| state.last_index);
         wire::GroupStatus {
             group: spec.group.0,
             replica_id: spec.replica,

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::healing::{set_state, set_table_copies, wait_until_on};
 use super::joining::{self, joiner};
 use super::peers::Sender;
-use super::shutdown::replica_statuses;
+use super::shutdown::{replica_statuses, statuses_with_terms};
 use super::stale::{accept_loss, back_up, copy_of, keep_one_copy, serve, write};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
@@ -212,12 +212,13 @@ async fn a_replaced_replica_with_a_damaged_record_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_was_replaced_after_the_backup_starts_from_a_repaired_log() {
     let (mut cluster, stale, _backup) = with_replaced_replica().await;
-    let (group, before) = replica_statuses(&cluster, 0).await.pop_last().expect("the table");
+    let earlier = replica_statuses(&cluster, 0).await;
+    let (group, before) = earlier.last_key_value().expect("the table");
     accept_loss(&mut cluster, stale).await;
     cluster.restart(stale).await;
     cluster.wait_equal().await;
     // The replica may have voted in each earlier term.
-    let after = &replica_statuses(&cluster, stale).await[&group];
+    let after = &statuses_with_terms(&cluster, stale, &earlier).await[group];
     assert!(after.term > before.term, "{before:#?} {after:#?}");
 }
 

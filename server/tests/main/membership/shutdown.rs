@@ -21,6 +21,34 @@ pub(super) async fn replica_statuses(
     groups.into_iter().map(|status| (status.group, status)).collect()
 }
 
+/// Waits until a node that has just started reports the terms of the same groups as `earlier`.
+pub(super) async fn statuses_with_terms(
+    cluster: &Cluster,
+    number: usize,
+    earlier: &BTreeMap<u64, wire::GroupStatus>,
+) -> BTreeMap<u64, wire::GroupStatus> {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    loop {
+        let statuses = replica_statuses(cluster, number).await;
+        if earlier.keys().all(|group| statuses.get(group).is_some_and(|it| it.term > 0)) {
+            return statuses;
+        }
+        assert!(Instant::now() < deadline, "{statuses:#?}");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_reports_the_length_of_its_logs_as_soon_as_it_has_started() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    cluster.create_table("music").await;
+    cluster.wait_equal().await;
+    cluster.crash(1).await;
+    cluster.restart(1).await;
+    let statuses = replica_statuses(&cluster, 1).await;
+    assert!(statuses.values().all(|it| it.last_index > 0), "{statuses:#?}");
+}
+
 /// Waits until `nodes` lead all groups and agree on the terms. Returns each group's leader and
 /// term.
 async fn wait_for_leaders(

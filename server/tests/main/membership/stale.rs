@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::healing::set_state;
 use super::joining::{client, describe_cluster};
 use super::peers::{self, Sender};
-use super::shutdown::replica_statuses;
+use super::shutdown::{replica_statuses, statuses_with_terms};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
 
 /// Starts three nodes with small logs, which are quick to copy. The table `music` has the item
@@ -274,15 +274,7 @@ async fn a_node_that_accepts_the_loss_starts_in_a_term_that_no_node_has_reached(
     cluster.set_up(2, |config| config.data_dir = backup.path().to_owned());
     accept_loss(&mut cluster, 2).await;
     cluster.restart(2).await;
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    let after = loop {
-        let after = replica_statuses(&cluster, 2).await;
-        if before.keys().all(|group| after.get(group).is_some_and(|it| it.term > 0)) {
-            break after;
-        }
-        assert!(Instant::now() < deadline, "{after:#?}");
-        sleep(Duration::from_millis(10)).await;
-    };
+    let after = statuses_with_terms(&cluster, 2, &before).await;
     for (group, before) in before {
         assert!(after[&group].term > before.term, "{before:#?} {:#?}", after[&group]);
     }
