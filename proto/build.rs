@@ -13,7 +13,8 @@ use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FileDescriptorSet, OneofDescriptorProto};
 
-const FILES: [&str; 2] = ["stator/v1/stator.proto", "stator/peer/v1/peer.proto"];
+const FILES: [&str; 3] =
+    ["stator/v1/stator.proto", "stator/peer/v1/peer.proto", "stator/peer/v1/transaction.proto"];
 const ITEM: &str = ".stator.v1.Item";
 
 fn main() -> Result<(), Box<dyn Error>> {

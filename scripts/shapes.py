@@ -29,6 +29,8 @@ MEMBERS = {
     "GetItemInput": "ReturnConsumedCapacity TableName Key AttributesToGet",
     "QueryInput": "Select IndexName ReturnConsumedCapacity QueryFilter TableName ConditionalOperator AttributesToGet Limit",
     "ScanInput": "Select IndexName ReturnConsumedCapacity ScanFilter TableName ConditionalOperator AttributesToGet Limit",
+    "TransactWriteItemsInput": "ClientRequestToken ReturnConsumedCapacity ReturnItemCollectionMetrics",
+    "ExecuteTransactionInput": "ClientRequestToken ReturnConsumedCapacity",
     "ProvisionedThroughput": "WriteCapacityUnits ReadCapacityUnits",
     "CreateTableInput": "AttributeDefinitions TableName BillingMode ProvisionedThroughput KeySchema GlobalSecondaryIndexes",
     "GetShardIteratorInput": "StreamArn SequenceNumber ShardIteratorType ShardId",

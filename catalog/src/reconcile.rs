@@ -4,9 +4,9 @@
 //! - A `CREATING` table: its replicas are created. When every partition has a leader that serves
 //!   and has applied the table's settings, the table becomes `ACTIVE`.
 //! - An `ACTIVE` table with new settings: all partitions apply them.
-//! - A `DELETING` table: its replicas are removed. When no partition has a quorum left, the table's
-//!   record is deleted, which frees its name. If replicas are left, it is recorded as dropped
-//!   first.
+//! - A `DELETING` table: its partitions are closed, and then its replicas are removed. When no
+//!   partition has a quorum left, the table's record is deleted, which frees its name. If replicas
+//!   are left, it is recorded as dropped first.
 //! - A dropped table: its replicas are removed from nodes that could not be reached before. Then
 //!   its record is deleted, too.
 //!
@@ -78,6 +78,12 @@ pub trait Cluster {
     async fn unsettled_tables(&self) -> Result<Vec<TableRecord>> {
         self.tables().await
     }
+    /// Makes the partitions of a table finish their transactions and commit no more. Returns
+    /// whether their replicas may be removed (R54). A cluster without transactions does nothing.
+    async fn close(&self, _table: &TableRecord) -> bool {
+        true
+    }
+
     /// Waits until every current lease has expired.
     async fn outlast_leases(&self);
     /// Creates a node's replicas of these partitions, unless they exist.
@@ -206,6 +212,9 @@ async fn all_configured(cluster: &impl Cluster, table: &TableRecord) -> bool {
 /// Before that, a node that does not know of the deletion could send a request for a new table with
 /// this name to the old one.
 async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
+    if !cluster.close(table).await {
+        return Ok(false);
+    }
     let Removal { gone, is_confirmed } = remove_replicas(cluster, &table.partitions).await?;
     if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
         if !is_confirmed {

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use crate::codec::EncodedItem;
 
+mod cancellation;
 mod cause;
 mod code;
 
+pub use cancellation::{CancellationCode, CancellationReason};
 #[doc(hidden)]
 pub use cause::Cause;
 pub use code::ErrorCode;
@@ -55,6 +57,14 @@ pub enum ErrorKind {
     InternalServerError,
     /// The item that a PartiQL `INSERT` creates exists already.
     DuplicateItem,
+    /// A transaction was cancelled, and has changed nothing.
+    TransactionCanceled,
+    /// A running transaction has locked the item.
+    TransactionConflict,
+    /// A transaction with the same token is still running.
+    TransactionInProgress,
+    /// The token of a transaction was used for another request.
+    IdempotentParameterMismatch,
     // Add new kinds at the end: programs can cast the variants to numbers, which must not change.
 }
 
@@ -66,6 +76,10 @@ impl ErrorKind {
             Self::Validation => "ValidationException",
             Self::ConditionalCheckFailed => "ConditionalCheckFailedException",
             Self::DuplicateItem => "DuplicateItemException",
+            Self::TransactionCanceled => "TransactionCanceledException",
+            Self::TransactionConflict => "TransactionConflictException",
+            Self::TransactionInProgress => "TransactionInProgressException",
+            Self::IdempotentParameterMismatch => "IdempotentParameterMismatchException",
             Self::ResourceNotFound => "ResourceNotFoundException",
             Self::ResourceInUse => "ResourceInUseException",
             Self::LimitExceeded => "LimitExceededException",
@@ -127,14 +141,16 @@ struct Inner {
     applied: Applied,
     retry: Retry,
     item: Option<EncodedItem>,
+    reasons: Vec<CancellationReason>,
 }
 
 /// Ignores the cause, so that an error equals its copy in another process.
 impl PartialEq for Inner {
     fn eq(&self, other: &Self) -> bool {
-        let Self { kind, code, cause: _, message, applied, retry, item } = self;
+        let Self { kind, code, cause: _, message, applied, retry, item, reasons } = self;
         (kind, code, message) == (&other.kind, &other.code, &other.message)
             && (applied, retry, item) == (&other.applied, &other.retry, &other.item)
+            && *reasons == other.reasons
     }
 }
 
@@ -147,9 +163,10 @@ impl Error {
             _ => Applied::No,
         };
         let retry = match kind {
-            ErrorKind::ProvisionedThroughputExceeded | ErrorKind::Throttling => {
-                Retry::After(Duration::from_millis(20))
-            }
+            ErrorKind::ProvisionedThroughputExceeded
+            | ErrorKind::Throttling
+            | ErrorKind::TransactionConflict
+            | ErrorKind::TransactionInProgress => Retry::After(Duration::from_millis(20)),
             ErrorKind::LimitExceeded => Retry::After(Duration::from_millis(500)),
             ErrorKind::Unavailable => Retry::Elsewhere,
             _ => Retry::Never,
@@ -162,6 +179,7 @@ impl Error {
             applied,
             retry,
             item: None,
+            reasons: Vec::new(),
         }))
     }
 
@@ -179,6 +197,27 @@ impl Error {
             Self::new(ErrorKind::ConditionalCheckFailed, "The conditional request failed");
         error.0.item = item;
         error
+    }
+
+    /// Creates the error for an item that a running transaction has locked.
+    #[must_use]
+    pub fn transaction_conflict() -> Self {
+        Self::new(ErrorKind::TransactionConflict, "Transaction is ongoing for the item")
+    }
+
+    /// Creates the error for a token whose first request is still running.
+    #[must_use]
+    pub fn transaction_in_progress() -> Self {
+        let what = "The transaction with the given request token is already in progress";
+        Self::new(ErrorKind::TransactionInProgress, what)
+    }
+
+    /// Creates the error for a token that was used for another request.
+    #[must_use]
+    pub fn token_mismatch() -> Self {
+        let what = "Specified idempotent token was used with different request parameters within \
+                    the idempotency window";
+        Self::new(ErrorKind::IdempotentParameterMismatch, what)
     }
 
     /// Creates the error of a write whose outcome is unknown.

@@ -50,6 +50,13 @@ pub const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The maximum size of the items that a BatchGetItem reads from one partition, before the
 /// projection, in bytes: 1 MB.
 pub const BATCH_GET_PARTITION_BYTES_MAX: usize = 1024 * 1024;
+/// The maximum number of actions, reads or statements in a transaction.
+pub const TRANSACTION_ACTIONS_MAX: usize = 100;
+/// The maximum size of the items, keys and expressions that a transaction sends, and of the items
+/// that it returns, in bytes: 4 MB.
+pub const TRANSACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// How long the token of a transaction makes a retry safe, in milliseconds: 10 minutes.
+pub const TRANSACTION_TOKEN_MS: u64 = 10 * 60 * 1000;
 /// The maximum number of table names in a page of ListTables.
 pub const LIST_TABLES_MAX: usize = 100;
 /// The maximum length of an encoded item, in bytes. If a stream records both the old and the new

@@ -1,6 +1,6 @@
 //! Writes that were checked against a table's key schema and are ready to run.
 //!
-//! `PutItem`, `UpdateItem`, `DeleteItem` and the writes of a `BatchWriteItem` all become a
+//! `PutItem`, `UpdateItem`, `DeleteItem` and the writes of batches and transactions all become a
 //! [`PreparedWrite`]: the key, the condition and the action. Preparation parses the expressions
 //! once, on the caller's task. The leader of the partition then evaluates one write after the
 //! other: from the old item it computes a [`Decision`]. Neither step does IO.
@@ -29,7 +29,7 @@ use crate::expr::{Condition, Update};
 use crate::key::Key;
 
 pub use prepare::prepare_batch;
-pub(crate) use prepare::{check_size, duplicate_keys, refuse_duplicates};
+pub(crate) use prepare::{canonical_item, check_size, duplicate_keys, refuse_duplicates};
 
 /// A write that is ready to be evaluated against the existing item.
 #[derive(Clone, Debug, PartialEq)]

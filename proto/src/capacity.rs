@@ -86,11 +86,12 @@ pub(crate) use without_capacity;
 
 requests! {
     PutItemRequest GetItemRequest UpdateItemRequest DeleteItemRequest QueryRequest ScanRequest BatchGetItemRequest BatchWriteItemRequest
+    TransactGetItemsRequest TransactWriteItemsRequest
 }
 
 responses! {
     one: PutItemResponse GetItemResponse UpdateItemResponse DeleteItemResponse QueryResponse ScanResponse;
-    several: BatchGetItemResponse BatchWriteItemResponse;
+    several: BatchGetItemResponse BatchWriteItemResponse TransactGetItemsResponse TransactWriteItemsResponse;
 }
 
 const fn level_to_wire(level: ReturnConsumedCapacity) -> v1::ReturnConsumedCapacity {

@@ -35,6 +35,7 @@ mod region;
 mod schema;
 mod stream;
 mod table;
+mod transaction;
 mod write;
 
 #[cfg(test)]

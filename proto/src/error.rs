@@ -5,12 +5,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use prost::Message as _;
 use stator_model::EncodedItem;
-use stator_model::error::{Applied, Error, ErrorCode, ErrorKind, Retry};
+use stator_model::error::{
+    Applied, CancellationCode, CancellationReason, Error, ErrorCode, ErrorKind, Retry,
+};
 
 use crate::v1::{self, ErrorDetail, RouteHint};
 
-const KINDS: [ErrorKind; 16] = [
+const KINDS: [ErrorKind; 20] = [
     ErrorKind::Validation,
     ErrorKind::ConditionalCheckFailed,
     ErrorKind::DuplicateItem,
@@ -27,7 +31,68 @@ const KINDS: [ErrorKind; 16] = [
     ErrorKind::Uncertain,
     ErrorKind::UnknownOperation,
     ErrorKind::InternalServerError,
+    ErrorKind::TransactionCanceled,
+    ErrorKind::TransactionConflict,
+    ErrorKind::TransactionInProgress,
+    ErrorKind::IdempotentParameterMismatch,
 ];
+
+macro_rules! cancellation_codes {
+    ($($code:ident)*) => {
+        const fn code_to_wire(code: CancellationCode) -> v1::CancellationCode {
+            match code {
+                $(CancellationCode::$code => v1::CancellationCode::$code,)*
+                _ => v1::CancellationCode::InternalServerError,
+            }
+        }
+
+        /// An unknown code must not become `None`, which says that the action has not failed.
+        fn code_from_wire(code: i32) -> CancellationCode {
+            match v1::CancellationCode::try_from(code) {
+                $(Ok(v1::CancellationCode::$code) => CancellationCode::$code,)*
+                Ok(v1::CancellationCode::InternalServerError) | Err(_) => {
+                    CancellationCode::InternalServerError
+                }
+            }
+        }
+    };
+}
+
+cancellation_codes! {
+    None ConditionalCheckFailed TransactionConflict ValidationError ItemCollectionSizeLimitExceeded
+    ThrottlingError ProvisionedThroughputExceeded ResourceNotFound DuplicateItem
+}
+
+fn reason_to_wire(reason: &CancellationReason) -> v1::CancellationReason {
+    v1::CancellationReason {
+        code: code_to_wire(reason.code).into(),
+        message: reason.message.clone(),
+        item: reason.item.as_ref().map(|item| item.as_bytes().clone()),
+    }
+}
+
+fn reason_from_wire(reason: &v1::CancellationReason) -> CancellationReason {
+    CancellationReason::new(code_from_wire(reason.code), reason.message.clone())
+        .with_item(reason.item.clone().map(EncodedItem::from_bytes))
+}
+
+/// Makes a detail fit into `bytes_max`, if possible. It omits items first, the largest first, and
+/// then the texts of cancellation reasons, from the last one. The codes always stay.
+pub(crate) fn fit(detail: &mut ErrorDetail, bytes_max: usize) {
+    while detail.encoded_len() > bytes_max {
+        let of_reasons = detail.cancellation_reasons.iter_mut().map(|reason| &mut reason.item);
+        let items = of_reasons.chain([&mut detail.item]).filter(|item| item.is_some());
+        if let Some(largest) = items.max_by_key(|item| item.as_ref().map(Bytes::len)) {
+            *largest = None;
+            detail.item_omitted = true;
+            continue;
+        }
+        match detail.cancellation_reasons.iter_mut().rfind(|reason| !reason.message.is_empty()) {
+            Some(reason) => reason.message.clear(),
+            None => return,
+        }
+    }
+}
 
 /// Returns the kind of error with this exception name.
 #[must_use]
@@ -60,6 +125,7 @@ pub fn to_detail(error: &Error, route: Option<RouteHint>) -> ErrorDetail {
         item_omitted: false,
         route,
         code: error.code().map(ErrorCode::name).unwrap_or_default().to_owned(),
+        cancellation_reasons: error.cancellation_reasons().iter().map(reason_to_wire).collect(),
     }
 }
 
@@ -89,5 +155,8 @@ pub fn from_detail(detail: &ErrorDetail) -> Error {
     error
         .with_applied(applied)
         .with_retry(retry)
+        .with_cancellation_reasons(
+            detail.cancellation_reasons.iter().map(reason_from_wire).collect(),
+        )
         .with_item(detail.item.clone().map(EncodedItem::from_bytes))
 }

@@ -1,9 +1,9 @@
-//! The protocol of lanes: plain TCP connections for small requests for one item.
+//! The protocol of lanes: plain TCP connections for small requests.
 //!
 //! HTTP/2 causes most of the cost of a small gRPC call, on both sides. So clients that support
 //! lanes open one in addition to the gRPC connection, on the same port, and use it for small
-//! requests for one item. The messages are the same, but the frames are simpler. All other requests
-//! and clients use gRPC.
+//! requests for one item, and for small transactions. The messages are the same, but the frames are
+//! simpler. All other requests and clients use gRPC.
 //!
 //! The client starts with [`HELLO`], which no HTTP/2 connection starts with, and the node replies
 //! with the same bytes. Then both sides send frames. Answers can arrive in any order. Integers are
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
-use stator_model::api::ReturnValues;
+use stator_model::api::{ReturnValues, TransactAction};
 use stator_model::error::{Error, Result};
 use stator_model::{Answer, Request};
 
@@ -111,8 +111,9 @@ pub struct Reply {
     pub message: Bytes,
 }
 
-/// Whether a request may use a lane: GetItem, or a single-item write that returns no item. An
-/// answer that exceeds a frame must be requested again over gRPC, which is safe only for reads.
+/// Whether a request may use a lane: a get, a write of one item or a transaction, but no write that
+/// returns items. An answer that exceeds a frame must be requested again over gRPC, which is safe
+/// only for reads.
 #[must_use]
 pub fn takes(request: &Request) -> bool {
     let is_short = |values: ReturnValues, item: bool| values == ReturnValues::None && !item;
@@ -120,6 +121,11 @@ pub fn takes(request: &Request) -> bool {
         Request::PutItem(it) => is_short(it.return_values, it.return_old_on_condition_failure),
         Request::UpdateItem(it) => is_short(it.return_values, it.return_old_on_condition_failure),
         Request::DeleteItem(it) => is_short(it.return_values, it.return_old_on_condition_failure),
+        Request::TransactWriteItems(it) => {
+            !it.return_item_collection_metrics
+                && !it.actions.iter().any(TransactAction::returns_old_on_condition_failure)
+                && request.estimated_bytes() < FRAME_BYTES_MAX
+        }
         other => serves(operation_of(other)),
     }
 }
@@ -127,8 +133,13 @@ pub fn takes(request: &Request) -> bool {
 /// Whether nodes accept requests of this operation on lanes.
 #[must_use]
 pub const fn serves(operation: Operation) -> bool {
-    use Operation::{DeleteItem, GetItem, PutItem, UpdateItem};
-    matches!(operation, GetItem | PutItem | UpdateItem | DeleteItem)
+    use Operation::{
+        DeleteItem, GetItem, PutItem, TransactGetItems, TransactWriteItems, UpdateItem,
+    };
+    matches!(
+        operation,
+        GetItem | PutItem | UpdateItem | DeleteItem | TransactGetItems | TransactWriteItems
+    )
 }
 
 /// Appends a call. Returns false and appends nothing if the call is too large.
@@ -253,7 +264,9 @@ pub fn put_word(out: &mut BytesMut, number: u32, kind: Kind) {
 /// Converts an error to its protobuf form. The item of a failed condition is omitted, because
 /// requests on lanes never ask for it.
 fn detail(error: &Error) -> ErrorDetail {
-    ErrorDetail { item: None, ..crate::error::to_detail(error, None) }
+    let mut detail = ErrorDetail { item: None, ..crate::error::to_detail(error, None) };
+    crate::error::fit(&mut detail, FRAME_BYTES_MAX - LENGTH - ANSWER_FIXED);
+    detail
 }
 
 /// Writes the length of the frame that starts at `start`. If the frame is too large, removes it and

@@ -104,7 +104,7 @@ macro_rules! operations {
             pub const fn of_operation(operation: Operation) -> Self {
                 match operation {
                     $($(Operation::$id => Self::of_access(OperationKind::$name.access()),)?)*
-                    Operation::Unspecified => Self::Write,
+                    Operation::Unspecified | Operation::Transaction => Self::Write,
                 }
             }
         }
@@ -152,7 +152,9 @@ macro_rules! operations {
                     let message = v1::$request::decode(bytes).map_err(|e| malformed(&e))?;
                     Ok(api::$name::try_from(message)?.into())
                 })?)*
-                Operation::Unspecified => Err(unknown(operation.as_str_name())),
+                Operation::Unspecified | Operation::Transaction => {
+                    Err(unknown(operation.as_str_name()))
+                }
             }
         }
 
@@ -189,7 +191,9 @@ macro_rules! operations {
                     })?;
                     Ok(Answer::$name(message.try_into()?))
                 })?)*
-                Operation::Unspecified => Err(unknown(operation.as_str_name())),
+                Operation::Unspecified | Operation::Transaction => {
+                    Err(unknown(operation.as_str_name()))
+                }
             }
         }
     };

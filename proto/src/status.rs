@@ -3,8 +3,9 @@
 //!
 //! | code | exceptions |
 //! |---|---|
-//! | `INVALID_ARGUMENT` | Validation |
-//! | `FAILED_PRECONDITION` | ConditionalCheckFailed |
+//! | `INVALID_ARGUMENT` | Validation, IdempotentParameterMismatch |
+//! | `FAILED_PRECONDITION` | ConditionalCheckFailed, TransactionCanceled |
+//! | `ABORTED` | TransactionConflict, TransactionInProgress |
 //! | `NOT_FOUND` | ResourceNotFound |
 //! | `ALREADY_EXISTS` | ResourceInUse, DuplicateItem |
 //! | `RESOURCE_EXHAUSTED` | Throttling, ProvisionedThroughputExceeded, LimitExceeded, ItemCollectionSizeLimitExceeded |
@@ -26,7 +27,7 @@ use stator_model::error::{Applied, Error, ErrorKind, Retry};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use crate::error::{from_detail, to_detail};
+use crate::error::{fit, from_detail, to_detail};
 use crate::metadata::EXCEPTION;
 use crate::operation::Effect;
 use crate::v1::{self, RouteHint};
@@ -46,8 +47,11 @@ pub fn code(error: &Error) -> Code {
         return Code::Unknown;
     }
     match error.kind() {
-        ErrorKind::Validation => Code::InvalidArgument,
-        ErrorKind::ConditionalCheckFailed => Code::FailedPrecondition,
+        ErrorKind::Validation | ErrorKind::IdempotentParameterMismatch => Code::InvalidArgument,
+        ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled => {
+            Code::FailedPrecondition
+        }
+        ErrorKind::TransactionConflict | ErrorKind::TransactionInProgress => Code::Aborted,
         ErrorKind::ResourceNotFound => Code::NotFound,
         ErrorKind::ResourceInUse | ErrorKind::DuplicateItem => Code::AlreadyExists,
         ErrorKind::LimitExceeded
@@ -70,10 +74,7 @@ pub fn code(error: &Error) -> Code {
 pub fn to_status(error: &Error, route: Option<RouteHint>, detail_bytes_max: usize) -> Status {
     let mut detail = to_detail(error, route);
     shorten(&mut detail.message);
-    if detail.item.is_some() && detail.encoded_len() > detail_bytes_max {
-        detail.item = None;
-        detail.item_omitted = true;
-    }
+    fit(&mut detail, detail_bytes_max);
     let code = code(error);
     let message = detail.message.clone();
     let details = RpcStatus {

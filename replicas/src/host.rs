@@ -33,6 +33,7 @@ use stator_consensus::{
 use stator_storage::Error;
 use stator_storage::log::{Log, LogEntry, LogQueue, Record};
 use stator_storage::machine::GroupId;
+use stator_storage::partition::transactions::{Action, Step};
 use stator_storage::partition::{PartitionEvaluator, PartitionOutcome, PartitionRequest};
 use tokio::sync::oneshot;
 
@@ -55,6 +56,9 @@ const QUICK_BYTES_MAX: usize = 256 << 10;
 /// A merge counts as this many bytes besides its item, because it copies the positions of all
 /// feeds.
 const MERGE_BYTES: usize = 32 << 10;
+
+/// An action of a transaction counts as this many bytes besides its item, so that a few are quick.
+const ACTION_BYTES: usize = 8 << 10;
 
 /// The caller that waits for an answer.
 pub struct Token {
@@ -194,8 +198,8 @@ impl Component for HostLoop {
         self.next_tick_ns.min(retry_ns.or(self.next_tick_ns))
     }
 
-    /// Only a few small events are quick: reads, settings, and writes of single items. Turns that
-    /// serve a lagging follower from the disk are not.
+    /// Only a few small events are quick: reads, settings, writes of single items, and small
+    /// transactions. Turns that serve a lagging follower from the disk are not.
     fn is_quick(&self, events: &[HostEvent]) -> bool {
         let bytes = |event: &HostEvent| match event {
             Event::Message(message) => Some(message.payload.len()),
@@ -205,6 +209,12 @@ impl Component for HostLoop {
                 let bytes = MERGE_BYTES + item.map_or(0, |item| item.as_bytes().len());
                 (merge.versions.len() <= 1).then_some(bytes)
             }
+            Event::Submit { request: PartitionRequest::Transaction(step), .. } => match &**step {
+                Step::Forget(..) => None,
+                step => {
+                    Some(step.actions().iter().map(action_bytes).sum::<usize>().max(ACTION_BYTES))
+                }
+            },
             Event::Submit { request, .. } => request.single_write_bytes(),
             Event::Read { .. }
             | Event::Persisted { .. }
@@ -215,6 +225,13 @@ impl Component for HostLoop {
         !self.host.has_read_log()
             && events.len() < HELD_MAX
             && are_small(events, QUICK_BYTES_MAX, bytes)
+    }
+}
+
+fn action_bytes(action: &Action) -> usize {
+    match &action.write.action {
+        stator_model::write::Action::Put(item) => ACTION_BYTES + item.as_bytes().len(),
+        _ => ACTION_BYTES,
     }
 }
 

@@ -27,6 +27,7 @@
 //! - [`disk_space`]: refuses writes before the disk is full. [`damage`]: decides what a node does
 //!   with a damaged engine file.
 //! - [`reads`]: checks leases around a read.
+//! - [`transactions`]: coordinates transactions, and makes requests wait for locks.
 //! - [`snapshots`]: sends, receives and installs snapshots. [`bulk`]: gives such work a low
 //!   priority.
 //! - [`feeds`]: fills global indexes and other regions. [`upkeep`]: deletes expired items and old
@@ -73,6 +74,7 @@ pub mod runtime;
 #[cfg(test)]
 mod scripted_engine;
 pub mod snapshots;
+pub mod transactions;
 pub mod upkeep;
 pub mod views;
 pub mod wiring;

@@ -4,13 +4,15 @@
 //! lease valid? ──▶ data complete? ──▶ read the engine ──▶ same lease, same data? ──▶ answer
 //!     └─ no ─▶ a majority confirms ─┘                          └─ no ─▶ start again
 //! ```
-//! An eventually consistent read skips the lease, and checks only the data.
+//! An eventually consistent read skips the lease, and checks only the data. Before it reads the
+//! engine, a leader waits for the locks on the request's items (R50).
 
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_consensus::lease::ReadTicket;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::generation::GenerationTicket;
+use stator_storage::partition::transactions::LockState;
 
 use crate::Replica;
 
@@ -37,7 +39,7 @@ impl Freshness {
 
 /// The request that a read belongs to.
 pub trait ReadRequest {
-    /// Why a majority has not confirmed the leader.
+    /// Why a majority has not confirmed the leader, or a lock has stayed.
     type Error;
 
     /// When the request arrived, by the node's monotonic clock.
@@ -50,13 +52,21 @@ pub trait ReadRequest {
         &'a self,
         replica: &'a Replica,
     ) -> BoxFuture<'a, Result<(), Self::Error>>;
+
+    /// Calls [`before_read`](crate::transactions::Transactions::before_read) with the ranges of the
+    /// request's items. `None` if none of them is locked.
+    fn await_locks<'a>(
+        &'a self,
+        replica: &'a Replica,
+        freshness: Freshness,
+    ) -> Option<BoxFuture<'a, Result<(), Self::Error>>>;
 }
 
 /// Why a replica has not served a read.
 pub enum NotRead<E> {
     /// Another replica has to serve the read. Contains the leader's node, if known.
     Elsewhere(Option<NodeId>),
-    /// A majority has not confirmed this replica as the leader.
+    /// A majority has not confirmed this replica as the leader, or an item has stayed locked.
     Unconfirmed(E),
 }
 
@@ -91,6 +101,15 @@ impl Replica {
                     lease = self.view.begin(now_ns);
                     if lease.is_none() {
                         request.confirm_leadership(self).await.map_err(NotRead::Unconfirmed)?;
+                    }
+                }
+                match self.locks.state() {
+                    LockState::Unknown if freshness == Freshness::Strong => break,
+                    LockState::Unknown | LockState::Free => {}
+                    LockState::Held => {
+                        if let Some(wait) = request.await_locks(self, freshness) {
+                            wait.await.map_err(NotRead::Unconfirmed)?;
+                        }
                     }
                 }
                 let is_unchecked = planted(match freshness {

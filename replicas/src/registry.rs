@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, GroupId, GroupStatus, ReplicaView};
+use stator_storage::partition::transactions::LockTable;
 use stator_storage::partition::{DataGeneration, PartitionSpec};
 use tokio::sync::oneshot;
 
@@ -35,8 +36,10 @@ pub struct Replica {
     pub host: HostMailbox,
     /// The result of the last comparison with the other replicas.
     pub compared: Compared,
-    /// Wakes the replica's feeds, and the readers that wait for them.
+    /// Wakes the replica's feeds, and the requests that wait for them or for locks.
     pub feeds: FeedSignals,
+    /// The locks of transactions, while the replica leads.
+    pub locks: Arc<LockTable>,
 }
 
 impl Replica {

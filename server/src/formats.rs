@@ -2,7 +2,10 @@
 //! the one that a cluster writes.
 
 /// The newest format that this program knows.
-pub(crate) const NEWEST: u32 = WITH_MEMBER_CHANGES;
+pub(crate) const NEWEST: u32 = WITH_TRANSACTIONS;
+
+/// The format from which partitions may have locks, commit records and tokens (R47).
+pub(crate) const WITH_TRANSACTIONS: u32 = 6;
 /// The format from which the members of groups may change (R36).
 pub(crate) const WITH_MEMBER_CHANGES: u32 = 5;
 /// The first released format. New clusters start with it, because their founders may run different

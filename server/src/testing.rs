@@ -77,7 +77,15 @@ pub(crate) fn replace_host(
     let (host, inbox) = mailbox(1000);
     let (spec, data) = (real.spec.clone(), real.data.clone());
     let compared = Compared::default();
-    let replica = Replica { spec, view, data, host, compared, feeds: Default::default() };
+    let replica = Replica {
+        spec,
+        view,
+        data,
+        host,
+        compared,
+        feeds: Default::default(),
+        locks: Arc::default(),
+    };
     node.inner.resources.replicas.insert(Arc::new(replica));
     inbox
 }

@@ -159,6 +159,9 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "slow_disk": node.slow_disk,
             "disk_full": node.disk_full,
             "rebuilding": node.is_rebuilding,
+            "old_locks": node.transactions.map(|it| it.old_locks),
+            "transaction_conflicts": node.transactions.map(|it| it.conflicts),
+            "transaction_aborts": node.transactions.map(|it| it.aborts),
             "log_sync_us": (node.log_sync_us > 0).then_some(node.log_sync_us),
             "clock_ahead_ms": node.clock_ahead_ms,
         })
@@ -299,6 +302,28 @@ fn clocks(cluster: &DescribeClusterResponse) -> Vec<String> {
     lines
 }
 
+/// Returns a warning for each node with old locks, and a line about conflicts if there were any.
+fn transactions(cluster: &DescribeClusterResponse) -> Vec<String> {
+    let (mut lines, mut conflicts, mut aborts) = (Vec::new(), 0u64, 0u64);
+    for (node, counts) in cluster.nodes.iter().filter_map(|it| Some((it.node_id, it.transactions?)))
+    {
+        conflicts = conflicts.saturating_add(counts.conflicts);
+        aborts = aborts.saturating_add(counts.aborts);
+        if counts.old_locks > 0 {
+            lines.push(format!(
+                "WARNING: node {node} has {} old locks of transactions: they stay until the partitions that coordinate them have a majority",
+                counts.old_locks
+            ));
+        }
+    }
+    if conflicts > 0 || aborts > 0 {
+        lines.push(format!(
+            "transactions since the nodes started: {conflicts} conflicts, {aborts} attempts aborted and repeated"
+        ));
+    }
+    lines
+}
+
 /// Describes a node's liveness, and what is unusual about it.
 fn condition(node: &NodeDescription) -> String {
     let draining = if node.state() == NodeState::Draining { ", draining" } else { "" };
@@ -347,6 +372,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     copies::full_disk_warning(cluster).into_iter().try_for_each(print)?;
     drains(cluster).try_for_each(print)?;
     clocks(cluster).into_iter().try_for_each(print)?;
+    transactions(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
     // Skip the partition summary: without a catalog leader, the answer lists no tables.
     if cluster.catalog_leader_node_id.is_none() {

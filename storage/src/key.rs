@@ -8,14 +8,18 @@
 //! | `04` [`EngineKey::Settings`] | group, 8 bytes | what the partition stores besides its items, and for which consumers, see [`settings`](crate::partition::settings) | from the table's first setting until the replica's range is deleted |
 //! | `05` [`EngineKey::ChangeLog`] | group, 8 bytes | the size of the partition's change log, and how far it was trimmed | from its first change on; written by every batch with changes |
 //! | `06` [`EngineKey::Source`] | group, 8 bytes · the source's group, 8 bytes · its region | how far the partition has received the changes of a partition in another region, or of the table that it is an index of (R20), see [`source`](crate::partition::source) | from the first delivery until the table leaves that region |
-//! | `07`..`0f` | | reserved for other data of a group: its highest stamp (R19), its tombstone | |
+//! | `07` [`EngineKey::Transactions`] | group, 8 bytes | the partition's highest commit time (R46), and whether it is closed (R54), see [`records`](crate::partition::transactions::records) | from its first transaction on |
+//! | `08`..`0f` | | reserved for other data of a group: its highest stamp (R19), its tombstone | |
 //! | `10` [`EngineKey::Item`] | table id, 4 bytes · hash of the partition key, 8 bytes · primary key, as `stator_model::key` encodes it | an item, or an entry of a global index, which is a table of its own, see [`item`](crate::item) | from its put to its delete |
 //! | `11` [`EngineKey::Change`] | group, 8 bytes · index of the entry, 8 bytes · ordinal in it, 4 bytes (R10) | a change of an item, see [`change`](crate::partition::change) | until it is trimmed |
 //! | `12` [`EngineKey::Expiry`] | group, 8 bytes · seconds since the Unix epoch, 8 bytes · hash and primary key, as for the item | nothing: at that time, the item is checked, because it may have expired, see [`expiry`](crate::partition::expiry) | until then, or until the item is deleted or gets an earlier expiry time |
 //! | `13` [`EngineKey::LocalIndex`] | table id, 4 bytes · number of the index, 1 byte · hash, 8 bytes · [`LocalIndexKey`](stator_model::key::LocalIndexKey) | nothing: the item itself is read | as the item, until its key in the index changes |
 //! | `14` [`EngineKey::Tombstone`] | as for the item | when the item was deleted (R21), see [`tombstone`](crate::partition::tombstone) | in tables of several regions: until no region can send an older version |
 //! | `15` [`EngineKey::Collection`] | table id, 4 bytes · hash, 8 bytes · partition key | the total size of the items with that partition key, see [`collection`](crate::partition::collection) | in tables with local indexes: as long as there is such an item |
-//! | `16`..`1f` | | reserved for other data about items | |
+//! | `16` [`EngineKey::Lock`] | as for the item | the transaction that holds the item, and the new image (R39) | from the prepare until the transaction is finished |
+//! | `17` [`EngineKey::Commit`] | table id, 4 bytes · hash, 8 bytes · term, 8 bytes · serial, 8 bytes | the commit time of an attempt, and where it has locks (R48) | until these locks are gone |
+//! | `18` [`EngineKey::Token`] | table id, 4 bytes · hash, 8 bytes · the client's token | the hash of the request, and when it committed (R53) | at least ten minutes |
+//! | `19`..`1f` | | reserved for other data about items | |
 //! | `20`..`fe` | | free | |
 //! | `ff` | | used by an engine itself, never written by a node: see [`ENGINE_TAG`] | |
 //!
@@ -57,12 +61,16 @@ const APPLIED: u8 = 0x03;
 const SETTINGS: u8 = 0x04;
 const CHANGE_LOG: u8 = 0x05;
 const SOURCE: u8 = 0x06;
+const TRANSACTIONS: u8 = 0x07;
 const ITEM: u8 = 0x10;
 const CHANGE: u8 = 0x11;
 const EXPIRY: u8 = 0x12;
 const LOCAL_INDEX: u8 = 0x13;
 const TOMBSTONE: u8 = 0x14;
 const COLLECTION: u8 = 0x15;
+const LOCK: u8 = 0x16;
+const COMMIT: u8 = 0x17;
+const TOKEN: u8 = 0x18;
 
 /// The bytes before the primary key in an item's key: tag, table id and hash.
 pub const ITEM_PREFIX_BYTES: usize = 1 + 4 + 8;
@@ -108,6 +116,11 @@ pub enum EngineKey {
         source: u64,
         /// The region of the sending partition.
         region: Region,
+    },
+    /// The summary of a partition's transactions.
+    Transactions {
+        /// The partition's Raft group.
+        group: GroupId,
     },
     /// An item.
     Item {
@@ -167,6 +180,35 @@ pub enum EngineKey {
         /// The encoding of the partition key.
         key: Bytes,
     },
+    /// The lock of an item.
+    Lock {
+        /// The table's id.
+        table_id: u32,
+        /// hash64 of the partition key's encoding.
+        hash: u64,
+        /// The encoding of the primary key.
+        key: Bytes,
+    },
+    /// The commit record of an attempt.
+    Commit {
+        /// The table of the transaction's first item.
+        table_id: u32,
+        /// The hash of that item.
+        hash: u64,
+        /// The term in which the attempt began.
+        term: u64,
+        /// The number of the attempt.
+        serial: u64,
+    },
+    /// The token of a committed transaction.
+    Token {
+        /// The table of the transaction's first item.
+        table_id: u32,
+        /// The hash of that item.
+        hash: u64,
+        /// The client's token.
+        text: Bytes,
+    },
 }
 
 impl EngineKey {
@@ -186,6 +228,10 @@ impl EngineKey {
             Self::Source { .. } => SOURCE,
             Self::Tombstone { .. } => TOMBSTONE,
             Self::Collection { .. } => COLLECTION,
+            Self::Transactions { .. } => TRANSACTIONS,
+            Self::Lock { .. } => LOCK,
+            Self::Commit { .. } => COMMIT,
+            Self::Token { .. } => TOKEN,
         }
     }
 
@@ -197,6 +243,7 @@ impl EngineKey {
             Self::Replica { group }
             | Self::Applied { group }
             | Self::Settings { group }
+            | Self::Transactions { group }
             | Self::ChangeLog { group } => encode_group(self.tag(), *group),
             Self::Source { group, source, region } => {
                 let name = region.as_str().as_bytes();
@@ -207,12 +254,16 @@ impl EngineKey {
                 out.put_slice(name);
                 out.freeze()
             }
-            Self::Item { table_id, hash, key } => encode_item(*table_id, *hash, key),
-            Self::Tombstone { table_id, hash, key } => {
-                tombstone_key(&encode_item(*table_id, *hash, key))
+            Self::Item { table_id, hash, key }
+            | Self::Tombstone { table_id, hash, key }
+            | Self::Collection { table_id, hash, key }
+            | Self::Lock { table_id, hash, key }
+            | Self::Token { table_id, hash, text: key } => {
+                encode_hashed(self.tag(), *table_id, *hash, key)
             }
-            Self::Collection { table_id, hash, key } => {
-                with_tag(COLLECTION, &encode_item(*table_id, *hash, key))
+            Self::Commit { table_id, hash, term, serial } => {
+                let id = u128::from(*term) << 64 | u128::from(*serial);
+                encode_hashed(COMMIT, *table_id, *hash, &id.to_be_bytes())
             }
             Self::Change { group, index, ordinal } => {
                 let mut out = BytesMut::with_capacity(CHANGE_KEY_BYTES);
@@ -256,6 +307,7 @@ impl EngineKey {
             APPLIED => Some(Self::Applied { group: parse_group(rest)? }),
             SETTINGS => Some(Self::Settings { group: parse_group(rest)? }),
             CHANGE_LOG => Some(Self::ChangeLog { group: parse_group(rest)? }),
+            TRANSACTIONS => Some(Self::Transactions { group: parse_group(rest)? }),
             CHANGE => {
                 let (group, rest) = rest.split_first_chunk::<8>()?;
                 let (index, ordinal) = rest.split_first_chunk()?;
@@ -296,7 +348,7 @@ impl EngineKey {
                     key: bytes.slice_ref(key),
                 })
             }
-            ITEM | TOMBSTONE | COLLECTION => {
+            ITEM | TOMBSTONE | COLLECTION | LOCK | COMMIT | TOKEN => {
                 let (table_id, rest) = rest.split_first_chunk()?;
                 let (hash, _) = rest.split_first_chunk()?;
                 let (table_id, hash) = (u32::from_be_bytes(*table_id), u64::from_be_bytes(*hash));
@@ -304,7 +356,14 @@ impl EngineKey {
                 Some(match tag {
                     ITEM => Self::Item { table_id, hash, key },
                     TOMBSTONE => Self::Tombstone { table_id, hash, key },
-                    _ => Self::Collection { table_id, hash, key },
+                    COLLECTION => Self::Collection { table_id, hash, key },
+                    LOCK => Self::Lock { table_id, hash, key },
+                    TOKEN => Self::Token { table_id, hash, text: key },
+                    _ => {
+                        let (term, serial) = key.split_first_chunk()?;
+                        let serial = u64::from_be_bytes(serial.try_into().ok()?);
+                        Self::Commit { table_id, hash, term: u64::from_be_bytes(*term), serial }
+                    }
                 })
             }
             _ => None,
@@ -324,8 +383,13 @@ fn encode_group(tag: u8, group: GroupId) -> Bytes {
 }
 
 fn encode_item(table_id: u32, hash: u64, key: &[u8]) -> Bytes {
+    encode_hashed(ITEM, table_id, hash, key)
+}
+
+fn encode_hashed(tag: u8, table_id: u32, hash: u64, key: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(ITEM_PREFIX_BYTES + key.len());
     out.put_slice(&item_prefix(table_id, hash));
+    out[0] = tag;
     out.put_slice(key);
     out.freeze()
 }
@@ -365,6 +429,18 @@ pub fn tombstone_key(item_key: &[u8]) -> Bytes {
 #[must_use]
 pub fn buried_key(tombstone_key: &[u8]) -> Bytes {
     with_tag(ITEM, tombstone_key)
+}
+
+/// The key of the lock of the item with this key.
+#[must_use]
+pub fn lock_key(item_key: &[u8]) -> Bytes {
+    with_tag(LOCK, item_key)
+}
+
+/// The key of the item that a lock belongs to.
+#[must_use]
+pub fn locked_key(lock_key: &[u8]) -> Bytes {
+    with_tag(ITEM, lock_key)
 }
 
 /// The key that stores the total size of all items with the same partition key as `key`.

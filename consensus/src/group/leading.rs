@@ -138,6 +138,8 @@ impl<E: Evaluator, T> Group<E, T> {
         let Some(ticket) = self.lease.view().begin_unleased() else { return Ok(()) };
         let begun = self.evaluator.begin_leading(leading.term);
         if !self.lease.view().holds_unleased(ticket) {
+            // Readers must not rely on locks that were read from replaced data.
+            self.evaluator.stop_leading();
             return Ok(());
         }
         match begun {

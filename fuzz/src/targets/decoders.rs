@@ -306,6 +306,12 @@ pub fn applied_records(data: &[u8]) {
     ]);
 }
 
+/// Locks, commit records, tokens and summaries of transactions.
+pub fn transaction_records(data: &[u8]) {
+    let kinds = stator_storage::partition::transactions::records::fuzz_decode(data);
+    planted::bug(&[&|| kinds > 0, &|| data.len() > 100, &|| data.ends_with(&[3])]);
+}
+
 /// The members of a group, as log entries and peers carry them.
 pub fn configurations(data: &[u8]) {
     let Some(configuration) = Configuration::decode(data) else { return };

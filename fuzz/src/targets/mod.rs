@@ -26,7 +26,7 @@ pub use replicas::replicas;
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 29] = [
+pub const ALL: [(&str, Target); 30] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -42,6 +42,7 @@ pub const ALL: [(&str, Target); 29] = [
     ("engine_keys", engine_keys),
     ("specs", specs),
     ("applied_records", applied_records),
+    ("transaction_records", transaction_records),
     ("configurations", configurations),
     ("snapshot_frames", snapshot_frames),
     ("changes", changes),

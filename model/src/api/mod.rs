@@ -20,6 +20,7 @@ pub mod regions;
 pub mod streams;
 mod table;
 mod tables;
+mod transactions;
 pub mod validate;
 
 pub use validate::{check_copies, check_global_indexes, refuse_useless_placeholders};
@@ -40,6 +41,7 @@ pub use reads::*;
 pub use regions::{ItemVersion, MergeItems, MergeItemsAnswer, ReplicaUpdate, SourceState};
 pub use streams::*;
 pub use tables::*;
+pub use transactions::*;
 
 /// The attribute names that `#name` placeholders stand for. The keys include the `#`.
 pub type Names = BTreeMap<String, String>;

@@ -155,7 +155,8 @@ macro_rules! define {
                 first.unwrap_or_default()
             }
 
-            /// Returns the names of all tables that the request uses.
+            /// Returns the names of all tables that the request uses. A transaction returns one
+            /// name for each action.
             #[must_use]
             pub fn table_names(&self) -> Vec<&str> {
                 match self { $(Self::$name($of_tables) => names($tables).collect(),)* }
@@ -207,6 +208,13 @@ fn values_bytes(values: &Values) -> usize {
 
 fn put_bytes(put: &PutItem) -> usize {
     put.item.as_bytes().len() + values_bytes(&put.expression_attribute_values)
+}
+
+fn action_bytes(action: &TransactAction) -> usize {
+    match action {
+        TransactAction::Put(put) => put_bytes(put),
+        other => values_bytes(other.parts().values),
+    }
 }
 
 fn writes_bytes(batch: &BatchWriteItem) -> usize {

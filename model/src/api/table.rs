@@ -242,11 +242,32 @@ macro_rules! with_operations {
                     messages: CreateTableWithCopiesRequest -> CreateTableResponse,
                     rpc: [create_table_with_copies], peer_id: [],
                 }
+                /// Applies up to 100 actions on items: all of them or none.
+                TransactWriteItems -> TransactWriteItemsAnswer {
+                    access: WriteItems, forwarded: false, memory: MessageTwice,
+                    tables: { |it| it.actions.iter().map(TransactAction::table_name) },
+                    bytes: { |it| it.actions.iter().map(action_bytes).sum() },
+                } {
+                    handler: service.transact_write_items,
+                    messages: TransactWriteItemsRequest -> TransactWriteItemsResponse,
+                    rpc: [transact_write_items], peer_id: [TransactWriteItems],
+                }
+                /// Reads up to 100 items at the same point in time.
+                TransactGetItems -> TransactGetItemsAnswer {
+                    access: ReadItems, forwarded: false, memory: Message,
+                    tables: { |it| it.gets.iter().map(|get| &get.table_name) },
+                    bytes: { |_| 0 },
+                } {
+                    handler: service.transact_get_items,
+                    messages: TransactGetItemsRequest -> TransactGetItemsResponse,
+                    rpc: [transact_get_items], peer_id: [TransactGetItems],
+                }
             }
             others {
                 // Only DynamoDB's API over HTTP has these.
                 ExecuteStatement: WriteItems,
                 BatchExecuteStatement: WriteItems,
+                ExecuteTransaction: WriteItems,
                 TagResource: ChangeTables,
                 UntagResource: ChangeTables,
                 PutResourcePolicy: ChangeTables,

@@ -8,6 +8,7 @@
 //!
 //! - `tables`: operations on tables. `items`: operations on one item. `reads`: Query and Scan.
 //!   `batches`: BatchGetItem and BatchWriteItem. `streams`: operations on streams.
+//!   `transactions`: TransactWriteItems and TransactGetItems.
 //! - `expressions`: checks shared by all operations with expressions. `values`: checks of attribute
 //!   values.
 //! - `first_error`: reports invalid expressions before errors about the table or the keys.
@@ -25,6 +26,7 @@ mod streams;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod values;
 
 pub(crate) use expressions::check_placeholders;

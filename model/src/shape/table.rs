@@ -501,6 +501,65 @@ static UPDATE_TIME_TO_LIVE_INPUT: Shape = unbounded(Kind::Structure(&[
     required("TableName", &TABLE_ARN),
     required("TimeToLiveSpecification", &TIME_TO_LIVE_SPECIFICATION),
 ]));
+static CLIENT_REQUEST_TOKEN: Shape = bounded(Kind::Text, 1, 36);
+static CONDITION_CHECK: Shape = unbounded(Kind::Structure(&[
+    required("Key", &ITEM),
+    required("TableName", &TABLE_ARN),
+    required("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static PUT: Shape = unbounded(Kind::Structure(&[
+    required("Item", &ITEM),
+    required("TableName", &TABLE_ARN),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static DELETE: Shape = unbounded(Kind::Structure(&[
+    required("Key", &ITEM),
+    required("TableName", &TABLE_ARN),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static UPDATE: Shape = unbounded(Kind::Structure(&[
+    required("Key", &ITEM),
+    required("UpdateExpression", &TEXT),
+    required("TableName", &TABLE_ARN),
+    member("ConditionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+    member("ExpressionAttributeValues", &ITEM),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static TRANSACT_WRITE_ITEM: Shape = unbounded(Kind::Structure(&[
+    member("ConditionCheck", &CONDITION_CHECK),
+    member("Put", &PUT),
+    member("Delete", &DELETE),
+    member("Update", &UPDATE),
+]));
+static TRANSACT_WRITE_ITEM_LIST: Shape = bounded(Kind::List(&TRANSACT_WRITE_ITEM), 1, 100);
+static TRANSACT_WRITE_ITEMS_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ClientRequestToken", &CLIENT_REQUEST_TOKEN),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    member("ReturnItemCollectionMetrics", &RETURN_ITEM_COLLECTION_METRICS),
+    required("TransactItems", &TRANSACT_WRITE_ITEM_LIST),
+]));
+static GET: Shape = unbounded(Kind::Structure(&[
+    required("Key", &ITEM),
+    required("TableName", &TABLE_ARN),
+    member("ProjectionExpression", &TEXT),
+    member("ExpressionAttributeNames", &EXPRESSION_ATTRIBUTE_NAME_MAP),
+]));
+static TRANSACT_GET_ITEM: Shape = unbounded(Kind::Structure(&[required("Get", &GET)]));
+static TRANSACT_GET_ITEM_LIST: Shape = bounded(Kind::List(&TRANSACT_GET_ITEM), 1, 100);
+static TRANSACT_GET_ITEMS_INPUT: Shape = unbounded(Kind::Structure(&[
+    required("TransactItems", &TRANSACT_GET_ITEM_LIST),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+]));
 static PARTIQL_STATEMENT: Shape = bounded(Kind::Text, 1, 8192);
 static PREPARED_STATEMENT_PARAMETERS: Shape = bounded(Kind::List(&VALUE), 1, i64::MAX);
 static PARTIQL_NEXT_TOKEN: Shape = bounded(Kind::Text, 1, 32768);
@@ -523,6 +582,17 @@ static PARTIQL_BATCH_REQUEST: Shape = bounded(Kind::List(&BATCH_STATEMENT_REQUES
 static BATCH_EXECUTE_STATEMENT_INPUT: Shape = unbounded(Kind::Structure(&[
     required("Statements", &PARTIQL_BATCH_REQUEST),
     member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+]));
+static PARAMETERIZED_STATEMENT: Shape = unbounded(Kind::Structure(&[
+    required("Statement", &PARTIQL_STATEMENT),
+    member("Parameters", &PREPARED_STATEMENT_PARAMETERS),
+    member("ReturnValuesOnConditionCheckFailure", &RETURN_VALUES_ON_CONDITION_CHECK_FAILURE),
+]));
+static PARAMETERIZED_STATEMENTS: Shape = bounded(Kind::List(&PARAMETERIZED_STATEMENT), 1, 100);
+static EXECUTE_TRANSACTION_INPUT: Shape = unbounded(Kind::Structure(&[
+    member("ClientRequestToken", &CLIENT_REQUEST_TOKEN),
+    member("ReturnConsumedCapacity", &RETURN_CONSUMED_CAPACITY),
+    required("TransactStatements", &PARAMETERIZED_STATEMENTS),
 ]));
 static TAG_RESOURCE_INPUT: Shape =
     unbounded(Kind::Structure(&[member("ResourceArn", &TEXT), member("Tags", &TAG_LIST)]));
@@ -596,8 +666,11 @@ pub(super) fn request(operation: &str) -> Option<&'static Shape> {
         "GetRecords" => &GET_RECORDS_INPUT,
         "UpdateTimeToLive" => &UPDATE_TIME_TO_LIVE_INPUT,
         "DescribeTimeToLive" => &DESCRIBE_TABLE_INPUT,
+        "TransactWriteItems" => &TRANSACT_WRITE_ITEMS_INPUT,
+        "TransactGetItems" => &TRANSACT_GET_ITEMS_INPUT,
         "ExecuteStatement" => &EXECUTE_STATEMENT_INPUT,
         "BatchExecuteStatement" => &BATCH_EXECUTE_STATEMENT_INPUT,
+        "ExecuteTransaction" => &EXECUTE_TRANSACTION_INPUT,
         "TagResource" => &TAG_RESOURCE_INPUT,
         "UntagResource" => &UNTAG_RESOURCE_INPUT,
         "ListTagsOfResource" => &LIST_TAGS_OF_RESOURCE_INPUT,

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{Action, PreparedWrite};
-use crate::api::{DeleteItem, Names, PutItem, ReturnValues, UpdateItem, Values, WriteRequest};
+use crate::api::{
+    DeleteItem, Names, PutItem, ReturnValues, TransactAction, UpdateItem, Values, WriteRequest,
+};
 use crate::codec::{EncodedItem, key_attributes_of_encoded, key_of_encoded};
 use crate::error::{Cause, Error, ErrorCode, Result};
 use crate::expr::scalars::refuse_parts_of_keys;
@@ -118,6 +120,36 @@ impl WriteRequest {
     }
 }
 
+impl TransactAction {
+    /// Checks the action against the table's key schema and parses its expressions. A check becomes
+    /// an update without an expression: only its condition counts, not its [`Decision`].
+    ///
+    /// # Errors
+    /// The errors of the same write outside a transaction.
+    ///
+    /// [`Decision`]: super::Decision
+    pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
+        let write = match self {
+            Self::Put(it) => it.prepare(schema)?,
+            Self::Update(it) => it.prepare(schema)?,
+            Self::Delete(it) => it.prepare(schema)?,
+            Self::Check(it) => PreparedWrite {
+                condition: parse_condition(
+                    Some(&it.condition_expression),
+                    &it.expression_attribute_names,
+                    &it.expression_attribute_values,
+                )?,
+                return_old_on_condition_failure: it.return_old_on_condition_failure,
+                ..PreparedWrite::unconditional(
+                    Key::of_key_attributes(schema, &it.key)?,
+                    Action::Update(None),
+                )
+            },
+        };
+        Ok(PreparedWrite { return_item_collection_metrics: false, ..write })
+    }
+}
+
 /// Prepares the writes of a batch to one table.
 ///
 /// # Errors
@@ -160,12 +192,17 @@ impl PreparedWrite {
 
 /// Returns an item in canonical form, unless it is invalid or too large.
 pub(crate) fn check_size(item: &EncodedItem) -> Result<EncodedItem> {
+    canonical_item(item).map(|(item, _)| item)
+}
+
+/// Like [`check_size`], and also returns the item's size in bytes.
+pub(crate) fn canonical_item(item: &EncodedItem) -> Result<(EncodedItem, usize)> {
     let (item, size) = item.clone().canonicalize()?;
     if size > ITEM_BYTES_MAX || item.as_bytes().len() > LOGGED_WRITE_BYTES_MAX {
         let error = Error::validation("Item size has exceeded the maximum allowed size");
         return Err(error.with_code(ErrorCode::ItemTooLarge));
     }
-    Ok(item)
+    Ok((item, size))
 }
 
 fn prepare_put(

@@ -161,13 +161,9 @@ impl TryFrom<v1::BatchWriteItemRequest> for api::BatchWriteItem {
 
 impl From<api::BatchWriteItemAnswer> for v1::BatchWriteItemResponse {
     fn from(answer: api::BatchWriteItemAnswer) -> Self {
-        let table = |metrics: Vec<ItemCollectionMetrics>| v1::Collections {
-            collections: metrics.into_iter().map(Into::into).collect(),
-        };
-        let metrics = answer.item_collection_metrics.into_iter();
         Self {
             unprocessed_items: writes_to_wire(answer.unprocessed_items),
-            item_collection_metrics: metrics.map(|(name, of)| (name, table(of))).collect(),
+            item_collection_metrics: collections_to_wire(answer.item_collection_metrics),
             consumed_capacity: Vec::new(),
         }
     }
@@ -177,18 +173,29 @@ impl TryFrom<v1::BatchWriteItemResponse> for api::BatchWriteItemAnswer {
     type Error = Error;
 
     fn try_from(answer: v1::BatchWriteItemResponse) -> Result<Self> {
-        let table = |(name, metrics): (String, v1::Collections)| {
-            let metrics = metrics.collections.into_iter().map(TryInto::try_into);
-            Ok((name, metrics.collect::<Result<_>>()?))
-        };
         Ok(Self {
             unprocessed_items: writes_from_wire(answer.unprocessed_items)
                 .map_err(|error| broken_answer(error.message()))?,
-            item_collection_metrics: answer
-                .item_collection_metrics
-                .into_iter()
-                .map(table)
-                .collect::<Result<_>>()?,
+            item_collection_metrics: collections_from_wire(answer.item_collection_metrics)?,
         })
     }
+}
+
+type CollectionsByTable = BTreeMap<String, Vec<ItemCollectionMetrics>>;
+
+pub(super) fn collections_to_wire(tables: CollectionsByTable) -> BTreeMap<String, v1::Collections> {
+    let table = |metrics: Vec<ItemCollectionMetrics>| v1::Collections {
+        collections: metrics.into_iter().map(Into::into).collect(),
+    };
+    tables.into_iter().map(|(name, metrics)| (name, table(metrics))).collect()
+}
+
+pub(super) fn collections_from_wire(
+    tables: BTreeMap<String, v1::Collections>,
+) -> Result<CollectionsByTable> {
+    let table = |(name, metrics): (String, v1::Collections)| {
+        let metrics = metrics.collections.into_iter().map(TryInto::try_into);
+        Ok((name, metrics.collect::<Result<_>>()?))
+    };
+    tables.into_iter().map(table).collect()
 }

@@ -81,20 +81,24 @@ impl Lifecycle {
         if let Some(configuration) = &recovered.configuration {
             view.set_configuration(configuration.clone());
         }
+        let evaluator = PartitionEvaluator::new(
+            self.node.engine.clone(),
+            spec.clone(),
+            self.known_items.clone(),
+        )
+        .with_image_bytes_max(self.image_bytes_max);
         self.node.replicas.insert(Arc::new(Replica {
-            spec: spec.clone(),
+            spec,
             view: view.clone(),
             data: applier.data_generation(),
             host: self.host.clone(),
             compared: Compared::default(),
             feeds: Default::default(),
+            locks: evaluator.lock_table(),
         }));
         let applied = recovered.applied.0;
         let add = ApplyEvent::Add { group, applier, applied, view: view.clone() };
         self.applier.0.push(add);
-        let evaluator =
-            PartitionEvaluator::new(self.node.engine.clone(), spec, self.known_items.clone())
-                .with_image_bytes_max(self.image_bytes_max);
         self.start_group(StartGroup { spec: group_spec, recovered, fresh, evaluator, view });
         Ok(())
     }

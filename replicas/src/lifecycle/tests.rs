@@ -368,6 +368,7 @@ async fn a_replica_whose_data_is_older_than_its_log_is_not_a_complete_copy() {
         host: running.host.clone(),
         compared: crate::comparison::Compared::default(),
         feeds: Default::default(),
+        locks: Arc::default(),
     };
     assert!(!lifecycle.node.is_complete(&behind));
 }

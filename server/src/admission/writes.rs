@@ -35,6 +35,9 @@ impl Admission {
     /// # Errors
     /// `ThrottlingException`: nothing was written.
     pub(crate) fn admit_write(&self, replica: &Replica, request: &PartitionRequest) -> Result<()> {
+        if matches!(request, PartitionRequest::Transaction(step) if step.only_reads()) {
+            return Ok(());
+        }
         if self.replicas.log_stalled() {
             return Err(Limit::LogStalled.refuse(&self.metrics));
         }

@@ -1,7 +1,7 @@
 //! What this node knows about the catalog: its table, the cached records of other tables, and the
 //! cluster's format.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use stator_consensus::{Configuration, NodeId};
@@ -23,6 +23,9 @@ pub(crate) struct Catalog {
     pub(crate) tables: Arc<TableCache>,
     /// Notified after a write to the catalog on this node, and when a new index may be complete.
     pub(crate) changed: Notify,
+    /// Notified when a request waits for the newest format.
+    pub(crate) format_wanted: Notify,
+    is_format_wanted: AtomicBool,
     written_format: AtomicU32,
     required_format: AtomicU32,
 }
@@ -37,6 +40,8 @@ impl Catalog {
             own: RwLock::new((Arc::new(configuration), Arc::new(table))),
             tables: Arc::default(),
             changed: Notify::new(),
+            format_wanted: Notify::new(),
+            is_format_wanted: AtomicBool::new(false),
             written_format: AtomicU32::new(0),
             required_format: AtomicU32::new(0),
         }
@@ -68,6 +73,17 @@ impl Catalog {
     /// it.
     pub(crate) fn required_format(&self) -> u32 {
         self.required_format.load(Ordering::Relaxed)
+    }
+
+    /// Makes this node read the cluster's format at once, and raise it if it can.
+    pub(crate) fn want_newest_format(&self) {
+        self.is_format_wanted.store(true, Ordering::Relaxed);
+        self.format_wanted.notify_one();
+    }
+
+    /// Whether a request has needed the newest format.
+    pub(crate) fn is_format_wanted(&self) -> bool {
+        self.is_format_wanted.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_formats(&self, written: u32, required: u32) {

@@ -12,6 +12,8 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::limits::PAGE_BYTES_MAX;
 pub(crate) use stator_replicas::reads::Freshness;
 
+pub(crate) use self::usage::{usage_from_wire, usage_to_wire};
+
 /// How many bytes of the client's largest message are reserved for keys, positions in streams, and
 /// field tags.
 const RESERVED_BYTES: usize = 128 << 10;

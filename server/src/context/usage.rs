@@ -164,7 +164,7 @@ impl CallContext {
     pub(crate) fn add_usage_of_node(&self, table_name: &str, usage: Option<wire::Usage>) {
         let Some(meter) = &self.meter else { return };
         match usage {
-            Some(usage) => meter.add(table_name, from_wire(usage)),
+            Some(usage) => meter.add(table_name, usage_from_wire(usage)),
             None => meter.with(|tables| *tables = None),
         }
     }
@@ -175,17 +175,21 @@ impl CallContext {
         let tables = self.meter.as_ref()?.with(Option::take)?;
         let mut total = Usage::default();
         tables.into_values().for_each(|usage| total.add(usage));
-        Some(wire::Usage {
-            table: total.table,
-            local_indexes: total.local_indexes,
-            global_indexes: total.global_indexes,
-            page_bytes: total.page.bytes,
-            page_fetched_units: total.page.fetched_units,
-        })
+        Some(usage_to_wire(total))
     }
 }
 
-fn from_wire(usage: wire::Usage) -> Usage {
+pub(crate) fn usage_to_wire(usage: Usage) -> wire::Usage {
+    wire::Usage {
+        table: usage.table,
+        local_indexes: usage.local_indexes,
+        global_indexes: usage.global_indexes,
+        page_bytes: usage.page.bytes,
+        page_fetched_units: usage.page.fetched_units,
+    }
+}
+
+pub(crate) fn usage_from_wire(usage: wire::Usage) -> Usage {
     Usage {
         table: usage.table,
         local_indexes: usage.local_indexes,

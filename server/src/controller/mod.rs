@@ -10,6 +10,7 @@
 //! indexes    fills and deletes global indexes
 //! ```
 
+mod closing;
 mod comparisons;
 pub(crate) mod indexes;
 pub(crate) mod moves;

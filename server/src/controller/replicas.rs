@@ -26,8 +26,10 @@ use stator_replicas::runtime::until;
 use tokio::time::{Instant, timeout};
 
 use super::ReconcileTask;
+use super::closing::Closing;
 use crate::catalog::state::Catalog;
 use crate::config::NodeConfig;
+use crate::formats::WITH_TRANSACTIONS;
 use crate::peers::Peers;
 use crate::serve::Service;
 use crate::status::StatusReader;
@@ -49,6 +51,7 @@ const ALONE_TIMEOUT: Duration = Duration::from_millis(5);
 pub(crate) struct ReplicaTask {
     /// The nodes that did not answer in the last pass.
     pub(crate) skipped: Mutex<BTreeSet<NodeId>>,
+    pub(crate) closing: Closing,
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) peers: Option<Arc<Peers>>,
@@ -126,6 +129,14 @@ impl Cluster for ReplicaTask {
     async fn unsettled_tables(&self) -> Result<Vec<TableRecord>> {
         let cx = self.service.background_context(CATALOG_TIMEOUT);
         self.service.read_tables(&cx, TableMirror::unsettled).await
+    }
+
+    async fn close(&self, table: &TableRecord) -> bool {
+        match self.catalog.written_format() {
+            0 => false,
+            format if format < WITH_TRANSACTIONS || !table.key_schema.behind.is_empty() => true,
+            _ => self.closing.close(&self.service, table).await,
+        }
     }
 
     async fn outlast_leases(&self) {

@@ -186,8 +186,15 @@ impl TableCall {
                 node.tables.change_table(update, options, cx).await?
             }
             Request::DeleteTable(delete) => {
-                check_settled(&node.tables.existing_table(&delete.table_name, cx).await?)?;
-                node.tables.start_deletion(delete, cx).await?
+                let record = node.tables.existing_table(&delete.table_name, cx).await?;
+                check_settled(&record)?;
+                // Count first: the controller removes the replicas as soon as the record changes.
+                let mut table = node.tables.describe_with_counts(&record).await;
+                let record = node.tables.start_deletion(delete, cx).await?;
+                let deleted = record.describe();
+                (table.status, table.replicas) = (deleted.status, deleted.replicas);
+                node.tables.complete(&record, cx).await;
+                return Ok((table, Options::of(&record)?, None));
             }
             request => node.tables.existing_table(request.table_name(), cx).await?,
         };

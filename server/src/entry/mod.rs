@@ -14,6 +14,7 @@ mod tests;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use stator_consensus::NodeId;
 use stator_model::api::{Access, Memory, OperationKind};
 use stator_model::{Answer, Error, Request, Result};
@@ -32,7 +33,6 @@ pub(crate) struct Action<'a> {
     /// The operation that the caller has named.
     pub(crate) kind: OperationKind,
     /// What this request reads or writes. A statement may do less than its operation can.
-    #[cfg_attr(not(test), expect(dead_code, reason = "no authorizer reads it yet"))]
     pub(crate) access: Access,
     pub(crate) memory: Memory,
     /// The size of the request's message.
@@ -117,7 +117,12 @@ impl Entry {
             let is_counted = !matches!(cx.caller, Caller::Node(_));
             let counted = is_counted.then(|| node.metrics.operation(action.kind));
             let result = match self.admit(&action, cx) {
-                Ok(_permit) => work(node).await,
+                Ok(_permit) => {
+                    if node.tables.has_answered_changes() {
+                        self.await_table_changes(&action, cx).await;
+                    }
+                    work(node).await
+                }
                 Err(error) => Err(error.into()),
             };
             let outcome = result.as_ref().map_or_else(E::outcome, |_| Outcome::Ok);
@@ -148,6 +153,20 @@ impl Entry {
             authorize(&cx.caller, action)?;
         }
         self.node.admission.admit(action.memory, action.bytes)
+    }
+
+    /// Waits for the answered changes of tables that a request could notice. Requests for items
+    /// depend only on their own tables. The future is boxed, so that other requests do not pay for
+    /// it.
+    #[inline(never)]
+    fn await_table_changes<'a>(
+        &'a self,
+        action: &Action<'a>,
+        cx: &'a CallContext,
+    ) -> BoxFuture<'a, ()> {
+        let is_for_items = matches!(action.access, Access::ReadItems | Access::WriteItems);
+        let names = is_for_items.then(|| action.table_names());
+        Box::pin(self.node.tables.await_answered_changes(names, cx))
     }
 
     #[cold]

@@ -11,7 +11,7 @@ use stator_proto::v1;
 
 use super::Membership;
 use crate::context::CallContext;
-use crate::formats::{FIRST, WITH_MEMBER_CHANGES};
+use crate::formats::FIRST;
 use crate::status::copies::count_copies;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
@@ -98,7 +98,8 @@ pub(crate) async fn describe_cluster(
     let catalog_leader = membership.router.leader_of(CATALOG_GROUP);
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(&cluster);
-    let is_upgrading = (FIRST..WITH_MEMBER_CHANGES).contains(&membership.catalog.written_format());
+    let written = membership.catalog.written_format();
+    let is_upgrading = (FIRST..membership.config.newest_format).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
         answering_node_id: membership.record.id.0,
@@ -110,7 +111,7 @@ pub(crate) async fn describe_cluster(
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(&cluster)),
-        upgrade: is_upgrading.then(|| pending_upgrade(&cluster)),
+        upgrade: is_upgrading.then(|| pending_upgrade(&cluster, written + 1)),
     }
 }
 
@@ -141,19 +142,19 @@ fn describe_node(
         slow_disk: replicas.iter().any(|status| status.slow_disk),
         disk_full: cluster.has_full_disk(record.id),
         is_rebuilding: cluster.reports.get(&record.id).is_some_and(|report| report.is_rebuilding),
+        transactions: cluster.reports.get(&record.id).and_then(|report| report.transactions),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()
     }
 }
 
-/// Lists the nodes that keep the cluster from writing the format that lets replicas move (R37).
-fn pending_upgrade(cluster: &ClusterState) -> v1::PendingUpgrade {
-    let mut upgrade =
-        v1::PendingUpgrade { format_version: WITH_MEMBER_CHANGES, ..Default::default() };
+/// Lists the nodes that keep the cluster from writing the next format (R37).
+fn pending_upgrade(cluster: &ClusterState, format_version: u32) -> v1::PendingUpgrade {
+    let mut upgrade = v1::PendingUpgrade { format_version, ..Default::default() };
     for node in cluster.nodes.iter().filter(|node| node.state != NodeState::Removed) {
         match cluster.reports.get(&node.id) {
             None => upgrade.silent_node_ids.push(node.id.0),
-            Some(report) if report.newest_format < WITH_MEMBER_CHANGES => {
+            Some(report) if report.newest_format < format_version => {
                 upgrade.outdated_node_ids.push(node.id.0);
             }
             Some(_) => {}

@@ -45,44 +45,50 @@ impl Membership {
     /// Periodically reads the cluster's format version, and raises it when possible, until the node
     /// stops.
     pub(crate) async fn follow_format(self: Arc<Self>) {
+        let mut has_stepped = false;
         loop {
             let is_raised =
                 self.peers.is_none() || self.catalog.written_format() >= self.config.newest_format;
-            tokio::time::sleep(if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED }).await;
-            if self.catalog.written_format() > 0
-                && let Err(error) =
-                    self.update_format(&self.service.background_context(STEP_TIMEOUT)).await
-            {
-                tracing::debug!(%error, "cannot read or raise the cluster's format version");
+            if !has_stepped {
+                let pause = if is_raised { READ_EVERY } else { READ_EVERY_UNTIL_RAISED };
+                let _ = tokio::time::timeout(pause, self.catalog.format_wanted.notified()).await;
+            }
+            if self.catalog.written_format() > 0 {
+                let cx = self.service.background_context(STEP_TIMEOUT);
+                has_stepped = self.update_format(&cx).await.unwrap_or_else(|error| {
+                    tracing::debug!(%error, "cannot read or raise the cluster's format version");
+                    false
+                });
             }
         }
     }
 
     /// Reads the cluster's format, and takes the next step to raise it if this node leads the
-    /// catalog and every node knows the next one.
-    pub(crate) async fn update_format(&self, cx: &CallContext) -> Result<()> {
+    /// catalog and every node knows the next one. Returns whether it has taken a step.
+    pub(crate) async fn update_format(&self, cx: &CallContext) -> Result<bool> {
         let cluster = self.service.records(cx).get(record_key("cluster", "cluster")).await?;
         let cluster = cluster.unwrap_or_default();
         let written = self.adopt_format(&cluster)?;
         let next = written + 1;
-        // An embedded database has no use for the newer formats, so older programs can still open
-        // it.
+        // An embedded database needs the newer formats only for transactions. Until its first one,
+        // older programs can still open it.
         if next > self.config.newest_format
-            || self.peers.is_none()
+            || self.peers.is_none() && !self.catalog.is_format_wanted()
             || !self.service.leads_catalog()
             || !self.all_know(next, &cluster, cx).await?
         {
-            return Ok(());
+            return Ok(false);
         }
         let is_required = number(&cluster, "format_version") == Some(next);
         let change = if is_required { write_format(written) } else { raise_format(written) };
-        if held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)? && is_required {
+        let has_stepped = held(Box::pin(self.service.write(&change, &cx.to_catalog())).await)?;
+        if has_stepped && is_required {
             tracing::info!(
                 format = next,
                 "all nodes support this format version: the cluster writes it"
             );
         }
-        Ok(())
+        Ok(has_stepped)
     }
 
     /// Records the formats of the cluster, and returns the one that it writes.

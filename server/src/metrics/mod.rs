@@ -36,6 +36,7 @@ mod registration;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 /// A gauge that is never negative.
 type Level = Gauge<u64, AtomicU64>;
@@ -66,6 +67,7 @@ pub struct GroupCounts {
 pub struct Metrics {
     registry: Registry,
     requests: requests::Requests,
+    pub(crate) transactions: transactions::TransactionMetrics,
     throttled: Counter,
     forwarded: Counter,
     forwarded_by_grpc: Counter,
@@ -193,6 +195,7 @@ impl Metrics {
                 "unfinished_table_changes",
                 "Changes of tables that were answered before they were complete",
             ),
+            transactions: transactions::TransactionMetrics::register(t),
             index_waits: t.counter("index_waits", "Reads that waited for a global index"),
             failed_index_waits: t.counter(
                 "failed_index_waits",

@@ -119,7 +119,7 @@ named! {
     Outcome {
         /// The request succeeded.
         Ok = "ok",
-        /// The request's condition expression was false.
+        /// The request's condition expression was false, or its transaction was cancelled.
         ConditionFailed = "condition_failed",
         /// The request was refused because of a client error.
         Refused = "refused",
@@ -149,13 +149,18 @@ impl Outcome {
     #[must_use]
     pub const fn of_kind(kind: ErrorKind) -> Self {
         match kind {
-            ErrorKind::ConditionalCheckFailed => Self::ConditionFailed,
+            ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled => {
+                Self::ConditionFailed
+            }
             ErrorKind::ProvisionedThroughputExceeded | ErrorKind::Throttling => Self::Throttled,
             ErrorKind::Unavailable => Self::Unavailable,
             ErrorKind::DeadlineExceeded => Self::DeadlineExceeded,
             ErrorKind::Uncertain => Self::Uncertain,
             ErrorKind::Validation
             | ErrorKind::DuplicateItem
+            | ErrorKind::TransactionConflict
+            | ErrorKind::TransactionInProgress
+            | ErrorKind::IdempotentParameterMismatch
             | ErrorKind::ResourceNotFound
             | ErrorKind::ResourceInUse
             | ErrorKind::LimitExceeded

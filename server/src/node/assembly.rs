@@ -242,6 +242,7 @@ pub(super) fn assemble_node(
     replication: Replication,
     identity: &NodeIdentity,
     address: String,
+    listens: bool,
 ) -> Node {
     let catalog = Arc::new(Catalog::new(&catalog_nodes(identity)));
     let clock: Arc<dyn Clock> = storage.time.clone();
@@ -250,7 +251,7 @@ pub(super) fn assemble_node(
     let context = service_context(&storage, &replication, &catalog, &liveness, &feeds);
     let (router, admission) = (context.router.clone(), context.admission.clone());
     let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
-    let service = Arc::new(Service::new(&replication.resources, context));
+    let service = Service::new(&replication.resources, context);
     let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
     let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
     let own = identity.own;
@@ -265,6 +266,7 @@ pub(super) fn assemble_node(
     let disk_pace = Arc::new(DiskPace::new(stores.syncs));
     let status = Arc::new(StatusReader {
         peers: peers.clone(),
+        metrics: metrics.clone(),
         liveness,
         admission: admission.clone(),
         feeds,
@@ -307,6 +309,8 @@ pub(super) fn assemble_node(
         catalog: catalog.clone(),
         status: status.clone(),
         service: service.clone(),
+        // Only a server for tests listens without a data directory.
+        answered: (listens && dir.is_none()).then(Default::default),
     });
     let context = VerifyContext {
         catalog: catalog.clone(),

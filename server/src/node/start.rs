@@ -74,7 +74,8 @@ impl Node {
                 start_replication(&mut storage, &identity, has_peers)?;
             let is_engine_damaged = replication.is_engine_damaged;
             let recovery = std::mem::take(&mut storage.stores.recovery);
-            let mut node = assemble_node(storage, replication, &identity, address);
+            let mut node =
+                assemble_node(storage, replication, &identity, address, sockets.is_some());
             stale::begin_run(&node.inner.recovery, accepted_loss.is_some()).await;
             add_founders(&node.inner, &identity);
             if let Some(marker) = &accepted_loss {

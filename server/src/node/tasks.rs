@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use stator_replicas::runtime::until;
 use stator_replicas::snapshots::outgoing::{self, Order};
+use stator_replicas::transactions::Transactions;
 use stator_replicas::upkeep::Upkeep;
 use stator_replicas::upkeep::changes::ChangeRetention;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -81,6 +82,7 @@ impl Node {
         };
         let replicas = || ReplicaTask {
             skipped: Default::default(),
+            closing: Default::default(),
             config: config.clone(),
             catalog: node.catalog.clone(),
             resources: resources.clone(),
@@ -121,6 +123,14 @@ impl Node {
             service: service.clone(),
         };
         tasks.extend(upkeep.tasks(Arc::new(routes)));
+        let transactions =
+            Transactions { runtime: resources.runtime.clone(), service: service.clone() };
+        tasks.push((
+            "the release of old locks",
+            transactions.clone().sweep(resources.clone()).boxed(),
+        ));
+        tasks
+            .push(("the removal of tokens", transactions.forget_tokens(resources.clone()).boxed()));
         if peers.is_some() {
             #[cfg(feature = "grpc")]
             tasks.push((

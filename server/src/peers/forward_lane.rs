@@ -54,7 +54,8 @@ impl ForwardLane {
         limit: Duration,
     ) -> Result<Option<wire::ForwardResponse>, Failed> {
         let operation = request.operation();
-        let Some(lane) = self.get().filter(|_| lane::serves(operation)) else { return Ok(None) };
+        let is_served = lane::serves(operation) || operation == wire::Operation::Transaction;
+        let Some(lane) = self.get().filter(|_| is_served) else { return Ok(None) };
         match timeout(limit, lane.forward(request)).await.map_err(|_| Failed::silence())? {
             Ok(Some(reply)) => {
                 response(reply).map(Some).ok_or_else(|| Failed::lost("the answer is invalid"))

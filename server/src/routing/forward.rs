@@ -10,9 +10,11 @@
 //! the request has certainly not been sent, so that no write is applied twice. Nodes of version
 //! 0.1.0 do not relay requests; if no node does, the leader is tried directly.
 
+use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -46,6 +48,40 @@ const LATE_ANSWER: Duration = Duration::from_millis(250);
 /// Subtracted from the deadline of a forwarded request, so that the answer has time to travel back.
 const TRAVEL_TIME: Duration = Duration::from_millis(20);
 
+/// What a node can send to the leader of a partition.
+pub(crate) trait Forwarded: Send {
+    type Answer: Send;
+
+    fn effect(&self) -> Effect;
+
+    /// The table whose capacity the other node reports.
+    fn metered_table(&self) -> Option<&str>;
+
+    fn encode(self) -> Result<(wire::Operation, Bytes), Error>;
+
+    fn decode(operation: wire::Operation, bytes: Bytes) -> Result<Self::Answer, Error>;
+}
+
+impl Forwarded for Request {
+    type Answer = Answer;
+
+    fn effect(&self) -> Effect {
+        Effect::of(self)
+    }
+
+    fn metered_table(&self) -> Option<&str> {
+        Some(self.table_name())
+    }
+
+    fn encode(self) -> Result<(wire::Operation, Bytes), Error> {
+        encode_request(self)
+    }
+
+    fn decode(operation: wire::Operation, bytes: Bytes) -> Result<Answer, Error> {
+        decode_answer(operation, bytes)
+    }
+}
+
 /// Returns the timeout to send with a forwarded request: the time `left`, minus a margin for the
 /// answer to travel back.
 fn deadline_ms(left: Duration) -> u32 {
@@ -68,14 +104,14 @@ impl Router {
     /// The future is large. It is boxed here, so that requests served on this node do not pay for
     /// it.
     #[inline(never)]
-    pub(super) fn forward<'a>(
+    pub(super) fn forward<'a, Q: Forwarded + 'a>(
         &'a self,
         to: Candidate,
         partition: &'a PartitionRecord,
-        request: Request,
+        request: Q,
         is_brief: bool,
         cx: &'a CallContext,
-    ) -> BoxFuture<'a, Attempt<Answer>> {
+    ) -> BoxFuture<'a, Attempt<Q::Answer>> {
         let forwarded = Box::pin(self.forward_once(to, partition, request, cx));
         if !is_brief {
             return forwarded;
@@ -84,19 +120,19 @@ impl Router {
         Box::pin(async move { answer.await.unwrap_or(Attempt::NoAnswer(to.node)) })
     }
 
-    async fn forward_once(
+    async fn forward_once<Q: Forwarded>(
         &self,
         to: Candidate,
         partition: &PartitionRecord,
-        request: Request,
+        request: Q,
         cx: &CallContext,
-    ) -> Attempt<Answer> {
+    ) -> Attempt<Q::Answer> {
         let Some(peers) = &self.peers else { return Attempt::NotHere(None) };
-        let effect = Effect::of(&request);
+        let effect = request.effect();
         let to = if to.is_guess && effect == Effect::Write {
             match Box::pin(self.find_leader(peers, partition, cx)).await {
                 Ok(leader) => leader,
-                Err(attempt) => return attempt,
+                Err(attempt) => return attempt.then(|never| match never {}),
             }
         } else {
             to.node
@@ -107,18 +143,18 @@ impl Router {
             // if this target is paused.
             left /= READ_PARTS;
         }
-        if matches!(request, Request::GetItem(_)) {
+        let table_name = request.metered_table().filter(|_| cx.is_metered()).map(str::to_owned);
+        let (operation, bytes) = match request.encode() {
+            Ok(encoded) => encoded,
+            Err(error) => return Attempt::Done(Err(error)),
+        };
+        if operation == wire::Operation::GetItem {
             left = left.min(GET_TIMEOUT);
         }
         if left.is_zero() {
             let what = "The request timed out";
             return Attempt::Done(Err(Error::new(ErrorKind::DeadlineExceeded, what)));
         }
-        let table_name = cx.is_metered().then(|| request.table_name().to_owned());
-        let (operation, bytes) = match encode_request(request) {
-            Ok(encoded) => encoded,
-            Err(error) => return Attempt::Done(Err(error)),
-        };
         let message = wire::ForwardRequest {
             operation: operation.into(),
             request: bytes,
@@ -130,7 +166,7 @@ impl Router {
             }),
             page_bytes_max: cx.page_room(),
             leader_node_id: 0,
-            returns_usage: cx.is_metered(),
+            returns_usage: table_name.is_some(),
         };
         self.metrics.forwarded();
         let sent = self.send_to_leader(peers, to, message, left);
@@ -172,6 +208,7 @@ impl Router {
                     cx.add_usage_of_node(&table_name, response.usage.take());
                 }
                 self.read_response(to, partition, operation, response, cx)
+                    .then(|bytes| Q::decode(operation, bytes))
             }
         }
     }
@@ -271,7 +308,7 @@ impl Router {
         peers: &Peers,
         partition: &PartitionRecord,
         cx: &CallContext,
-    ) -> Result<NodeId, Attempt<Answer>> {
+    ) -> Result<NodeId, Attempt<Infallible>> {
         let timeout = LEADER_TIMEOUT.min(cx.left(self.clock.monotonic_ns()) / 2);
         let others = partition.members.iter().map(|member| member.node);
         let others = others.filter(|node| *node != self.own);
@@ -345,14 +382,14 @@ impl Router {
         operation: wire::Operation,
         response: wire::ForwardResponse,
         cx: &CallContext,
-    ) -> Attempt<Answer> {
+    ) -> Attempt<Bytes> {
         use wire::forward_response::Result as Received;
         cx.took_of_page(response.scanned_bytes);
         match response.result {
             Some(Received::Answer(bytes)) => {
                 self.state.leaders.set(partition.group, Some(from));
                 cx.forwarded_to(from);
-                Attempt::Done(decode_answer(operation, bytes))
+                Attempt::Done(Ok(bytes))
             }
             Some(Received::Error(detail)) => {
                 let error = stator_proto::error::from_detail(&detail);

@@ -29,6 +29,7 @@ use stator_replicas::{Replica, Replicas};
 
 pub(crate) use self::attempts::Backoff;
 use self::attempts::{Attempts, Candidate};
+pub(crate) use self::forward::Forwarded;
 use self::leaders::KnownLeaders;
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::TableCache;
@@ -215,10 +216,6 @@ impl Router {
     /// # Errors
     /// The errors of `locate` and of the request. `Unavailable` if no node has served it before the
     /// deadline.
-    #[expect(
-        clippy::manual_async_fn,
-        reason = "the future of an `async fn` has its arguments twice"
-    )]
     pub(crate) fn route<P, T, L, S>(
         &self,
         cx: &CallContext,
@@ -227,6 +224,29 @@ impl Router {
             impl Fn(Arc<Replica>, P) -> S,
             impl Fn() -> Request,
             impl Fn(Answer) -> Result<T>,
+            impl Fn() -> Option<T>,
+        >,
+    ) -> impl Future<Output = Result<T>>
+    where
+        L: Future<Output = Result<Located<P>>>,
+        S: Future<Output = Attempt<T>>,
+    {
+        self.route_any(cx, locate, call)
+    }
+
+    /// Like [`Router::route`], for anything that nodes forward.
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` has its arguments twice"
+    )]
+    pub(crate) fn route_any<Q: Forwarded, P, T, L, S>(
+        &self,
+        cx: &CallContext,
+        locate: impl Fn() -> L,
+        call: PartitionCall<
+            impl Fn(Arc<Replica>, P) -> S,
+            impl Fn() -> Q,
+            impl Fn(Q::Answer) -> Result<T>,
             impl Fn() -> Option<T>,
         >,
     ) -> impl Future<Output = Result<T>>

@@ -32,6 +32,7 @@ fn is_temporary(error: &Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::Throttling
+            | ErrorKind::TransactionConflict
             | ErrorKind::ProvisionedThroughputExceeded
             | ErrorKind::Unavailable
             | ErrorKind::DeadlineExceeded

@@ -23,7 +23,7 @@ use stator_model::{EncodedItem, Error, ErrorKind};
 use stator_replicas::Replica;
 use stator_storage::engine::Engine;
 use stator_storage::partition::read::ReadError;
-use stator_storage::partition::{PartitionRequest, PartitionSpec, get};
+use stator_storage::partition::{PartitionSpec, get};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -217,17 +217,6 @@ impl Service {
             Err(_) => Error::new(ErrorKind::DeadlineExceeded, "The disk did not answer in time"),
         };
         Err(ReadError::Refused(error))
-    }
-}
-
-/// The keys whose old items a host reads for a request of a client or a feed.
-pub(super) fn written_keys(request: &PartitionRequest) -> Vec<&Key> {
-    match request {
-        PartitionRequest::Write(write) => vec![&write.key],
-        PartitionRequest::Writes(writes) => writes.iter().map(|write| &write.key).collect(),
-        PartitionRequest::Merge(merge) => merge.versions.iter().map(|it| &it.key).collect(),
-        PartitionRequest::Metered(request) => written_keys(request),
-        _ => Vec::new(),
     }
 }
 

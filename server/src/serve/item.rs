@@ -14,7 +14,7 @@ use stator_model::{EncodedItem, Error, Result};
 use stator_replicas::Replica;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteAnswer};
 
-use super::local::write_outcome;
+use super::local::{Items, write_outcome};
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, Located, PartitionCall, other_answer};
 use crate::serve::Service;
@@ -95,7 +95,8 @@ impl Service {
         };
         let serve = move |replica: Arc<Replica>, prepared: PreparedGet| async move {
             let read = || self.read_item(&replica, &prepared.key, cx);
-            self.read_here(&replica, freshness, cx, read).await.then(|found| {
+            let items = Items::Keys(std::slice::from_ref(&prepared.key));
+            self.read_items_here(&replica, freshness, items, cx, read).await.then(|found| {
                 if cx.is_metered() {
                     let size = found.as_ref().map(stored_size).transpose()?;
                     cx.add_usage(&request.table_name, || {

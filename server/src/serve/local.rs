@@ -4,19 +4,22 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, ready};
 use stator_catalog::records::CATALOG_GROUP;
 use stator_consensus::{Answer as HostAnswer, Event, Refusal};
 use stator_model::error::{Applied, Retry};
+use stator_model::key::Key;
 use stator_model::{Error, ErrorKind, Result};
 use stator_replicas::mailbox::Refused;
 use stator_replicas::reads::{NotRead, ReadRequest};
 use stator_replicas::{Claim, HostEvent, HostMailbox, Replica, Token};
+use stator_storage::engine::KeyRange;
+use stator_storage::key::{hash_range, item_key};
+use stator_storage::partition::evaluator::too_large_for_stream;
 use stator_storage::partition::read::ReadError;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use tokio::sync::oneshot;
 
-use super::disk_reads::written_keys;
 use crate::admission::{Limit, RETRY_AFTER, overloaded};
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Attempt, not_here};
@@ -29,8 +32,26 @@ const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
-    /// the outcome.
-    pub(crate) async fn write_here(
+    /// the outcome. If an item is locked, the write waits for that first (R51).
+    pub(crate) fn write_here<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+        cx: &'a CallContext,
+    ) -> impl Future<Output = Attempt<PartitionOutcome>> {
+        self.submit_here(replica, request, cx).then(move |attempt| match attempt {
+            Attempt::Done(Ok(locked @ PartitionOutcome::Locked { .. })) => {
+                let wait = async move {
+                    self.transactions()?.write_after_locks(replica, locked, cx.deadline_ns).await
+                };
+                Either::Left(wait.map(Attempt::from).boxed())
+            }
+            attempt => Either::Right(ready(attempt)),
+        })
+    }
+
+    /// Submits a request to a replica on this node, once.
+    pub(super) async fn submit_here(
         &self,
         replica: &Replica,
         request: PartitionRequest,
@@ -43,7 +64,7 @@ impl Service {
         if let Err(error) = self.admission.admit_write(replica, &request) {
             return Attempt::Done(Err(error));
         }
-        self.fetch(replica, || written_keys(&request), cx).await;
+        self.fetch(replica, || request.keys(), cx).await;
         let deadline_ns = cx.deadline_ns;
         let event = |token| Event::Submit { group, request, deadline_ns, token };
         let written = match self.ask_host(replica, cx, event).await {
@@ -79,7 +100,7 @@ impl Service {
         written
     }
 
-    /// Reads from the engine of this node.
+    /// Reads from the engine of this node, without regard to locks.
     pub(crate) fn read_here<'a, T, F: Future<Output = Result<T, ReadError>> + Send>(
         &'a self,
         replica: &'a Replica,
@@ -87,7 +108,19 @@ impl Service {
         cx: &'a CallContext,
         read: impl Fn() -> F + Send + Sync,
     ) -> impl Future<Output = Attempt<T>> {
-        let request = LocalRead { service: self, cx };
+        self.read_items_here(replica, freshness, Items::Keys(&[]), cx, read)
+    }
+
+    /// Reads from the engine of this node, after the transactions that have locked `items` (R50).
+    pub(super) fn read_items_here<'a, T, F: Future<Output = Result<T, ReadError>> + Send>(
+        &'a self,
+        replica: &'a Replica,
+        freshness: Freshness,
+        items: Items<'a>,
+        cx: &'a CallContext,
+        read: impl Fn() -> F + Send + Sync,
+    ) -> impl Future<Output = Attempt<T>> {
+        let request = LocalRead { service: self, items, cx };
         replica.read_checked(freshness, request, read).map(move |read| match read {
             Ok(result) => self.check_read(replica, result),
             Err(NotRead::Elsewhere(leader)) => Attempt::NotHere(leader),
@@ -205,9 +238,31 @@ impl Drop for RingOnDrop<'_> {
     }
 }
 
+/// The items that a read may return.
+#[derive(Clone, Copy)]
+pub(super) enum Items<'a> {
+    Keys(&'a [Key]),
+    /// All items from the first hash to the last one.
+    Hashes(u64, u64),
+}
+
+impl Items<'_> {
+    fn ranges(self, table_id: u32) -> Vec<KeyRange> {
+        let only = |key| {
+            let start = item_key(table_id, key);
+            KeyRange { end: Some([&start[..], &[0]].concat().into()), start }
+        };
+        match self {
+            Self::Keys(keys) => keys.iter().map(only).collect(),
+            Self::Hashes(first, last) => vec![hash_range(table_id, first, last)],
+        }
+    }
+}
+
 /// A request that reads from a replica on this node.
 struct LocalRead<'a> {
     service: &'a Service,
+    items: Items<'a>,
     cx: &'a CallContext,
 }
 
@@ -227,6 +282,21 @@ impl ReadRequest for LocalRead<'_> {
         replica: &'a Replica,
     ) -> BoxFuture<'a, Result<(), Self::Error>> {
         self.service.confirm_leadership(replica, self.cx).boxed()
+    }
+
+    fn await_locks<'a>(
+        &'a self,
+        replica: &'a Replica,
+        freshness: Freshness,
+    ) -> Option<BoxFuture<'a, Result<(), Self::Error>>> {
+        let (ranges, deadline_ns) = (self.items.ranges(replica.spec.table_id), self.cx.deadline_ns);
+        if ranges.is_empty() {
+            return None;
+        }
+        let wait = async move {
+            self.service.transactions()?.before_read(replica, &ranges, freshness, deadline_ns).await
+        };
+        Some(wait.map(|waited| waited.map_err(|failure| Err(failure).into())).boxed())
     }
 }
 
@@ -268,9 +338,7 @@ pub(crate) fn write_outcome(
     match outcome {
         Ok(answer) => Attempt::Done(Ok(answer)),
         Err(WriteError::Moved { .. }) => Attempt::StaleRoute,
-        Err(WriteError::NoRoom) => Attempt::Done(Err(Error::validation(
-            "The old and the new item together are too large for the table's stream",
-        ))),
+        Err(WriteError::NoRoom) => Attempt::Done(Err(too_large_for_stream())),
         Err(WriteError::Refused(error)) => Attempt::Done(Err(error)),
     }
 }

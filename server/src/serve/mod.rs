@@ -4,6 +4,7 @@
 //! or by another node ([`routing`](crate::routing)).
 
 mod batch;
+mod coordination;
 mod disk_reads;
 mod index_reads;
 mod index_waits;
@@ -16,11 +17,12 @@ pub(crate) mod records;
 mod remote_clocks;
 mod settings;
 pub(crate) mod streams;
+mod transactions;
 mod upkeep;
 mod watch;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use stator_catalog::records::CATALOG_GROUP;
@@ -48,6 +50,8 @@ use crate::routing::Router;
 
 /// Reads and writes items, streams and the catalog's records, on whichever node they are.
 pub(crate) struct Service {
+    /// For work that outlives its request.
+    this: Weak<Self>,
     own: NodeId,
     config: Arc<NodeConfig>,
     clock: Arc<dyn Clock>,
@@ -92,8 +96,9 @@ pub(crate) struct ServiceContext {
 }
 
 impl Service {
-    pub(crate) fn new(resources: &Resources, context: ServiceContext) -> Self {
-        Self {
+    pub(crate) fn new(resources: &Resources, context: ServiceContext) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
             own: resources.own,
             config: context.config,
             clock: resources.runtime.clock.clone(),
@@ -116,7 +121,7 @@ impl Service {
             damage_found: context.damage_found,
             background_requests: AtomicU64::new(0),
             lifecycle: context.lifecycle,
-        }
+        })
     }
 
     /// The context of a request that this node makes itself.

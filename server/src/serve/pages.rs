@@ -36,6 +36,7 @@ use crate::routing::{Attempt, Located, PartitionCall, not_here};
 use crate::runtime::{is_small, run_blocking};
 use crate::serve::Service;
 use crate::serve::index_reads::ReadSource;
+use crate::serve::local::Items;
 
 impl Service {
     /// Reads a page of items with one partition key. It fits into one answer.
@@ -75,13 +76,14 @@ impl Service {
         };
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedQuery>| async move {
             let is_metered = cx.is_metered();
+            let items = Items::Hashes(prepared.hash, prepared.hash);
             let read =
                 move |engine: &dyn Engine, spec: &PartitionSpec, expired: &mut Expired<'_>| {
                     let mut page = prepared.page().counting_usage(is_metered);
                     let stop = fill_query(engine, spec, &prepared, &mut page, expired)?;
                     PageRead::new(page, stop)
                 };
-            self.read_page_here(&replica, source.freshness, cx, read).await.then(|read| {
+            self.read_page_here(&replica, source.freshness, items, cx, read).await.then(|read| {
                 cx.add_page_usage(&request.table_name, read.usage);
                 Ok(Some(QueryAnswer::from(read.page)))
             })
@@ -220,6 +222,7 @@ impl Service {
             || ready(Ok(Located { table: table.clone(), index, prepared: prepared.clone() }));
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedScan>| async move {
             let is_metered = cx.is_metered();
+            let items = Items::Hashes(prepared.start.hash, prepared.last_hash);
             let read =
                 move |engine: &dyn Engine, spec: &PartitionSpec, expired: &mut Expired<'_>| {
                     let page = prepared.page().with_bytes_max(room);
@@ -227,7 +230,7 @@ impl Service {
                     let stop = scan(engine, spec, &prepared, &mut page, expired)?;
                     PageRead::new(page, stop)
                 };
-            self.read_page_here(&replica, from.freshness, cx, read).await.then(|read| {
+            self.read_page_here(&replica, from.freshness, items, cx, read).await.then(|read| {
                 cx.took_of_page(read.bytes as u64);
                 cx.add_page_usage(&request.table_name, read.usage);
                 Ok(Some(ScanAnswer::from(read.page)))
@@ -243,6 +246,7 @@ impl Service {
         &self,
         replica: &Replica,
         freshness: Freshness,
+        items: Items<'_>,
         cx: &CallContext,
         read: impl Fn(&dyn Engine, &PartitionSpec, &mut Expired<'_>) -> Result<PageRead, ReadError>
         + Clone
@@ -255,7 +259,7 @@ impl Service {
             let mut expired = self.expiry(cx);
             self.pooled(cx, move || read(engine.as_ref(), &spec, &mut expired))
         };
-        self.read_here(replica, freshness, cx, read).await
+        self.read_items_here(replica, freshness, items, cx, read).await
     }
 
     /// Returns a function that tells whether half of the remaining time has passed. The page ends

@@ -29,6 +29,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::admission::Admission;
 use crate::disk_pace::DiskPace;
 use crate::liveness::NodeLiveness;
+use crate::metrics::Metrics;
 use crate::peers::CallFailure;
 use crate::peers::Peers;
 use crate::runtime::run_on_storage;
@@ -50,6 +51,7 @@ pub(crate) struct StatusReader {
     pub(crate) feeds: Arc<FeedProgress>,
     pub(crate) disk_pace: Arc<DiskPace>,
     pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) resources: Arc<Resources>,
     /// The newest format that this node supports.
     pub(crate) newest_format: u32,
@@ -103,6 +105,7 @@ impl StatusReader {
             free_bytes: self.resources.disk_space.beside_reserve(),
             refuses_entries: self.resources.disk_space.full().is_some(),
             is_rebuilding: self.lifecycle.is_rebuilding(),
+            transactions: Some(self.metrics.transactions.counts()),
         }
     }
 

@@ -3,7 +3,12 @@
 //!
 //! The wait is bounded, and never fails the request: the catalog has stored the change, and the
 //! controller completes it in any case.
+//!
+//! A server for tests in memory answers at once and holds the next request instead, so the
+//! controller works while the client prepares that request. Other nodes cannot do this, because the
+//! next request may arrive at another node or after a restart.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -19,6 +24,18 @@ use crate::context::CallContext;
 const BACKFILL_ITEMS_MAX: u64 = 1000;
 /// How long another node may take to drop its cached record.
 const INVALIDATE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The changes that are answered, and that no request has waited for yet.
+///
+/// Each change of a table first waits for all entries, so admission control bounds their number.
+#[derive(Default)]
+pub(crate) struct AnsweredChanges(Mutex<Vec<Arc<TableRecord>>>);
+
+impl AnsweredChanges {
+    fn records(&self) -> MutexGuard<'_, Vec<Arc<TableRecord>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl TableOperations {
     /// Passes the result of a creation on. A caller that loses against another one usually ignores
@@ -40,9 +57,40 @@ impl TableOperations {
         created
     }
 
+    /// Ensures that the client's next request finds the change complete that has produced the
+    /// record `changed`.
+    pub(crate) async fn complete(&self, changed: &TableRecord, cx: &CallContext) {
+        match &self.answered {
+            Some(answered) => answered.records().push(Arc::new(changed.clone())),
+            None => self.await_completion(changed, cx).await,
+        }
+    }
+
+    /// Whether a request must call [`Self::await_answered_changes`] before it runs.
+    pub(crate) fn has_answered_changes(&self) -> bool {
+        self.answered.as_ref().is_some_and(|answered| !answered.records().is_empty())
+    }
+
+    /// Waits for the changes that were answered before this call: those of the tables with these
+    /// `names`, or of all tables.
+    pub(crate) async fn await_answered_changes(&self, names: Option<Vec<&str>>, cx: &CallContext) {
+        let Some(answered) = &self.answered else { return };
+        let is_wanted = |changed: &&Arc<TableRecord>| {
+            names.as_ref().is_none_or(|names| names.contains(&changed.name.as_str()))
+        };
+        // Weak references skip the changes that another request removes meanwhile.
+        let wanted: Vec<_> =
+            answered.records().iter().filter(is_wanted).map(Arc::downgrade).collect();
+        for changed in wanted.iter().filter_map(Weak::upgrade) {
+            self.await_completion(&changed, cx).await;
+            // The entry stays until here, so that concurrent requests wait for it too.
+            answered.records().retain(|other| !Arc::ptr_eq(other, &changed));
+        }
+    }
+
     /// Waits until the change that has produced the record `changed` is complete, and until the
     /// nodes that answer have dropped their cached records of the table.
-    pub(crate) async fn complete(&self, changed: &TableRecord, cx: &CallContext) {
+    async fn await_completion(&self, changed: &TableRecord, cx: &CallContext) {
         let service = &*self.service;
         if changed.status != TableStatus::Active || changed.settings.is_pending() {
             let awaits_backfill = changed.status == TableStatus::Creating
@@ -86,3 +134,6 @@ fn is_complete(changed: &TableRecord, current: &TableRecord, awaits_backfill: bo
         || awaits_backfill && has_index(current, IndexStatus::Creating);
     current.id != changed.id || !is_pending
 }
+
+#[cfg(all(test, feature = "server"))]
+mod tests;

@@ -25,6 +25,7 @@ use stator_model::limits::{LIST_TABLES_MAX, TABLES_MAX};
 use stator_model::schema::{ReplicaStatus, TableDescription, TableStatus};
 use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
+use self::completion::AnsweredChanges;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
@@ -50,6 +51,8 @@ pub(crate) struct TableOperations {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) status: Arc<StatusReader>,
     pub(crate) service: Arc<Service>,
+    /// `None` if the answer to a change waits for its completion.
+    pub(crate) answered: Option<AnsweredChanges>,
 }
 
 impl TableOperations {

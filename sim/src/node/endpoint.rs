@@ -123,6 +123,14 @@ impl ReadRequest for &ReadCall<'_> {
             }
         })
     }
+
+    fn await_locks<'a>(
+        &'a self,
+        _: &'a Replica,
+        _: Freshness,
+    ) -> Option<BoxFuture<'a, Result<(), Refusal>>> {
+        None
+    }
 }
 
 impl WorldHandle {

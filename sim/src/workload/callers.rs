@@ -399,7 +399,11 @@ pub(crate) fn write_outcomes(
     match outcome {
         PartitionOutcome::Write(one) => std::slice::from_ref(one),
         PartitionOutcome::Writes(many) => many,
-        PartitionOutcome::Merged(_) | PartitionOutcome::Sums { .. } | PartitionOutcome::Done => &[],
+        PartitionOutcome::Transaction(_)
+        | PartitionOutcome::Locked { .. }
+        | PartitionOutcome::Merged(_)
+        | PartitionOutcome::Sums { .. }
+        | PartitionOutcome::Done => &[],
         PartitionOutcome::Metered(outcome, _) => write_outcomes(outcome),
     }
 }

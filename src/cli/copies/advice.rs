@@ -80,11 +80,9 @@ pub(in crate::cli) fn upgrade_advice(cluster: &DescribeClusterResponse) -> Optio
         steps.push(format!("start node {node}, or run `stator node remove {node}`"));
     }
     let format = upgrade.format_version;
+    let effect = if format <= 5 { "replicas cannot move" } else { "transactions are refused" };
     (!steps.is_empty()).then(|| {
-        format!(
-            "the upgrade to format {format} is not finished, so replicas cannot move: {}",
-            steps.join("; ")
-        )
+        format!("the upgrade to format {format} is not finished, so {effect}: {}", steps.join("; "))
     })
 }
 

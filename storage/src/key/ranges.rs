@@ -5,8 +5,8 @@ use stator_model::key::{Key, KeyRange};
 use stator_model::limits::LOCAL_INDEXES_MAX;
 
 use super::{
-    CHANGE, CHANGE_LOG, COLLECTION, EXPIRY, SETTINGS, SOURCE, encode_group, encode_item,
-    item_prefix, local_index_key, tombstone_key, with_tag,
+    CHANGE, CHANGE_LOG, COLLECTION, COMMIT, EXPIRY, LOCK, SETTINGS, SOURCE, TOKEN, TRANSACTIONS,
+    encode_group, encode_item, item_prefix, local_index_key, tombstone_key, with_tag,
 };
 use crate::machine::GroupId;
 
@@ -54,17 +54,24 @@ fn range_between(first: &[u8], last: &[u8]) -> KeyRange {
 #[must_use]
 pub fn partition_ranges(group: GroupId, table_id: u32, first: u64, last: u64) -> PartitionRanges {
     let of_group = |tag| prefix_range(encode_group(tag, group));
-    let collection = |hash| with_tag(COLLECTION, &item_prefix(table_id, hash));
+    let of_hashes = |tag| {
+        let prefix = |hash| with_tag(tag, &item_prefix(table_id, hash));
+        range_between(&prefix(first), &prefix(last))
+    };
     PartitionRanges {
         settings: of_group(SETTINGS),
         change_log: of_group(CHANGE_LOG),
         sources: of_group(SOURCE),
+        transactions: of_group(TRANSACTIONS),
         items: hash_range(table_id, first, last),
         changes: of_group(CHANGE),
         expiry: of_group(EXPIRY),
         local_indexes: local_index_ranges(table_id, first, last).collect(),
         tombstones: tombstone_range(table_id, first, last),
-        collections: range_between(&collection(first), &collection(last)),
+        collections: of_hashes(COLLECTION),
+        locks: of_hashes(LOCK),
+        commits: of_hashes(COMMIT),
+        tokens: of_hashes(TOKEN),
     }
 }
 
@@ -77,6 +84,8 @@ pub struct PartitionRanges {
     pub change_log: KeyRange,
     /// The positions up to which this partition has received the changes of other partitions.
     pub sources: KeyRange,
+    /// The summary of the partition's transactions.
+    pub transactions: KeyRange,
     /// The items.
     pub items: KeyRange,
     /// The records of the change log.
@@ -89,21 +98,27 @@ pub struct PartitionRanges {
     pub tombstones: KeyRange,
     /// The sizes of item collections.
     pub collections: KeyRange,
+    /// The locks of items.
+    pub locks: KeyRange,
+    /// The commit records of transactions.
+    pub commits: KeyRange,
+    /// The tokens of transactions.
+    pub tokens: KeyRange,
 }
 
 impl PartitionRanges {
     /// All ranges, in the order of their keys.
     pub fn in_order<C: FromIterator<KeyRange>>(self) -> C {
-        let Self { settings, change_log, sources, items, changes, expiry, .. } = self;
-        let first = [settings, change_log, sources, items, changes, expiry];
-        let last = [self.tombstones, self.collections];
+        let Self { settings, change_log, sources, transactions, items, changes, expiry, .. } = self;
+        let first = [settings, change_log, sources, transactions, items, changes, expiry];
+        let last = [self.tombstones, self.collections, self.locks, self.commits, self.tokens];
         first.into_iter().chain(self.local_indexes).chain(last).collect()
     }
 
     /// The ranges that depend only on the hashes and not on the group: the items, and data about
     /// them.
     pub fn of_hashes<C: FromIterator<KeyRange>>(self) -> C {
-        let last = [self.tombstones, self.collections];
+        let last = [self.tombstones, self.collections, self.locks, self.commits, self.tokens];
         [self.items].into_iter().chain(self.local_indexes).chain(last).collect()
     }
 }

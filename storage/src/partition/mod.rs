@@ -24,6 +24,7 @@
 //! - `changes/`: the [`change_log`] stores each [`change`] of an item, and a [`stream`] reads them.
 //! - `feeds/`: a [`feed`] sends items to other [`regions`] and to global indexes. The receiver
 //!   stores the progress of each [`source`]. A [`tombstone`] records a deletion.
+//! - [`transactions`] has the locks of items, and the records that decide what becomes of them.
 //! - `transfer/`: [`snapshot`] and [`install`] copy a whole partition to another replica.
 //! - [`read`] serves reads, and [`mod@checksum`] compares replicas.
 //! - `cursor` decodes records, and `stored_value` validates the value of any key of a partition.
@@ -43,6 +44,7 @@ mod feeds;
 pub mod read;
 mod replica;
 mod stored_value;
+pub mod transactions;
 mod transfer;
 mod write_path;
 

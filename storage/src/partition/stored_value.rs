@@ -9,6 +9,7 @@ use super::collection;
 use super::settings::Settings;
 use super::source;
 use super::tombstone;
+use super::transactions::records::{CommitRecord, Lock, Record as _, Summary, TokenRecord};
 use crate::error::{Error, Result};
 use crate::item::StoredItem;
 use crate::key::{EngineKey, hex};
@@ -27,6 +28,10 @@ pub(super) fn open(key: &Bytes, value: &Bytes) -> Result<Option<EncodedItem>> {
         EngineKey::Source { .. } => drop(source::decode(key, value)?),
         EngineKey::Tombstone { .. } => drop(tombstone::open(key, value)?),
         EngineKey::Collection { .. } => drop(collection::open(key, value)?),
+        EngineKey::Transactions { .. } => drop(Summary::open(key, value)?),
+        EngineKey::Lock { .. } => drop(Lock::open(key, value)?),
+        EngineKey::Commit { .. } => drop(CommitRecord::open(key, value)?),
+        EngineKey::Token { .. } => drop(TokenRecord::open(key, value)?),
         EngineKey::Change { .. } => drop(ItemChange::decode(key, value)?),
         EngineKey::Expiry { .. } | EngineKey::LocalIndex { .. } if value.is_empty() => {}
         EngineKey::Expiry { .. } | EngineKey::LocalIndex { .. } => {

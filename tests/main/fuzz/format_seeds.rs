@@ -14,6 +14,8 @@ use stator_storage::configuration::{Change, NodeId};
 use stator_storage::item::{Region, Stamp, StoredItem};
 use stator_storage::key::EngineKey;
 use stator_storage::machine::{AppliedMark, GroupId};
+use stator_storage::partition::transactions::records::Record as _;
+use stator_storage::partition::transactions::{AttemptId, Intent, Lock, Owner};
 use stator_storage::partition::{
     AppliedRecord, ChangePosition, Counters, Expiry, ItemChange, Member, PartitionSpec,
     ReplicaState, Settings, SnapshotHeader, Stream,
@@ -130,6 +132,7 @@ pub(super) fn all() -> Vec<Seed> {
         ("stored_items", "with-region", stored.seal(b"fuzz").to_vec()),
         ("specs", "spec", without_checksum(&spec.encode())),
         ("applied_records", "serving", without_checksum(&record.encode(group))),
+        ("transaction_records", "lock", without_checksum(&lock(&encoded).seal(b"fuzz"))),
         ("changes", "modified", without_checksum(&change(&engine_key.encode(), &encoded))),
         ("settings", "stream", without_checksum(&settings().encode(GroupId(7)))),
         ("snapshot_frames", "header", without_checksum(&header.encode())),
@@ -330,4 +333,10 @@ fn answers(encoded: &EncodedItem) -> Vec<Seed> {
         ("answers", name, [&[operation as u8][..], &bytes].concat())
     };
     answers.into_iter().map(seed).collect()
+}
+
+fn lock(item: &EncodedItem) -> Lock {
+    let attempt = AttemptId { table_id: 3, hash: 7, term: 2, serial: 9 };
+    let owner = Owner { attempt, table_name: "music".into(), begun_ms: 1000 };
+    Lock { owner, prepared: 1000 << 16, intent: Intent::Write(Some(item.clone())) }
 }

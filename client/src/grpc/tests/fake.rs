@@ -251,6 +251,8 @@ methods! {
     scan: Scan, ScanRequest => ScanResponse;
     batch_get_item: BatchGetItem, BatchGetItemRequest => BatchGetItemResponse;
     batch_write_item: BatchWriteItem, BatchWriteItemRequest => BatchWriteItemResponse;
+    transact_write_items: TransactWriteItems, TransactWriteItemsRequest => TransactWriteItemsResponse;
+    transact_get_items: TransactGetItems, TransactGetItemsRequest => TransactGetItemsResponse;
     list_streams: ListStreams, ListStreamsRequest => ListStreamsResponse;
     describe_stream: DescribeStream, DescribeStreamRequest => DescribeStreamResponse;
     get_shard_iterator: GetShardIterator, GetShardIteratorRequest => GetShardIteratorResponse;

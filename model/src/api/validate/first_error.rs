@@ -111,7 +111,8 @@ impl BatchGetItem {
     }
 }
 
-fn parse(
+/// Parses expressions in this order, and refuses unused placeholders.
+pub(super) fn parse(
     names: &Names,
     values: &Values,
     expressions: &[(ExpressionKind, Option<&str>)],

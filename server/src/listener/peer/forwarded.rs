@@ -86,6 +86,11 @@ impl PeerService {
             return Answered::NotHere(wire::NotHere { leader_node_id: None, stale_route: true });
         };
         let answer = async {
+            if message.operation() == wire::Operation::Transaction {
+                let call =
+                    self.node.service.serve_forwarded_call(&replica, message.request.clone(), cx);
+                return Box::pin(call).await;
+            }
             let request = decode_request(message.operation(), message.request.clone())?;
             if !request.kind().is_forwarded() {
                 let what = format!("{} cannot be forwarded", request.operation());

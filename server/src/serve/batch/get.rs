@@ -25,6 +25,7 @@ use crate::context::{CallContext, Freshness};
 use crate::routing::{Backoff, PartitionCall, answer_of};
 use crate::serve::Service;
 use crate::serve::item::stored_size;
+use crate::serve::local::Items;
 use crate::serve::pages::bytes_of;
 
 /// Up to this many items are read directly on the caller's task. Larger reads use a blocking
@@ -163,10 +164,12 @@ impl Service {
                 };
                 self.read_many(part.keys.len(), gets, cx)
             };
-            self.read_here(&replica, freshness, cx, read).await.then(|found| {
-                cx.add_usage(name, || found.usage.clone());
-                Ok(Some(found))
-            })
+            self.read_items_here(&replica, freshness, Items::Keys(&prepared.keys), cx, read)
+                .await
+                .then(|found| {
+                    cx.add_usage(name, || found.usage.clone());
+                    Ok(Some(found))
+                })
         };
         let call = PartitionCall {
             freshness,

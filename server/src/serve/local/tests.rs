@@ -28,7 +28,18 @@ fn silenced(node: &NodeParts) -> (Replica, Inbox<HostEvent>) {
     let (host, inbox) = mailbox(16);
     let (spec, data) = (real.spec.clone(), real.data.clone());
     let (view, compared) = (Arc::default(), Compared::default());
-    (Replica { spec, view, data, host, compared, feeds: Default::default() }, inbox)
+    (
+        Replica {
+            spec,
+            view,
+            data,
+            host,
+            compared,
+            feeds: Default::default(),
+            locks: Arc::default(),
+        },
+        inbox,
+    )
 }
 
 async fn read(node: &NodeParts, replica: &Replica, time: Duration) -> Result<u32> {
@@ -149,6 +160,7 @@ fn applied_by(node: &NodeParts) -> (Replica, PartitionApplier) {
             host,
             compared: Compared::default(),
             feeds: Default::default(),
+            locks: Arc::default(),
         },
         applier,
     )

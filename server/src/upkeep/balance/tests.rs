@@ -56,6 +56,7 @@ async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
             host: host.clone(),
             compared: stator_replicas::comparison::Compared::default(),
             feeds: Default::default(),
+            locks: Arc::default(),
         }));
     }
     (node, inbox)

@@ -120,8 +120,10 @@ impl Deletion {
     /// until the deletion is complete.
     #[must_use]
     pub fn new(existing: &[PartitionSpec], spec: PartitionSpec) -> Self {
-        let PartitionRanges { settings, change_log, sources, changes, expiry, .. } = spec.ranges();
-        let mut ranges = vec![settings, change_log, sources, changes, expiry];
+        let PartitionRanges {
+            settings, change_log, sources, transactions, changes, expiry, ..
+        } = spec.ranges();
+        let mut ranges = vec![settings, change_log, sources, transactions, changes, expiry];
         for (first, last) in own_hashes(existing, &spec) {
             let own = partition_ranges(spec.group, spec.table_id, first, last);
             ranges.extend(own.of_hashes::<Vec<_>>());

@@ -110,11 +110,15 @@ impl PartitionSpec {
                 EngineKey::Item { table_id, hash, .. }
                 | EngineKey::LocalIndex { table_id, hash, .. }
                 | EngineKey::Tombstone { table_id, hash, .. }
-                | EngineKey::Collection { table_id, hash, .. },
+                | EngineKey::Collection { table_id, hash, .. }
+                | EngineKey::Lock { table_id, hash, .. }
+                | EngineKey::Commit { table_id, hash, .. }
+                | EngineKey::Token { table_id, hash, .. },
             ) => table_id == self.table_id && self.owns(hash),
             Ok(
                 EngineKey::Settings { group }
                 | EngineKey::ChangeLog { group }
+                | EngineKey::Transactions { group }
                 | EngineKey::Source { group, .. }
                 | EngineKey::Change { group, .. }
                 | EngineKey::Expiry { group, .. },

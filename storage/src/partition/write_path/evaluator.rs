@@ -28,6 +28,10 @@
 //! # Other regions
 //! Versions from other regions are merged: the later version of an item wins.
 //!
+//! # Transactions
+//! A request that meets a locked item is handed back unevaluated, so that it waits outside the host
+//! (R51). See [`transactions`](crate::partition::transactions).
+//!
 //! # Invariants
 //! - A request that changes nothing writes nothing, not even a stamp. There are three exceptions: a
 //!   request for checksums creates an entry, an item may be removed from the expiry queue, and in
@@ -36,10 +40,13 @@
 //! - Entries are sealed in the order of their indexes, and refused in reverse order. Later entries
 //!   are refused together with an earlier one, because they were evaluated on top of it.
 
+mod actions;
 mod collections;
 mod item_changes;
+mod locks;
 mod merge;
 mod request;
+mod transactions;
 mod upkeep;
 mod usage;
 mod write;
@@ -59,11 +66,15 @@ use crate::partition::record::{AppliedRecord, Counters};
 use crate::partition::settings::Settings;
 use crate::partition::source;
 use crate::partition::spec::PartitionSpec;
+use crate::partition::transactions::records::{Record as _, Summary};
+use crate::partition::transactions::{LockTable, StepOutcome};
+pub use actions::too_much_read;
 use item_changes::{InFlightEntry, PartitionState};
+use locks::Ledger;
 pub use merge::{Merge, Merged, Version};
 pub use request::{PartitionOutcome, PartitionRequest, WriteAnswer, WriteError, WriteOutcome};
 use upkeep::EXPIRY_WEIGHT_BYTES;
-pub use write::UPDATE_WEIGHT_BYTES;
+pub use write::{UPDATE_WEIGHT_BYTES, too_large_for_stream};
 
 use crate::engine::Engine;
 use crate::error::{Error, Result};
@@ -80,6 +91,9 @@ pub struct PartitionEvaluator {
     overlay: Overlay,
     /// The sizes of item collections, by engine key.
     collections: Overlay<u64>,
+    ledger: Ledger,
+    /// How many items this replica has deleted as leader. It is the version of absent items (R44).
+    deletions: u64,
     known: Arc<KnownItems>,
     era: Era,
     /// The highest stamp that was seen or assigned.
@@ -104,11 +118,15 @@ impl PartitionEvaluator {
     /// share `known`.
     #[must_use]
     pub fn new(engine: Arc<dyn Engine>, spec: Arc<PartitionSpec>, known: Arc<KnownItems>) -> Self {
+        let mut ledger = Ledger::default();
+        ledger.stop_leading();
         Self {
             engine,
             spec,
             overlay: Overlay::new(),
             collections: Overlay::new(),
+            ledger,
+            deletions: 0,
             era: known.begin(),
             known,
             highest_stamp: 0,
@@ -126,6 +144,12 @@ impl PartitionEvaluator {
     #[must_use]
     pub fn with_image_bytes_max(self, bytes: usize) -> Self {
         Self { image_budget_max: bytes.min(IMAGE_BUDGET_BYTES), ..self }
+    }
+
+    /// The locks and running transactions, for requests and background tasks.
+    #[must_use]
+    pub fn lock_table(&self) -> Arc<LockTable> {
+        self.ledger.table.clone()
     }
 
     /// The counters of the partition after all entries in flight.
@@ -172,6 +196,7 @@ impl Evaluator for PartitionEvaluator {
             PartitionRequest::Forget { items, .. } => {
                 items.iter().map(|key| entry::WRITE_BYTES + key.len()).sum()
             }
+            PartitionRequest::Transaction(step) => self.step_weight(step),
             PartitionRequest::Metered(request) => self.weight(request),
         }
     }
@@ -188,7 +213,16 @@ impl Evaluator for PartitionEvaluator {
         match outcome {
             PartitionOutcome::Write(outcome) => bytes(outcome),
             PartitionOutcome::Writes(outcomes) => outcomes.iter().map(bytes).sum(),
+            PartitionOutcome::Transaction(StepOutcome::Evaluated(part)) => {
+                let items = part.results.iter().filter_map(|result| match result {
+                    Ok(effect) => effect.item.as_ref(),
+                    Err(error) => error.item(),
+                });
+                items.map(|item| item.as_bytes().len()).sum()
+            }
+            PartitionOutcome::Locked { request, .. } => self.weight(request),
             PartitionOutcome::Merged(_)
+            | PartitionOutcome::Transaction(_)
             | PartitionOutcome::Sums { .. }
             | PartitionOutcome::Done => 0,
             PartitionOutcome::Metered(outcome, _) => self.outcome_bytes(outcome),
@@ -210,7 +244,16 @@ impl Evaluator for PartitionEvaluator {
         let changes = ChangeLog::read(self.engine.as_ref(), self.spec.group)?;
         let sources = source::read(self.engine.as_ref(), &self.spec)?.into();
         let counters = record.counters;
-        let state = PartitionState { counters, changes, sources, ..PartitionState::default() };
+        let transactions = Summary::read(self.engine.as_ref(), &Summary::key(self.spec.group))?;
+        let transactions = transactions.unwrap_or_default();
+        self.ledger.begin_leading(term, self.engine.as_ref(), &self.spec)?;
+        let state = PartitionState {
+            counters,
+            changes,
+            sources,
+            transactions,
+            ..PartitionState::default()
+        };
         self.state = state.with_settings(settings);
         self.highest_stamp = self.highest_stamp.max(record.highest_stamp);
         self.era = self.known.begin();
@@ -224,6 +267,10 @@ impl Evaluator for PartitionEvaluator {
         draft: &mut Draft,
     ) -> Result<Evaluated<PartitionOutcome>> {
         assert_eq!(self.term, Some(draft.term), "evaluates in a term that it does not lead");
+        if let Some((key, owner)) = self.blocking_lock(&request) {
+            let outcome = PartitionOutcome::Locked { request: Box::new(request), key, owner };
+            return Ok(Evaluated { outcome, rests_on: self.newest_index() });
+        }
         let filled = draft.payload.len();
         self.image_budget = self.image_budget_max;
         let evaluated = match request {
@@ -278,6 +325,10 @@ impl Evaluator for PartitionEvaluator {
                 self.remove_tombstones(&items, until, draft)?;
                 Evaluated { outcome: PartitionOutcome::Done, rests_on: self.newest_index() }
             }
+            PartitionRequest::Transaction(step) => {
+                let outcome = PartitionOutcome::Transaction(self.step(*step, draft)?);
+                Evaluated { outcome, rests_on: self.newest_index() }
+            }
             PartitionRequest::Metered(request) => {
                 self.usage = Some(Usage::default());
                 let evaluated = self.evaluate(*request, draft);
@@ -305,6 +356,11 @@ impl Evaluator for PartitionEvaluator {
                 entry::push(&mut draft.payload, &change_log::key_of(group), Some(&size));
                 writes += 1;
             }
+            if entry.after.transactions != entry.before.transactions {
+                let key = Summary::key(self.spec.group);
+                entry::push(&mut draft.payload, &key, Some(&entry.after.transactions.seal(&key)));
+                writes += 1;
+            }
         }
         let header = EntryHeader {
             term: draft.term,
@@ -322,6 +378,7 @@ impl Evaluator for PartitionEvaluator {
             self.known.note(self.era, &key, item);
         }
         self.collections.applied(index);
+        self.ledger.applied(index);
         while self.in_flight.front().is_some_and(|entry| entry.index <= index) {
             self.in_flight.pop_front();
         }
@@ -331,6 +388,7 @@ impl Evaluator for PartitionEvaluator {
     fn refused(&mut self, index: u64) {
         self.overlay.refused(index);
         self.collections.refused(index);
+        self.ledger.refused(index);
         while let Some(entry) = self.in_flight.back()
             && entry.index >= index
         {
@@ -342,6 +400,7 @@ impl Evaluator for PartitionEvaluator {
     fn stop_leading(&mut self) {
         self.overlay.clear();
         self.collections.clear();
+        self.ledger.stop_leading();
         self.in_flight.clear();
         self.term = None;
     }

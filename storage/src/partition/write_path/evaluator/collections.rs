@@ -21,7 +21,7 @@ pub(super) struct CollectionChange {
     /// The engine key of the collection.
     key: Bytes,
     before: u64,
-    after: u64,
+    pub(super) after: u64,
     /// The index of the in-flight entry that set the size `before`; zero if the size was read from
     /// the engine.
     index: u64,
@@ -104,14 +104,19 @@ impl PartitionEvaluator {
     /// The reported size of an item's collection, and the entry that it depends on. `None` in a
     /// table without local indexes.
     pub(super) fn metrics_of(&self, key: &Key) -> Result<Option<(ItemCollectionMetrics, u64)>> {
-        let schema = &self.spec.key_schema;
-        if schema.local_indexes.is_empty() {
+        if self.spec.key_schema.local_indexes.is_empty() {
             return Ok(None);
         }
         let (size_bytes, index) = self.collection(&collection_key(self.spec.table_id, key))?;
+        Ok(Some((self.metrics(key, size_bytes), index)))
+    }
+
+    /// Reports that an item's collection has this size.
+    pub(super) fn metrics(&self, key: &Key, size_bytes: u64) -> ItemCollectionMetrics {
+        let schema = &self.spec.key_schema;
         let mut item_collection_key = key.to_attributes(schema);
         item_collection_key.retain(|name, _| *name == schema.partition.name);
-        Ok(Some((ItemCollectionMetrics { item_collection_key, size_bytes }, index)))
+        ItemCollectionMetrics { item_collection_key, size_bytes }
     }
 }
 

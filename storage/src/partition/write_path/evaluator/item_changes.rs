@@ -20,6 +20,7 @@ use crate::partition::record::Counters;
 use crate::partition::settings::{Images, Settings};
 use crate::partition::source::Sources;
 use crate::partition::tombstone::Tombstone;
+use crate::partition::transactions::records::Summary;
 
 /// The state of a partition besides its items.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,7 @@ pub(super) struct PartitionState {
     pub(super) images: Option<Images>,
     /// How far the partition has received the changes of others.
     pub(super) sources: Arc<Sources>,
+    pub(super) transactions: Summary,
 }
 
 impl PartitionState {
@@ -64,6 +66,11 @@ pub(super) enum Cause {
         /// The stamp of the expired version.
         written: Option<Stamp>,
     },
+    /// A transaction has committed.
+    Transaction {
+        /// Whether the entry has room for the old item. A stream may have begun after the prepare.
+        has_room: bool,
+    },
     /// Another region has written this version.
     Merge {
         stamp: Stamp,
@@ -82,6 +89,9 @@ impl PartitionState {
     fn images_for(&self, cause: Cause) -> Option<Images> {
         match cause {
             Cause::Request | Cause::Expiry { .. } => self.images,
+            Cause::Transaction { has_room } => {
+                self.images.map(|images| Images { old: images.old && has_room, ..images })
+            }
             Cause::Unchanged => self.settings.regions.is_some().then(Images::default),
             Cause::Merge { is_silent: true, .. } => self.settings.passes_on().then(Images::default),
             Cause::Merge { has_room, .. } => {
@@ -184,6 +194,7 @@ impl PartitionEvaluator {
             entry::push(&mut draft.payload, &key, Some(&deletion.seal(&key)));
             writes += 1;
         }
+        self.deletions += u64::from(item.is_none());
         self.count(draft.index, writes, state);
         self.overlay.put(draft.index, key, Image { item, stamp, queued });
         Ok(())

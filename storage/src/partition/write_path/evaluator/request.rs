@@ -5,12 +5,14 @@ use stator_model::EncodedItem;
 use stator_model::api::ItemCollectionMetrics;
 use stator_model::capacity::Usage;
 use stator_model::error::Error as RequestError;
+use stator_model::key::Key;
 use stator_model::write::{Action, PreparedWrite};
 
 use super::merge::{Merge, Merged};
 use crate::partition::change_log::Trim;
 use crate::partition::expiry::Due;
 use crate::partition::settings::TableSettings;
+use crate::partition::transactions::{Owner, Step, StepOutcome};
 
 /// A request to a partition's leader.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,6 +49,8 @@ pub enum PartitionRequest {
         /// Only tombstones created at or before this hybrid time are deleted.
         until: u64,
     },
+    /// A step of a transaction.
+    Transaction(Box<Step>),
     /// Run the inner request, and report the capacity that it consumes.
     Metered(Box<Self>),
 }
@@ -60,6 +64,7 @@ impl PartitionRequest {
         match self {
             Self::Configure(_) | Self::Trim(_) | Self::Forget { .. } => true,
             Self::Expire(_) => !is_scarce,
+            Self::Transaction(step) => !step.adds_work(),
             Self::Write(write) => !is_scarce && matches!(write.action, Action::Delete),
             Self::Writes(writes) => {
                 !is_scarce && writes.iter().all(|write| matches!(write.action, Action::Delete))
@@ -82,11 +87,25 @@ impl PartitionRequest {
         }
     }
 
+    /// The keys whose items the request reads or writes for a client or a feed.
+    #[must_use]
+    pub fn keys(&self) -> Vec<&Key> {
+        match self {
+            Self::Write(write) => vec![&write.key],
+            Self::Writes(writes) => writes.iter().map(|write| &write.key).collect(),
+            Self::Merge(merge) => merge.versions.iter().map(|it| &it.key).collect(),
+            Self::Transaction(step) => step.actions().iter().map(|it| &it.write.key).collect(),
+            Self::Metered(request) => request.keys(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether the request writes items for a client or another region.
     #[must_use]
     pub fn writes_items(&self) -> bool {
         match self {
             Self::Write(_) | Self::Writes(_) | Self::Merge(_) => true,
+            Self::Transaction(step) => step.writes_items(),
             Self::Metered(request) => request.writes_items(),
             _ => false,
         }
@@ -107,6 +126,17 @@ pub enum PartitionOutcome {
     },
     /// The result of merging versions from another region.
     Merged(Merged),
+    /// The outcome of a step of a transaction.
+    Transaction(StepOutcome),
+    /// The request was not evaluated, because a transaction has locked one of its items.
+    Locked {
+        /// The request, which can be submitted again.
+        request: Box<PartitionRequest>,
+        /// The engine key of the item.
+        key: Bytes,
+        /// Who holds the lock.
+        owner: Owner,
+    },
     /// The request was carried out.
     Done,
     /// The outcome of a metered request, and the capacity that it consumed.

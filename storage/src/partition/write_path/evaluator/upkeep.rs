@@ -207,6 +207,9 @@ impl PartitionEvaluator {
                 Some(image) => expiry::expires_at(image, &expiry.attribute)?,
                 None => None,
             };
+            // A locked item stays, and is checked again in a second (R39).
+            let is_locked = self.ledger.lock(&key).is_some();
+            let at = at.map(|at| if is_locked { at.max(now + 1) } else { at });
             if at.is_some_and(|at| expiry::has_expired(at, now)) {
                 if self.reserve_image_bytes(&key, [old.image.as_ref(), None])? {
                     expired = Some((old, written));

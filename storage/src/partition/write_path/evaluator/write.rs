@@ -35,6 +35,14 @@ pub(super) const STORED_HEADER_BYTES: usize = 14;
 /// Approximate bytes that a tombstone adds to an entry besides the item's key.
 pub(super) const TOMBSTONE_WEIGHT_BYTES: usize = entry::WRITE_BYTES + ITEM_PREFIX_BYTES + 20;
 
+/// The error for a write that has no room even in an entry of its own.
+#[must_use]
+pub fn too_large_for_stream() -> RequestError {
+    RequestError::validation(
+        "The old and the new item together are too large for the table's stream",
+    )
+}
+
 /// The facts that a write needs about the previous version of its item.
 pub(super) struct OldItem {
     /// The old item's size in bytes; `None` if it did not exist.
@@ -136,10 +144,7 @@ impl PartitionEvaluator {
             return Ok((Ok(WriteAnswer::default()), draft.index));
         }
         let old = self.find(&key)?;
-        if let Some(error) = self.early_index_error(write, old.item.as_ref()) {
-            return Ok((Err(error.into()), old.index));
-        }
-        let decision = match write.evaluate(&self.spec.key_schema, old.item.as_ref()) {
+        let decision = match self.decide(write, old.item.as_ref()) {
             Ok(decision) => decision,
             Err(error) => return Ok((Err(error.into()), old.index)),
         };
@@ -161,11 +166,6 @@ impl PartitionEvaluator {
                 return Ok((Err(error.into()), old.index));
             }
         };
-        if let (Some(image), Action::Update(_)) = (&image, &write.action)
-            && let Err(error) = self.check_index_keys(&write.key, old.item.as_ref(), image)
-        {
-            return Ok((Err(write.word_index_error(error).into()), old.index));
-        }
         let index = old.index;
         let old = old.into_old_item(&key)?;
         if !self.reserve_image_bytes(&key, [old.image.as_ref(), image.as_ref()])? {
@@ -183,13 +183,44 @@ impl PartitionEvaluator {
         Ok((Ok(WriteAnswer::of(attributes)), draft.index))
     }
 
-    /// Reserves room for what a write adds besides the new item: the old item, if the change log
-    /// stores it, and entries in local indexes. Returns false if there is not enough.
+    /// Decides how a write changes its item, and checks the result against the indexes.
+    pub(super) fn decide(
+        &self,
+        write: &PreparedWrite,
+        old: Option<&EncodedItem>,
+    ) -> Result<Decision, RequestError> {
+        if let Some(error) = self.early_index_error(write, old) {
+            return Err(error);
+        }
+        let decision = write.evaluate(&self.spec.key_schema, old)?;
+        if let (Decision::Put { image, .. }, Action::Update(_)) = (&decision, &write.action) {
+            let checked = self.check_index_keys(&write.key, old, image);
+            checked.map_err(|error| write.word_index_error(error))?;
+        }
+        Ok(decision)
+    }
+
+    /// Reserves room for the [`image_bytes`](Self::image_bytes) of a write. Returns false if there
+    /// is not enough.
     pub(super) fn reserve_image_bytes(
         &mut self,
         key: &Bytes,
         images: [Option<&EncodedItem>; 2],
     ) -> Result<bool> {
+        let left = self.image_budget.checked_sub(self.image_bytes(key, images)?);
+        // If this write does not fit, use up the budget, so that a smaller, later write cannot
+        // overtake it.
+        self.image_budget = left.unwrap_or(0);
+        Ok(left.is_some())
+    }
+
+    /// What a write adds to an entry besides the new item: the old item, if the change log stores
+    /// it, and entries in local indexes.
+    pub(super) fn image_bytes(
+        &self,
+        key: &Bytes,
+        images: [Option<&EncodedItem>; 2],
+    ) -> Result<usize> {
         let mut bytes = 0;
         if let [Some(old), _] = images {
             let keys = self.state.settings.indexes.len() * GLOBAL_INDEX_KEYS_BYTES_MAX;
@@ -206,11 +237,7 @@ impl PartitionEvaluator {
                 .map(|it| entry::WRITE_BYTES + it.len())
                 .sum::<usize>();
         }
-        let left = self.image_budget.checked_sub(bytes);
-        // If this write does not fit, use up the budget, so that a smaller, later write cannot
-        // overtake it.
-        self.image_budget = left.unwrap_or(0);
-        Ok(left.is_some())
+        Ok(bytes)
     }
 
     /// The cached data about an item, unless the item is in the overlay.

@@ -268,3 +268,22 @@ fn a_stream_marks_expired_items_as_deleted_by_the_database() {
     let logged: Vec<_> = logged.changes.iter().map(|it| (it.1.exists, it.1.by_itself)).collect();
     assert_eq!(logged, [(true, false), (true, false), (false, false), (false, true)]);
 }
+
+#[test]
+fn a_locked_item_expires_only_after_its_lock() {
+    use crate::partition::transactions::{self, AttemptId, Owner, Part, Step};
+    let mut leader = expiring();
+    run_request(&mut leader, PartitionRequest::Write(put("a", 1, NOW as i64 + 5)));
+    let attempt = AttemptId { table_id: 1, hash: 1, term: 1, serial: 1 };
+    let owner = Owner { attempt, table_name: "other".into(), begun_ms: 1 };
+    let part = Part { actions: vec![transactions::Action::read(key("a", 1))], ..Part::default() };
+    let step = |step| PartitionRequest::Transaction(Box::new(step));
+    run_request(&mut leader, step(Step::Prepare(Some(owner), part)));
+    for now in NOW + 10..NOW + 13 {
+        sweep(&mut leader, now);
+        assert!(leader.get("a", 1).is_some());
+    }
+    run_request(&mut leader, step(Step::Finish(attempt, None)));
+    sweep(&mut leader, NOW + 13);
+    assert_eq!(leader.get("a", 1), None);
+}

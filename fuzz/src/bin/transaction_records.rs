@@ -1,0 +1,3 @@
+//! Locks, commit records, tokens and summaries of transactions.
+
+stator_fuzz::target!(transaction_records);

@@ -1,0 +1,263 @@
+//! Connects [`Transactions`] to this node: to its hosts, to the leaders on other nodes, and to its
+//! metrics. `wire` encodes the calls between nodes.
+
+mod wire;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use stator_model::api::Memory;
+use stator_model::error::Retry;
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::operation::Effect;
+use stator_proto::peer::v1::Operation;
+use stator_replicas::Replica;
+use stator_replicas::runtime::Runtime;
+use stator_replicas::transactions::{
+    Call, Failure, Reply, TransactionEvent, TransactionService, Transactions,
+};
+use stator_storage::partition::transactions::Place;
+use stator_storage::partition::{PartitionOutcome, PartitionRequest};
+
+use crate::admission::RETRY_AFTER;
+use crate::catalog::table::Table;
+use crate::context::{CallContext, Caller, Freshness};
+use crate::formats::WITH_TRANSACTIONS;
+use crate::routing::{Attempt, Forwarded, Located, PartitionCall, not_here};
+use crate::serve::Service;
+
+/// How long a transaction waits for a cluster that is about to write its format.
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest pause between two looks at the format.
+const FORMAT_PAUSE_MAX: Duration = Duration::from_millis(100);
+
+impl Service {
+    /// The coordinator of this node.
+    ///
+    /// # Errors
+    /// The node is being dropped.
+    pub(crate) fn transactions(&self) -> Result<Transactions> {
+        let runtime = Runtime { executor: self.executor.clone(), clock: self.clock.clone() };
+        Ok(Transactions { runtime, service: self.this.upgrade().ok_or_else(|| not_here(None))? })
+    }
+
+    /// Waits briefly until the cluster writes the format of transactions (R47).
+    ///
+    /// # Errors
+    /// `ValidationException` if a node runs an older version, or does not answer.
+    pub(super) async fn await_transaction_format(&self, cx: &CallContext) -> Result<()> {
+        let wait = cx.for_at_most(FORMAT_TIMEOUT, cx.arrived_ns);
+        let mut pause = Duration::from_millis(1);
+        while self.catalog.written_format() < WITH_TRANSACTIONS {
+            if wait.left(self.clock.monotonic_ns()) <= pause {
+                self.catalog.check_format(1)?;
+                return Err(Error::validation(
+                    "Transactions need all nodes to run version 0.1.2 or later: `stator status` \
+                     names the nodes that the upgrade waits for",
+                ));
+            }
+            self.catalog.want_newest_format();
+            tokio::time::sleep(pause).await;
+            pause = (pause + pause / 2).min(FORMAT_PAUSE_MAX);
+        }
+        Ok(())
+    }
+
+    /// Makes the leader of a partition serve a call. `None` if a table has changed or is deleted.
+    pub(super) async fn call_leader(
+        &self,
+        to: &Place,
+        call: &Call,
+        cx: &CallContext,
+    ) -> Result<Option<Reply>> {
+        let is_deleted = &AtomicBool::new(false);
+        let locate = || async move {
+            let table = self.table_of(to, cx).await?;
+            is_deleted.store(table.is_none(), Ordering::Relaxed);
+            let deleted = || Error::new(ErrorKind::ResourceNotFound, "The table is deleted");
+            Ok(Located::by_hash(table.ok_or_else(deleted)?, to.hash, ()))
+        };
+        match self.route_call(locate, call, cx).await {
+            Err(_) if is_deleted.load(Ordering::Relaxed) => Ok(None),
+            result => result,
+        }
+    }
+
+    /// Closes the partition at `index` of a table that is being deleted. Returns whether its
+    /// replicas may be removed, or `None` if it does not answer (R54).
+    pub(crate) async fn close_partition(
+        &self,
+        table: &Arc<Table>,
+        index: usize,
+        cx: &CallContext,
+    ) -> Option<bool> {
+        let locate =
+            || std::future::ready(Ok(Located { table: table.clone(), index, prepared: () }));
+        match self.route_call(locate, &Call::Close, cx).await {
+            Ok(Some(Reply::Closed(is_closed))) => Some(is_closed),
+            _ => None,
+        }
+    }
+
+    async fn route_call<L: Future<Output = Result<Located<()>>>>(
+        &self,
+        locate: impl Fn() -> L,
+        call: &Call,
+        cx: &CallContext,
+    ) -> Result<Option<Reply>> {
+        let call = PartitionCall {
+            freshness: Freshness::Strong,
+            prefers_leader: false,
+            serve: |replica: Arc<Replica>, ()| async move {
+                self.serve_call(&replica, call.clone(), cx.deadline_ns).await
+            },
+            request: || call,
+            answer: Ok,
+            if_outdated: || None,
+        };
+        self.router.route_any(cx, locate, call).await
+    }
+
+    /// The table of a place, even while it is being deleted. `None` once it is gone.
+    async fn table_of(&self, place: &Place, cx: &CallContext) -> Result<Option<Arc<Table>>> {
+        match self.table(&place.table_name, cx).await {
+            Ok(table) if table.record.id == place.table_id => Ok(Some(table)),
+            Err(error) if error.kind() != ErrorKind::ResourceNotFound => Err(error),
+            _ => {
+                self.catalog.tables.remove(&place.table_name);
+                let record = Box::pin(self.table_record(&place.table_name, cx)).await?;
+                let record = record.filter(|record| record.id == place.table_id);
+                Ok(record.map(|record| Arc::new(Table { record })))
+            }
+        }
+    }
+
+    /// Serves a call that another node has sent, and returns the encoded reply.
+    pub(crate) async fn serve_forwarded_call(
+        &self,
+        replica: &Arc<Replica>,
+        message: Bytes,
+        cx: &CallContext,
+    ) -> Result<Bytes> {
+        let (bytes, call) = (message.len(), wire::decode_call(message)?);
+        // Finishing and asking are not refused, because they end waits (R52).
+        let _permit = match call {
+            Call::Run(_) | Call::Prepare(..) => {
+                Some(self.admission.admit(Memory::MessageTwice, bytes)?)
+            }
+            Call::Finish(..) | Call::Ask(_) | Call::Close => None,
+        };
+        match self.serve_call(replica, call, cx.deadline_ns).await {
+            Attempt::Done(reply) => wire::encode_reply(reply?),
+            _ => Err(not_here(None)),
+        }
+    }
+
+    /// The future is boxed, because a call can cause further calls.
+    fn serve_call<'a>(
+        &'a self,
+        replica: &'a Arc<Replica>,
+        call: Call,
+        deadline_ns: u64,
+    ) -> BoxFuture<'a, Attempt<Option<Reply>>> {
+        Box::pin(async move {
+            let served = async { self.transactions()?.serve(replica, call, deadline_ns).await };
+            match served.await {
+                Err(Failure::Gone) => Attempt::Done(Ok(None)),
+                served => served.map(Some).into(),
+            }
+        })
+    }
+
+    fn context_until(&self, deadline_ns: u64) -> CallContext {
+        let now_ns = self.clock.monotonic_ns();
+        CallContext::new(Caller::Background, "transaction".into(), now_ns, deadline_ns)
+    }
+}
+
+impl TransactionService for Service {
+    fn submit<'a>(
+        &'a self,
+        replica: &'a Replica,
+        request: PartitionRequest,
+        deadline_ns: u64,
+    ) -> BoxFuture<'a, Result<PartitionOutcome, Failure>> {
+        Box::pin(async move {
+            match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
+                Attempt::Done(result) => Ok(result?),
+                Attempt::NotHere(leader) => Err(Failure::NotHere(leader)),
+                Attempt::NoAnswer(_) | Attempt::StaleRoute => Err(Failure::NotHere(None)),
+            }
+        })
+    }
+
+    fn call<'a>(
+        &'a self,
+        to: &'a Place,
+        call: Call,
+        deadline_ns: u64,
+    ) -> BoxFuture<'a, Result<Reply, Failure>> {
+        Box::pin(async move {
+            match self.call_leader(to, &call, &self.context_until(deadline_ns)).await {
+                Ok(reply) => reply.ok_or(Failure::Gone),
+                // Another partition has no leader. The caller must not take this for a fault of
+                // the partition that it has called.
+                Err(error) if error.retry() == Retry::Elsewhere => {
+                    Err(error.with_retry(Retry::After(RETRY_AFTER)).into())
+                }
+                Err(error) => Err(error.into()),
+            }
+        })
+    }
+
+    fn agreed_ms(&self) -> Option<u64> {
+        self.time.agreed_ms()
+    }
+
+    fn older_than(&self, age: Duration) -> Option<u64> {
+        self.time.older_than(u64::try_from(age.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    fn record(&self, event: TransactionEvent) {
+        self.metrics.transactions.record(event);
+    }
+}
+
+impl<T> From<Result<T, Failure>> for Attempt<T> {
+    fn from(result: Result<T, Failure>) -> Self {
+        match result {
+            Ok(value) => Self::Done(Ok(value)),
+            Err(Failure::Error(error)) => Self::Done(Err(error)),
+            Err(Failure::NotHere(leader)) => Self::NotHere(leader),
+            Err(Failure::Gone) => Self::StaleRoute,
+        }
+    }
+}
+
+/// Every call counts as a write, so that routing never sends it twice (R49).
+impl Forwarded for &Call {
+    type Answer = Option<Reply>;
+
+    fn effect(&self) -> Effect {
+        Effect::Write
+    }
+
+    fn metered_table(&self) -> Option<&str> {
+        None
+    }
+
+    fn encode(self) -> Result<(Operation, Bytes)> {
+        Ok((Operation::Transaction, wire::encode_call(self)))
+    }
+
+    fn decode(_: Operation, bytes: Bytes) -> Result<Self::Answer> {
+        wire::decode_reply(bytes)
+    }
+}
+
+#[cfg(all(test, feature = "server"))]
+mod tests;

@@ -1,0 +1,19 @@
+//! What a partition contributes to transactions. `docs/decisions/020-transactions.md` has the
+//! protocol, and `replicas::transactions` runs it.
+//!
+//! - [`records`]: locks, commit records and tokens, as the engine stores them.
+//! - [`steps`]: the requests that the evaluator answers.
+//! - [`LockTable`]: the leader's copy of the locks and commit records, and its running attempts.
+//! - [`tokens`]: finds the tokens that have expired.
+
+mod lock_table;
+pub mod records;
+pub mod steps;
+pub mod tokens;
+
+pub use lock_table::{Claim, LockState, LockTable, NotBegun, Obstacles, Running};
+pub use records::{AttemptId, CommitRecord, Intent, Lock, Owner, Place};
+pub use steps::{Action, Commit, Effect, Fate, Part, Step, StepOutcome, Token};
+
+#[cfg(test)]
+mod tests;

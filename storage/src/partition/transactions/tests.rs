@@ -1,0 +1,309 @@
+//! Tests of the steps of transactions in one partition, and of their records.
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use stator_model::api::PutItem;
+use stator_model::write::PreparedWrite;
+use stator_model::{EncodedItem, ErrorKind};
+
+use super::records::{Record, Summary, TokenRecord, fuzz_decode};
+use super::*;
+use crate::item::WALL_SHIFT;
+use crate::key::item_key;
+use crate::machine::{Draft, Evaluator};
+use crate::partition::testing::*;
+use crate::partition::{PartitionOutcome, PartitionRequest, checksum};
+
+fn owner(serial: u64) -> Owner {
+    let attempt = AttemptId { table_id: 99, hash: 5, term: 1, serial };
+    Owner { attempt, table_name: "other".into(), begun_ms: 100 + serial }
+}
+
+fn part(writes: impl IntoIterator<Item = PreparedWrite>) -> Part {
+    let actions = writes.into_iter().map(|write| Action { write, is_check: false }).collect();
+    Part { actions, ..Part::default() }
+}
+
+fn commit(attempt: AttemptId, part: Part) -> Commit {
+    Commit { attempt, token: None, tokens_from_ms: 0, is_prepared: true, places: Vec::new(), part }
+}
+
+fn large(s: i64) -> PreparedWrite {
+    let put = PutItem { item: item("a", s, "x".repeat(400_000)), ..PutItem::default() };
+    put.prepare(&schema()).unwrap()
+}
+
+impl Leader {
+    /// Evaluates, proposes and applies a request.
+    fn serve(&mut self, request: PartitionRequest) -> PartitionOutcome {
+        let outcome = self.evaluator.evaluate(request, &mut self.draft).unwrap().outcome;
+        self.propose();
+        self.apply_all();
+        outcome
+    }
+
+    fn step(&mut self, step: Step) -> StepOutcome {
+        match self.serve(PartitionRequest::Transaction(Box::new(step))) {
+            PartitionOutcome::Transaction(outcome) => outcome,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn evaluated(&mut self, step: Step) -> Part {
+        match self.step(step) {
+            StepOutcome::Evaluated(part) => part,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn is_locked(&mut self, write: PreparedWrite) -> bool {
+        matches!(self.serve(PartitionRequest::Write(write)), PartitionOutcome::Locked { .. })
+    }
+
+    fn value(&self, s: i64) -> Option<i64> {
+        self.get("a", s).map(|item| item["v"].as_n().unwrap().to_i64().unwrap())
+    }
+
+    fn lead_next_term(&mut self) {
+        self.evaluator.stop_leading();
+        self.evaluator.begin_leading(self.draft.term + 1).unwrap();
+        self.draft = Draft::new(self.draft.index, self.draft.term + 1, self.draft.wall_ms);
+    }
+}
+
+#[test]
+fn a_lock_hides_its_image_and_outlives_its_leader() {
+    for (time, value) in [(Some(1 << 40), Some(3)), (None, Some(1))] {
+        let mut leader = Leader::on_memory();
+        leader.serve(PartitionRequest::Write(put("a", 1, 1)));
+        leader.evaluated(Step::Prepare(Some(owner(1)), part([add("a", 1, 2)])));
+        assert_eq!(leader.value(1), Some(1));
+        assert!(leader.is_locked(blind(put("a", 1, 9))), "although it needs no old item");
+        assert!(!leader.is_locked(put("a", 2, 9)));
+        leader.lead_next_term();
+        assert!(leader.is_locked(put("a", 1, 9)));
+
+        leader.step(Step::Finish(owner(2).attempt, time));
+        assert!(leader.is_locked(put("a", 1, 9)), "another attempt cannot release it");
+        for _ in 0..2 {
+            assert_eq!(leader.step(Step::Finish(owner(1).attempt, time)), StepOutcome::Done(true));
+            assert_eq!(leader.value(1), value);
+        }
+        assert_eq!(leader.evaluator.lock_table().state(), LockState::Free);
+        let next = leader.evaluated(Step::Prepare(Some(owner(3)), part([put("a", 1, 1)])));
+        assert!(Some(next.time) > time, "finishing advances the commit time");
+    }
+}
+
+#[test]
+fn every_false_condition_is_reported_and_nothing_is_written() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let running = table.begin(7, 0, None).unwrap();
+    let fails = |s| put_if("a", s, 1, "attribute_exists(v)", None);
+    let actions = part([put("a", 1, 1), fails(2), put("a", 3, 1), fails(4)]);
+    let prepare = Step::Prepare(Some(owner(1)), actions.clone());
+    for step in [prepare, Step::Commit(commit(running.attempt(), actions))] {
+        let before = everything(leader.engine.as_ref());
+        let results = leader.evaluated(step).results;
+        let failed: Vec<_> = results.iter().map(Result::is_err).collect();
+        assert_eq!(failed, [false, true, false, true]);
+        assert_eq!(everything(leader.engine.as_ref()), before);
+    }
+}
+
+#[test]
+fn only_a_running_attempt_of_this_term_commits() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let write = |attempt| {
+        let places = vec![owner(1).home()];
+        Step::Commit(Commit { places, ..commit(attempt, part([add("a", 1, 1)])) })
+    };
+    let mut running = table.begin(7, 0, None).unwrap();
+    let first = running.attempt();
+    assert_eq!(leader.step(Step::Ask(first)), StepOutcome::Fate(Fate::Running));
+    assert!(running.renew());
+    assert_eq!(leader.step(Step::Ask(first)), StepOutcome::Fate(Fate::Aborted));
+    assert_eq!(leader.step(write(first)), StepOutcome::NotCommitted);
+
+    let (second, mut third) = (running.attempt(), table.begin(7, 0, None).unwrap());
+    let time = leader.evaluated(write(second)).time;
+    leader.lead_next_term();
+    assert_eq!(leader.step(write(third.attempt())), StepOutcome::NotCommitted);
+    assert!(!third.renew());
+    assert_eq!(leader.step(Step::Ask(second)), StepOutcome::Fate(Fate::Committed(time)));
+    assert_eq!(leader.value(1), Some(1));
+
+    assert_eq!(leader.step(Step::Close), StepOutcome::Done(false), "a commit is unfinished");
+    table.note_finished(second);
+    leader.step(Step::Forget(Vec::new(), 0));
+    leader.lead_next_term();
+    let last = table.begin(7, 0, None).unwrap();
+    assert_eq!(leader.step(write(last.attempt())), StepOutcome::Moved, "it stays closed");
+    assert_eq!(leader.step(Step::Close), StepOutcome::Done(true));
+}
+
+#[test]
+fn a_token_is_known_until_it_expires() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let running = table.begin(7, 0, Some("t".into())).unwrap();
+    assert_eq!(table.begin(7, 0, Some("t".into())).err(), Some(NotBegun::InProgress));
+    let write = |fingerprint, tokens_from_ms, now_ms| {
+        let token = Some(Token { text: "t".into(), fingerprint });
+        let part = Part { agreed_ms: Some(now_ms), ..part([add("a", 1, 1)]) };
+        Step::Commit(Commit { token, tokens_from_ms, ..commit(running.attempt(), part) })
+    };
+    leader.evaluated(write(1, 0, 500));
+    assert_eq!(leader.step(write(1, 500, 900)), StepOutcome::Replayed);
+    assert_eq!(leader.step(write(2, 500, 900)), StepOutcome::TokenReused);
+    let expired = |leader: &Leader, before_ms| {
+        tokens::expired(leader.engine.as_ref(), spec().ranges().tokens, before_ms, 10).unwrap().0
+    };
+    assert!(expired(&leader, 500).is_empty());
+    let old = expired(&leader, 501);
+
+    leader.evaluated(write(2, 501, 900));
+    leader.step(Step::Forget(old.clone(), 501));
+    assert_eq!(leader.step(write(2, 501, 900)), StepOutcome::Replayed, "its new use stays");
+    assert_eq!(leader.value(1), Some(2));
+    leader.step(Step::Forget(old, 901));
+    assert!(expired(&leader, u64::MAX).is_empty());
+}
+
+#[test]
+fn four_megabytes_take_several_entries_that_each_fit_into_the_log() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let running = table.begin(7, 0, None).unwrap();
+    let mut all = part((0..10).map(large));
+    let at_once = Step::Commit(commit(running.attempt(), all.clone()));
+    assert_eq!(leader.step(at_once), StepOutcome::TooLarge);
+    while !all.remaining().is_empty() {
+        all = leader.evaluated(Step::Prepare(Some(owner(1)), all));
+    }
+    while leader.step(Step::Finish(owner(1).attempt, Some(all.time))) != StepOutcome::Done(true) {}
+    assert_eq!(leader.evaluator.counters().item_count, 10);
+    assert!(leader.log.iter().all(|entry| entry.data.len() < 1700 << 10));
+
+    let mut read = Part { returns_items: true, ..Part::default() };
+    leader.serve(PartitionRequest::Write(large(10)));
+    read.actions.extend((0..11).map(|s| Action::read(key("a", s))));
+    let results = leader.evaluated(Step::Prepare(None, read)).results;
+    assert_eq!(results.iter().position(Result::is_err), Some(10), "a read is limited, too");
+}
+
+#[test]
+fn an_item_that_came_and_went_has_another_version() {
+    let mut leader = Leader::on_memory();
+    let version = |leader: &mut Leader| {
+        let read = Part { actions: vec![Action::read(key("a", 1))], ..Part::default() };
+        leader.evaluated(Step::Prepare(None, read)).results.remove(0).unwrap().version
+    };
+    let absent = version(&mut leader);
+    assert_eq!(version(&mut leader), absent);
+    leader.propose_each([put("a", 1, 1), delete("a", 1)]);
+    assert_ne!(version(&mut leader), absent);
+}
+
+#[test]
+fn readers_wait_for_writes_until_they_are_applied() {
+    let mut leader = Leader::on_memory();
+    let (table, items) = (leader.evaluator.lock_table(), [spec().items()]);
+    let check = Part { actions: vec![Action::read(key("a", 9))], ..Part::default() };
+    leader.evaluated(Step::Prepare(Some(owner(1)), check));
+    assert!(table.obstacles(&items).unwrap().is_empty(), "a check changes nothing");
+
+    leader.evaluated(Step::Prepare(Some(owner(2)), part([put("a", 1, 1)])));
+    let running = table.begin(7, 0, None).unwrap();
+    let own = commit(running.attempt(), part([put("a", 2, 1), put("a", 3, 1)]));
+    for step in [Step::Finish(owner(2).attempt, Some(9)), Step::Commit(own)] {
+        let request = PartitionRequest::Transaction(Box::new(step));
+        leader.evaluator.evaluate(request, &mut leader.draft).unwrap();
+        leader.propose();
+        let mut obstacles = table.obstacles(&items).unwrap();
+        assert!(table.update(&mut obstacles) && !obstacles.is_empty());
+        leader.apply_all();
+        assert!(table.update(&mut obstacles) && obstacles.is_empty());
+    }
+    leader.evaluator.stop_leading();
+    assert_eq!(table.state(), LockState::Unknown);
+}
+
+#[test]
+fn a_waiting_request_goes_before_later_transactions() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let _claim = table.claim(item_key(7, &key("a", 1)), owner(2).begun_ms);
+    let mut prepare = |serial| {
+        let step = Step::Prepare(Some(owner(serial)), part([put("a", 1, 1)]));
+        leader.evaluated(step).results.remove(0).map(drop).map_err(|error| error.kind())
+    };
+    assert_eq!(prepare(3), Err(ErrorKind::TransactionConflict));
+    assert_eq!(prepare(2), Ok(()));
+}
+
+#[test]
+fn a_wrong_wall_clock_moves_no_commit_time() {
+    let mut leader = Leader::on_memory();
+    leader.draft.wall_ms = 8 * 3_600_000;
+    leader.serve(PartitionRequest::Write(put("a", 1, 1)));
+    let prepare = Part { agreed_ms: Some(1000), ..part([put("a", 1, 2)]) };
+    let time = leader.evaluated(Step::Prepare(Some(owner(1)), prepare)).time;
+    assert_eq!(time >> WALL_SHIFT, 1000);
+}
+
+#[test]
+fn snapshots_and_checksums_cover_all_records() {
+    let mut leader = Leader::on_memory();
+    let table = leader.evaluator.lock_table();
+    let running = table.begin(7, 0, None).unwrap();
+    let empty = checksum(leader.engine.as_ref(), &spec()).unwrap();
+    leader.evaluated(Step::Prepare(Some(owner(1)), part([put("a", 1, 1)])));
+    let token = Some(Token { text: "t".into(), fingerprint: 1 });
+    let places = vec![owner(1).home()];
+    let records = Commit { token, places, ..commit(running.attempt(), Part::default()) };
+    leader.evaluated(Step::Commit(records));
+    assert_ne!(checksum(leader.engine.as_ref(), &spec()).unwrap(), empty);
+
+    let [copy, _] = engines();
+    install(&mut join(&copy, &spec()), &frames(&leader.applier, 1, 100)).unwrap();
+    let ranges = spec().ranges();
+    for range in [ranges.transactions, ranges.locks, ranges.commits, ranges.tokens] {
+        assert_eq!(pairs(copy.as_ref(), &range).len(), 1);
+        assert_eq!(pairs(copy.as_ref(), &range), pairs(leader.engine.as_ref(), &range));
+    }
+}
+
+fn survives<R: Record + PartialEq>(record: &R) -> bool {
+    let value = record.seal(b"key");
+    R::open(b"key", &value).is_ok_and(|it| it == *record) && R::open(b"other", &value).is_err()
+}
+
+proptest! {
+    #[test]
+    fn records_survive_their_encoding(
+        numbers in any::<[u64; 5]>(),
+        name in "[a-z]{0,255}",
+        image in proptest::option::of(proptest::option::of(any::<Vec<u8>>())),
+        places in 0..4usize,
+    ) {
+        let [hash, term, serial, time, wall_ms] = numbers;
+        let attempt = AttemptId { table_id: 3, hash, term, serial };
+        prop_assert_eq!(AttemptId::of_key(&attempt.key()), Some(attempt));
+        let owner = Owner { attempt, table_name: name.into(), begun_ms: wall_ms };
+        let item = |bytes: Vec<u8>| EncodedItem::from_bytes(Bytes::from(bytes));
+        let intent = image.map_or(Intent::Check, |image| Intent::Write(image.map(item)));
+        let all = survives(&CommitRecord { time, places: vec![owner.home(); places] })
+            && survives(&Lock { owner, prepared: time, intent })
+            && survives(&TokenRecord { fingerprint: hash.into(), wall_ms })
+            && survives(&Summary { commit_time: time, is_closed: places == 0 });
+        prop_assert!(all);
+    }
+
+    #[test]
+    fn any_bytes_are_decoded_or_refused(bytes in proptest::collection::vec(0..4u8, 0..60)) {
+        prop_assert!(fuzz_decode(&[&[1], &bytes[..]].concat()) <= 4);
+    }
+}

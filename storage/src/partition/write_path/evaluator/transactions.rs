@@ -1,0 +1,246 @@
+//! Evaluates the steps of transactions.
+//!
+//! # Invariants
+//! - A step adds at most the image budget to an entry, or one item if that is more (R42).
+//! - Only an attempt that runs commits, and only one that neither runs nor has a commit record is
+//!   reported as aborted. Both are decided here, one after the other (R48).
+//! - Finishing never fails (R52).
+
+use bytes::Bytes;
+
+use stator_model::key::Key;
+
+use super::PartitionEvaluator;
+use super::item_changes::PartitionState;
+use crate::error::Result;
+use crate::item::WALL_SHIFT;
+use crate::key::{EngineKey, item_key};
+use crate::machine::Draft;
+use crate::partition::entry;
+use crate::partition::transactions::records::{Summary, TokenRecord};
+use crate::partition::transactions::{
+    AttemptId, Commit, CommitRecord, Fate, Intent, Lock, Owner, Part, Step, StepOutcome,
+};
+
+/// About the most bytes of a record, besides the names of tables and the image of a lock.
+const RECORD_BYTES: usize = 128;
+
+/// Estimated bytes that finishing adds to an entry.
+const FINISH_WEIGHT_BYTES: usize = 1024;
+
+/// How many commit records of finished attempts a commit deletes, and how many `Forget` does.
+const FORGOTTEN_BY_COMMIT: usize = 4;
+const FORGOTTEN_AT_ONCE: usize = 64;
+
+impl PartitionEvaluator {
+    pub(super) fn step_weight(&self, step: &Step) -> usize {
+        let own = match step {
+            Step::Commit(commit) => {
+                let places = commit.places.iter().map(|place| 16 + place.table_name.len());
+                (2 + FORGOTTEN_BY_COMMIT) * RECORD_BYTES + places.sum::<usize>()
+            }
+            Step::Forget(tokens, _) => {
+                let keys = tokens.iter().map(|key| entry::WRITE_BYTES + key.len());
+                FORGOTTEN_AT_ONCE * RECORD_BYTES / 2 + keys.sum::<usize>()
+            }
+            Step::Finish(..) => FINISH_WEIGHT_BYTES,
+            Step::Prepare(..) | Step::Ask(_) | Step::Close => RECORD_BYTES,
+        };
+        let actions = step.actions().iter().map(|action| self.write_weight(&action.write));
+        own + actions.sum::<usize>().min(self.image_budget_max)
+    }
+
+    pub(super) fn step(&mut self, step: Step, draft: &mut Draft) -> Result<StepOutcome> {
+        let home = match &step {
+            Step::Commit(Commit { attempt, .. }) | Step::Ask(attempt) => Some(attempt),
+            _ => None,
+        };
+        if step.actions().iter().any(|action| !self.spec.owns(action.write.key.hash()))
+            || home.is_some_and(|it| it.table_id != self.spec.table_id || !self.spec.owns(it.hash))
+        {
+            return Ok(StepOutcome::Moved);
+        }
+        match step {
+            Step::Prepare(owner, part) => self.prepare(owner.as_ref(), part, draft),
+            Step::Commit(commit) => self.commit(commit, draft),
+            Step::Finish(attempt, time) => self.finish(attempt, time, draft).map(StepOutcome::Done),
+            Step::Ask(attempt) => Ok(StepOutcome::Fate(match self.ledger.commit(attempt) {
+                Some(record) => Fate::Committed(record.time),
+                None if self.ledger.table.is_running(attempt) => Fate::Running,
+                None => Fate::Aborted,
+            })),
+            Step::Forget(tokens, before_ms) => {
+                self.forget_tokens(tokens, before_ms, draft)?;
+                self.forget_commits(FORGOTTEN_AT_ONCE, draft);
+                Ok(StepOutcome::Done(true))
+            }
+            Step::Close => {
+                self.close(draft);
+                Ok(StepOutcome::Done(!self.ledger.has_commits()))
+            }
+        }
+    }
+
+    fn prepare(
+        &mut self,
+        owner: Option<&Owner>,
+        mut part: Part,
+        draft: &mut Draft,
+    ) -> Result<StepOutcome> {
+        if owner.is_some() && self.state.transactions.is_closed {
+            return Ok(StepOutcome::Moved);
+        }
+        if owner.is_some() && self.ledger.table.is_crowded() {
+            return Ok(StepOutcome::Crowded);
+        }
+        if let Some(Owner { begun_ms, .. }) = owner {
+            let is_claimed = |key: &Key| {
+                self.ledger.table.is_claimed(item_key(self.spec.table_id, key), *begun_ms)
+            };
+            if part.remaining().iter().any(|action| is_claimed(&action.write.key)) {
+                part.give_way(is_claimed);
+            }
+        }
+        let (mut intents, mut bytes) = (Vec::new(), 0);
+        while !part.remaining().is_empty() {
+            let Some(plan) = self.plan(&mut part)? else { continue };
+            let Some(owner) = owner.filter(|_| !part.has_failed()) else { continue };
+            bytes += plan.bytes + owner.table_name.len();
+            if bytes > self.image_budget_max && !intents.is_empty() {
+                part.results.pop();
+                break;
+            }
+            intents.push((plan.key, plan.intent));
+        }
+        if let Some(owner) = owner.filter(|_| !part.has_failed() && !intents.is_empty()) {
+            part.time = self.next_commit_time(&part);
+            for (key, intent) in intents {
+                let lock = Lock { owner: owner.clone(), prepared: part.time, intent };
+                self.set_lock(key, Some(lock), draft);
+            }
+            self.advance_commit_time(part.time, draft);
+        }
+        Ok(StepOutcome::Evaluated(part))
+    }
+
+    fn commit(&mut self, commit: Commit, draft: &mut Draft) -> Result<StepOutcome> {
+        let Commit { attempt, token, tokens_from_ms, is_prepared, places, mut part } = commit;
+        let AttemptId { table_id, hash, .. } = attempt;
+        let token = token.map(|it| {
+            (EngineKey::Token { table_id, hash, text: it.text }.encode(), it.fingerprint)
+        });
+        if let Some((key, fingerprint)) = &token
+            && let Some(known) = self.token(key)?.filter(|it| it.wall_ms >= tokens_from_ms)
+        {
+            let is_same = known.fingerprint == *fingerprint;
+            return Ok(if is_same { StepOutcome::Replayed } else { StepOutcome::TokenReused });
+        }
+        if self.state.transactions.is_closed {
+            return Ok(StepOutcome::Moved);
+        }
+        if !is_prepared || !self.ledger.table.is_running(attempt) {
+            return Ok(StepOutcome::NotCommitted);
+        }
+        let (mut writes, mut bytes) = (Vec::new(), 0);
+        while !part.remaining().is_empty() {
+            let Some(plan) = self.plan(&mut part)? else { continue };
+            let Intent::Write(image) = plan.intent else { continue };
+            bytes += plan.bytes;
+            if bytes > self.image_budget_max && !writes.is_empty() {
+                return Ok(StepOutcome::TooLarge);
+            }
+            writes.push((plan.key, plan.old, image));
+        }
+        if part.has_failed() || writes.is_empty() && places.is_empty() && token.is_none() {
+            return Ok(StepOutcome::Evaluated(part));
+        }
+
+        part.time = self.next_commit_time(&part);
+        if writes.len() > 1 {
+            self.ledger.table.land(writes.iter().map(|(key, ..)| key.clone()), draft.index);
+        }
+        for (key, old, image) in writes {
+            self.write_image(key, &old, image, draft)?;
+        }
+        if !places.is_empty() {
+            self.set_commit(attempt, Some(CommitRecord { time: part.time, places }), draft);
+        }
+        if let Some((key, fingerprint)) = token {
+            let wall_ms = part.agreed_ms.unwrap_or(draft.wall_ms.max(part.time >> WALL_SHIFT));
+            self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
+        }
+        self.forget_commits(FORGOTTEN_BY_COMMIT, draft);
+        self.advance_commit_time(part.time, draft);
+        Ok(StepOutcome::Evaluated(part))
+    }
+
+    /// Releases locks of an attempt, and returns whether none is left.
+    fn finish(&mut self, attempt: AttemptId, time: Option<u64>, draft: &mut Draft) -> Result<bool> {
+        let mut bytes = 0;
+        for key in self.ledger.table.keys_of(attempt) {
+            let Some(lock) = self.ledger.lock(&key).filter(|it| it.owner.attempt == attempt) else {
+                continue;
+            };
+            // Another region may have replaced the item since the prepare.
+            let write = match &lock.intent {
+                Intent::Write(image) if time.is_some() => {
+                    Some((self.find(&key)?.into_old_item(&key)?, image.clone()))
+                }
+                _ => None,
+            };
+            let is_first = bytes == 0;
+            bytes += match &write {
+                Some((old, new)) => self.written_bytes(&key, [old.image.as_ref(), new.as_ref()])?,
+                None => entry::WRITE_BYTES + key.len(),
+            };
+            if bytes > self.image_budget_max && !is_first {
+                return Ok(false);
+            }
+            if let Some((old, image)) = write {
+                self.write_image(key.clone(), &old, image, draft)?;
+            }
+            self.set_lock(key, None, draft);
+            self.advance_commit_time(time.unwrap_or_default(), draft);
+        }
+        Ok(true)
+    }
+
+    fn forget_commits(&mut self, count: usize, draft: &mut Draft) {
+        for attempt in self.ledger.table.take_finished(count) {
+            self.set_commit(attempt, None, draft);
+        }
+    }
+
+    fn forget_tokens(&mut self, keys: Vec<Bytes>, before_ms: u64, draft: &mut Draft) -> Result<()> {
+        let range = self.spec.ranges().tokens;
+        for key in keys.into_iter().filter(|key| range.contains(key)) {
+            // A later transaction may have used the token again.
+            if self.token(&key)?.is_some_and(|token| token.wall_ms < before_ms) {
+                self.set_token(key, None, draft);
+            }
+        }
+        Ok(())
+    }
+
+    fn close(&mut self, draft: &mut Draft) {
+        if !self.state.transactions.is_closed {
+            let transactions = Summary { is_closed: true, ..self.state.transactions };
+            self.push_record(&Summary::key(self.spec.group), Some(&transactions), draft);
+            self.count(draft.index, 0, PartitionState { transactions, ..self.state.clone() });
+        }
+    }
+
+    /// A commit time after this partition's, and after those of the transaction's earlier steps.
+    fn next_commit_time(&self, part: &Part) -> u64 {
+        let wall = part.agreed_ms.unwrap_or_default().min(u64::MAX >> WALL_SHIFT) << WALL_SHIFT;
+        self.state.transactions.commit_time.max(part.time).saturating_add(1).max(wall)
+    }
+
+    /// Raises the partition's commit time. The entry stores it when it is sealed.
+    fn advance_commit_time(&mut self, commit_time: u64, draft: &Draft) {
+        if commit_time > self.state.transactions.commit_time {
+            let transactions = Summary { commit_time, ..self.state.transactions };
+            self.count(draft.index, 0, PartitionState { transactions, ..self.state.clone() });
+        }
+    }
+}
