@@ -163,13 +163,22 @@ pub struct TransactWriteItemsAnswer {
     /// The sizes of the item collections by table, if requested, for tables with local indexes.
     /// Empty if an earlier request with the same token has applied the transaction.
     pub item_collection_metrics: BTreeMap<String, Vec<ItemCollectionMetrics>>,
+    /// Whether an earlier request with the same token has applied the transaction. The consumed
+    /// capacity is then that of reading the items.
+    pub is_replay: bool,
 }
 
 impl TransactWriteItemsAnswer {
     /// Creates an answer.
     #[must_use]
     pub const fn new(metrics: BTreeMap<String, Vec<ItemCollectionMetrics>>) -> Self {
-        Self { item_collection_metrics: metrics }
+        Self { item_collection_metrics: metrics, is_replay: false }
+    }
+
+    /// Creates the answer to a request whose transaction was applied before.
+    #[must_use]
+    pub const fn of_replay() -> Self {
+        Self { item_collection_metrics: BTreeMap::new(), is_replay: true }
     }
 }
 

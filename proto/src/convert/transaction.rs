@@ -89,6 +89,7 @@ impl From<api::TransactWriteItemsAnswer> for v1::TransactWriteItemsResponse {
     fn from(answer: api::TransactWriteItemsAnswer) -> Self {
         Self {
             item_collection_metrics: collections_to_wire(answer.item_collection_metrics),
+            is_replay: answer.is_replay,
             consumed_capacity: Vec::new(),
         }
     }
@@ -98,6 +99,9 @@ impl TryFrom<v1::TransactWriteItemsResponse> for api::TransactWriteItemsAnswer {
     type Error = Error;
 
     fn try_from(answer: v1::TransactWriteItemsResponse) -> Result<Self> {
+        if answer.is_replay {
+            return Ok(Self::of_replay());
+        }
         collections_from_wire(answer.item_collection_metrics).map(Self::new)
     }
 }

@@ -67,6 +67,11 @@ impl CallContext {
         tables.filter_map(|(name, usage)| usage.consumed(&name, meter.level)).collect()
     }
 
+    /// How much the caller wants to know about the consumed capacity.
+    pub(crate) fn capacity_level(&self) -> ReturnConsumedCapacity {
+        self.meter.as_ref().map_or(ReturnConsumedCapacity::None, |meter| meter.level)
+    }
+
     pub(crate) const fn is_metered(&self) -> bool {
         self.meter.is_some()
     }

@@ -39,6 +39,7 @@ use self::disk_reads::DiskReads;
 use self::recent_writes::RecentWrites;
 use self::records::Mirror;
 use self::remote_clocks::RemoteClocks;
+use self::transactions::RecentTokens;
 use crate::admission::Admission;
 use crate::catalog::state::Catalog;
 use crate::clock::Clock;
@@ -68,6 +69,7 @@ pub(crate) struct Service {
     remote_clocks: RemoteClocks,
     feeds: Arc<FeedProgress>,
     recent_writes: RecentWrites,
+    recent_tokens: RecentTokens,
     disk_reads: Arc<DiskReads>,
     router: Arc<Router>,
     admission: Arc<Admission>,
@@ -114,6 +116,7 @@ impl Service {
             remote_clocks: RemoteClocks::default(),
             feeds: context.feeds,
             recent_writes: RecentWrites::default(),
+            recent_tokens: RecentTokens::default(),
             disk_reads: DiskReads::new(resources.runtime.clock.clone(), context.metrics.clone()),
             router: context.router,
             admission: context.admission,

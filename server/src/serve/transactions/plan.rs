@@ -1,0 +1,76 @@
+//! Checks the items of a transaction against their tables, in DynamoDB's order of errors.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use stator_model::error::{CancellationReason, Cause};
+use stator_model::key::Key;
+use stator_model::{Error, ErrorKind, Result};
+
+use crate::catalog::table::Table;
+use crate::context::CallContext;
+use crate::serve::Service;
+
+/// An item of a transaction, with its request as prepared for its table.
+pub(super) struct Planned<P> {
+    pub(super) table: Arc<Table>,
+    pub(super) key: Key,
+    pub(super) prepared: P,
+}
+
+impl<P> Planned<P> {
+    pub(super) fn table_name(&self) -> &str {
+        &self.table.record.name
+    }
+
+    /// The index of the item's partition in its table.
+    pub(super) fn partition(&self) -> usize {
+        self.table.index_of(self.key.hash())
+    }
+}
+
+impl Service {
+    /// Looks up the table of each request, and prepares the request for it.
+    ///
+    /// # Errors
+    /// A missing table, an empty key and two requests for one item refuse the transaction.
+    /// Otherwise the first request that does not fit its table cancels it.
+    pub(super) async fn plan<R, P>(
+        &self,
+        requests: &[R],
+        table_name: impl Fn(&R) -> &str,
+        prepare: impl Fn(&R, &Table) -> Result<(Key, P)>,
+        cx: &CallContext,
+    ) -> Result<Vec<Planned<P>>> {
+        let (mut items, mut misfit) = (Vec::with_capacity(requests.len()), None);
+        for (at, request) in requests.iter().enumerate() {
+            // An error makes the lookup ask the catalog, which only a reported error is worth.
+            let is_reported = |error: &Error| misfit.is_none() || is_refusal(error);
+            let prepare = |table: &Table| match prepare(request, table) {
+                Err(error) if is_reported(&error) => Err(error),
+                prepared => Ok(prepared.ok()),
+            };
+            match self.prepare_for_table(table_name(request), cx, prepare).await {
+                Ok((table, Some((key, prepared)))) => items.push(Planned { table, key, prepared }),
+                Ok((_, None)) => {}
+                Err(error) if is_refusal(&error) => return Err(error),
+                Err(error) => misfit = Some((at, error)),
+            }
+        }
+        let mut seen = HashSet::with_capacity(items.len());
+        if !items.iter().all(|item| seen.insert((item.table.record.id, item.key.bytes()))) {
+            return Err(Error::validation(
+                "Transaction request cannot include multiple operations on one item",
+            ));
+        }
+        let Some((at, error)) = misfit else { return Ok(items) };
+        let mut reasons = vec![CancellationReason::default(); requests.len()];
+        reasons[at] = error.into();
+        Err(Error::transaction_canceled(reasons))
+    }
+}
+
+/// Whether an error of one request is the error of the whole transaction, instead of a reason.
+fn is_refusal(error: &Error) -> bool {
+    error.kind() != ErrorKind::Validation || matches!(error.reason(), Some(Cause::EmptyKey { .. }))
+}

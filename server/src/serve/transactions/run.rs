@@ -1,0 +1,79 @@
+//! Divides a transaction by partition, and has the leader of its home coordinate it.
+
+use stator_consensus::GroupId;
+use stator_model::Result;
+use stator_replicas::transactions::{Call, Reply, Results, Share, Transaction, Verdict, Work};
+use stator_storage::partition::transactions::{Place, Token};
+
+use super::plan::Planned;
+use crate::context::CallContext;
+use crate::routing::other_answer;
+use crate::serve::Service;
+
+/// How a transaction has ended.
+pub(super) enum Outcome {
+    /// The result of each item, in the order of the request.
+    Evaluated(Results),
+    /// The transaction with this token had committed before.
+    Replayed,
+    /// A table has changed, and nothing was written.
+    Outdated,
+}
+
+impl Service {
+    /// Runs a transaction. `work` returns what it does with the items at some positions.
+    pub(super) async fn run<P>(
+        &self,
+        items: &[Planned<P>],
+        work: impl Fn(&[usize]) -> Work,
+        token: Option<Token>,
+        cx: &CallContext,
+    ) -> Result<Outcome> {
+        self.await_transaction_format(cx).await?;
+        let partitions = by_partition(items);
+        let mut shares = partitions.iter().map(|positions| {
+            let Planned { table, key, .. } = &items[positions[0]];
+            let (table_id, table_name) = (table.record.id, table.record.name.as_str().into());
+            let place = Place { table_id, table_name, hash: key.hash() };
+            let more_hashes = positions[1..].iter().map(|at| items[*at].key.hash()).collect();
+            Share { place, more_hashes, work: work(positions) }
+        });
+        let Some(home) = shares.next() else { return Ok(Outcome::Evaluated(Vec::new())) };
+        let place = home.place.clone();
+        let call = Call::Run(Transaction { home, others: shares.collect(), token });
+        match self.call_leader(&place, &call, cx).await? {
+            Some(Reply::Verdict(Verdict::Evaluated(results))) => {
+                in_order(&partitions, results).map(Outcome::Evaluated).ok_or_else(other_answer)
+            }
+            Some(Reply::Verdict(Verdict::Replayed)) => Ok(Outcome::Replayed),
+            Some(_) => Err(other_answer()),
+            None => {
+                items.iter().for_each(|item| self.catalog.tables.remove(item.table_name()));
+                Ok(Outcome::Outdated)
+            }
+        }
+    }
+}
+
+/// Returns the positions of each partition's items. The first position of all is 0.
+fn by_partition<P>(items: &[Planned<P>]) -> Vec<Vec<usize>> {
+    let mut partitions: Vec<(GroupId, Vec<usize>)> = Vec::new();
+    for (at, item) in items.iter().enumerate() {
+        let group = item.table.partitions()[item.partition()].group;
+        match partitions.iter_mut().find(|(known, _)| *known == group) {
+            Some((_, positions)) => positions.push(at),
+            None => partitions.push((group, vec![at])),
+        }
+    }
+    partitions.into_iter().map(|(_, positions)| positions).collect()
+}
+
+/// Sorts the results of the partitions by their positions. `None` unless each item has one.
+fn in_order(partitions: &[Vec<usize>], results: Vec<Results>) -> Option<Results> {
+    partitions.iter().map(Vec::len).eq(results.iter().map(Vec::len)).then(|| {
+        let mut all: Vec<_> =
+            partitions.iter().flatten().zip(results.into_iter().flatten()).collect();
+        all.sort_unstable_by_key(|(at, _)| **at);
+        all.into_iter().map(|(_, result)| result).collect()
+    })
+}
