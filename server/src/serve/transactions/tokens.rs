@@ -106,7 +106,7 @@ mod tests {
 
     use super::*;
 
-    fn token(text: impl ToString, fingerprint: u128) -> Token {
+    fn token(text: impl std::fmt::Display, fingerprint: u128) -> Token {
         Token { text: text.to_string().into(), fingerprint }
     }
 
@@ -143,6 +143,6 @@ mod tests {
         let plain = fingerprint(["a", "b"], ReturnConsumedCapacity::None);
         assert_eq!(fingerprint(["b", "a"], ReturnConsumedCapacity::None), plain);
         assert_ne!(fingerprint(["a", "b"], ReturnConsumedCapacity::Total), plain);
-        assert_eq!(plain, 0);
+        assert_eq!(plain, 307_866_844_072_456_682_362_963_425_659_410_747_008);
     }
 }
