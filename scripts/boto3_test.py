@@ -172,6 +172,35 @@ class ClientTest(unittest.TestCase):
             token = {"NextToken": page["NextToken"]} if "NextToken" in page else None
         self.assertEqual(found, songs)
 
+    def test_transactions(self):
+        client, table = self.client, self.table
+        keys = [{"artist": {"S": "Acme"}, "song": {"S": song}} for song in "abc"]
+        play = {"TableName": table, "Key": keys[0], "UpdateExpression": "ADD plays :one", "ExpressionAttributeValues": {":one": {"N": "1"}}}
+        actions = [{"Update": play}, {"Put": {"TableName": table, "Item": self.item("b")}}]
+        client.transact_write_items(TransactItems=actions)
+        for _ in range(2):
+            client.transact_write_items(TransactItems=actions, ClientRequestToken="once")
+        with self.assertRaises(client.exceptions.IdempotentParameterMismatchException):
+            client.transact_write_items(TransactItems=actions[:1], ClientRequestToken="once")
+        is_new = {"TableName": table, "Key": keys[1], "ConditionExpression": "attribute_not_exists(song)", "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}
+        with self.assertRaises(client.exceptions.TransactionCanceledException) as raised:
+            client.transact_write_items(TransactItems=[{"Update": play}, {"ConditionCheck": is_new}])
+        self.assertIn("[None, ConditionalCheckFailed]", raised.exception.response["Error"]["Message"])
+        failed = {"Code": "ConditionalCheckFailed", "Message": "The conditional request failed", "Item": self.item("b")}
+        self.assertEqual(raised.exception.response["CancellationReasons"], [{"Code": "None"}, failed])
+        found = client.transact_get_items(TransactItems=[{"Get": {"TableName": table, "Key": key}} for key in keys], ReturnConsumedCapacity="TOTAL")
+        self.assertEqual(found["Responses"], [{"Item": keys[0] | {"plays": {"N": "2"}}}, {"Item": self.item("b")}, {}])
+        self.assertEqual(found["ConsumedCapacity"], [{"TableName": table, "CapacityUnits": 6.0, "ReadCapacityUnits": 6.0}])
+
+        statements = [
+            {"Statement": f"EXISTS(SELECT * FROM {table} WHERE artist = 'Acme' AND song = 'a' AND plays = ?)", "Parameters": [{"N": "2"}]},
+            {"Statement": f"INSERT INTO {table} VALUE {{'artist': 'Acme', 'song': 'c'}}"},
+        ]
+        self.assertEqual(client.execute_transaction(TransactStatements=statements)["Responses"], [])
+        with self.assertRaises(client.exceptions.TransactionCanceledException) as raised:
+            client.execute_transaction(TransactStatements=statements)
+        self.assertEqual([reason["Code"] for reason in raised.exception.response["CancellationReasons"]], ["None", "DuplicateItem"])
+
     def test_consumed_capacity(self):
         client, table = self.client, self.table
         item = {**self.item("a"), "lyrics": {"S": "l" * 5000}}

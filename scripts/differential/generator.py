@@ -14,10 +14,11 @@ OF_WRITES = ["ExpressionAttributeNames", "ExpressionAttributeValues", "ReturnVal
 PARAMETERS = {"Query": OF_READS, "Scan": OF_READS, "PutItem": OF_WRITES, "UpdateItem": OF_WRITES, "DeleteItem": OF_WRITES, "GetItem": ["ExpressionAttributeNames", "ProjectionExpression"]}
 OPERATIONS = ["PutItem", "GetItem", "DeleteItem", "UpdateItem", "UpdateItem", "UpdateItem", "Query", "Query", "Query", "Scan", "BatchGetItem", "BatchWriteItem", "CreateTable"]
 STATEMENTS = ["ExecuteStatement", "ExecuteStatement", "ExecuteStatement", "ExecuteStatement", "BatchExecuteStatement"]
-
+TRANSACTIONS = ["TransactWriteItems", "TransactWriteItems", "TransactWriteItems", "TransactGetItems", "ExecuteTransaction", "ExecuteTransaction"]
+SCANS = [("Scan", {"TableName": name, "ConsistentRead": True}) for name in (PLAIN, SORTED)]
 
 # What a sequence can be about, and how often it is.
-KINDS = {"items": 8, "statements": 4, "pages": 3, "streams": 1, "tables": 1}
+KINDS = {"items": 8, "statements": 4, "transactions": 4, "pages": 3, "streams": 1, "tables": 1}
 
 
 class Generator(Tables):
@@ -38,7 +39,10 @@ class Generator(Tables):
         return sequence
 
     def requests_of_statements(self):
-        return [*self.requests_of_items(STATEMENTS), ("Scan", {"TableName": PLAIN, "ConsistentRead": True}), ("Scan", {"TableName": SORTED, "ConsistentRead": True})]
+        return [*self.requests_of_items(STATEMENTS), *SCANS]
+
+    def requests_of_transactions(self):
+        return [*self.requests_of_items(TRANSACTIONS), *SCANS]
 
     def requests_of_pages(self):
         """Writes many items, and reads them page by page."""
@@ -60,13 +64,18 @@ class Generator(Tables):
         self.faults = 0 if is_valid else self.random.choice([0, 0, 1, 1, 1, 1])
         self.names, self.values = {}, {}
         body = getattr(self, operation)()
+        self.move_placeholders(body)
+        if self.fails(0.25):
+            self.spoil(operation, body)
+        return operation, copy.deepcopy(body)
+
+    def move_placeholders(self, body):
+        """Adds the placeholders that expressions have used to a request, and forgets them."""
         if self.names:
             body["ExpressionAttributeNames"] = self.names
         if self.values:
             body["ExpressionAttributeValues"] = self.values
-        if self.fails(0.25):
-            self.spoil(operation, body)
-        return operation, copy.deepcopy(body)
+        self.names, self.values = {}, {}
 
     def spoil(self, operation, body):
         """Removes, replaces or adds a parameter."""

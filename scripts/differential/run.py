@@ -25,7 +25,7 @@ from values import PLAIN, SORTED
 
 # The peer that decides.
 CLOSEST = "dynoxide"
-WRITES = ("PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem", "CreateTable", "UpdateTable", "DeleteTable")
+WRITES = ("PutItem", "UpdateItem", "DeleteItem", "BatchWriteItem", "TransactWriteItems", "ExecuteTransaction", "CreateTable", "UpdateTable", "DeleteTable")
 
 
 def words(answer):
@@ -51,13 +51,21 @@ def shows_other_items(operation, ours, theirs):
     return operation in WRITES and ours[0] != theirs[0]
 
 
-def only_removes(request):
-    """Whether an update only removes attributes. If there is no item, all peers create one for that, which the service does not."""
+def updates_of(request):
+    """The updates of items in a request."""
     operation, body = request
+    elements = body.get("TransactItems")
+    if isinstance(elements, list):
+        return [element["Update"] for element in elements if isinstance(element, dict) and "Update" in element]
+    return [body] if operation == "UpdateItem" else []
+
+
+def only_removes(body):
+    """Whether an update only removes attributes. If there is no item, all peers create one for that, which the service does not."""
     updates = body.get("AttributeUpdates")
     if isinstance(updates, dict):
         return all(isinstance(update, dict) and update.get("Action") == "DELETE" for update in updates.values())
-    return operation == "UpdateItem" and re.match("(REMOVE|DELETE) (?!.*(SET|ADD) )", str(body.get("UpdateExpression")))
+    return re.match("(REMOVE|DELETE) (?!.*(SET|ADD) )", str(body.get("UpdateExpression")))
 
 
 class Comparison:
@@ -136,7 +144,7 @@ class Comparison:
         """The position, Stator's answer and the peers' of the first difference."""
         self.clear()
         for index, request in enumerate(sequence):
-            if only_removes(request) and not self.has_item(request[1]):
+            if any(only_removes(update) and not self.has_item(update) for update in updates_of(request)):
                 continue
             ours, theirs = self.differences(request)
             if theirs:

@@ -106,6 +106,9 @@ class Statements(Items):
             statement += f" WHERE {self.term()}"
         return statement
 
+    def select_item(self, name):
+        return f'SELECT * FROM "{name}" WHERE {self.of_item(name)}'
+
     def insert(self, name):
         return f'INSERT INTO "{name}" VALUE {self.text({"M": self.item(name)})}'
 
@@ -148,10 +151,7 @@ class Statements(Items):
         return self.reports(body)
 
     def BatchExecuteStatement(self):
-        def read(name):
-            return f'SELECT * FROM "{name}" WHERE {self.of_item(name)}'
-
-        kinds = [read] if self.maybe() and not self.fails(0.1) else [self.insert, self.change, self.delete]
+        kinds = [self.select_item] if self.maybe() and not self.fails(0.1) else [self.insert, self.change, self.delete]
         statements = [self.statement(kinds) for _ in range(self.random.choice([1, 2, 2, 3]))]
         for statement in statements:
             if statement["Statement"].startswith("SELECT"):

@@ -2,7 +2,7 @@
 
 import copy
 
-from statements import Statements
+from transactions import Transactions
 from values import PLAIN, SORTED
 
 # A table for the requests of this module.
@@ -42,7 +42,7 @@ def numbered(operation, body, number):
     return body | {"UpdateExpression": text, "ExpressionAttributeNames": names | {"#number": "number"}, "ExpressionAttributeValues": values | {":number": number}}
 
 
-class Tables(Statements):
+class Tables(Transactions):
     def CreateTable(self):
         """Always refused: the name is taken, if nothing else is wrong."""
         body = self.changed(table(self.random.choice([PLAIN, SORTED])))

@@ -7,7 +7,7 @@ use stator_model::expr::{
     Condition, ExpressionKind, KeyCondition, Projection, SortCondition, Substitutions, Update,
 };
 use stator_model::key::Key;
-use stator_model::partiql::{ReadOptions, Statement};
+use stator_model::partiql::{ReadOptions, Statement, TransactStatement};
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{Answer, AttributeValue, EncodedItem, Item, Number, Request};
 use stator_proto::json as as_json;
@@ -220,6 +220,11 @@ pub fn partiql(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let parameters = [AttributeValue::from("text"), 7.into()];
     let used = text.matches('?').count().min(parameters.len());
+    if let Ok(statement) = TransactStatement::parse(text, &parameters[..used]) {
+        for schema in schemas() {
+            drop(statement.plan(&schema, true));
+        }
+    }
     let Ok(statement) = Statement::parse(text, &parameters[..used]) else { return };
     for schema in schemas() {
         let Ok(plan) = statement.plan(&schema, &[], ReadOptions::default()) else { continue };

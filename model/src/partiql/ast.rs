@@ -13,6 +13,17 @@ pub(super) enum Statement {
     Delete(Delete),
 }
 
+impl Statement {
+    pub(super) fn table(&self) -> &str {
+        match self {
+            Self::Select(select) => &select.table,
+            Self::Insert(insert) => &insert.table,
+            Self::Update(update) => &update.table,
+            Self::Delete(delete) => &delete.table,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Select {
     /// The paths to return. Empty for `*`.

@@ -30,14 +30,16 @@
 //! - `expressions`: conditions and changes to the texts that requests contain. `plan`: the tree to
 //!   a request.
 //! - `selection`: what a `SELECT` returns of an item.
+//! - `transaction`: a [`TransactStatement`] can also be `EXISTS(SELECT …)`, and becomes an element
+//!   of a transaction.
 //!
 //! # Invariants
 //! - The parser recurses [`NESTING_LEVELS_MAX`](crate::limits::NESTING_LEVELS_MAX) levels at most.
-//! - A statement has [`STATEMENT_CHARS_MAX`] characters at most.
+//! - A statement has [`STATEMENT_CHARS_MAX`](crate::limits::STATEMENT_CHARS_MAX) characters at most.
 //!
 //! # Caveats
 //! - A value of `SET` is the sum or difference of two operands at most.
-//! - Joins, aggregates, aliases and `EXISTS` are refused.
+//! - Joins, aggregates and aliases are refused.
 
 mod ast;
 mod expressions;
@@ -47,11 +49,12 @@ mod plan;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 pub use plan::{Plan, ReadOptions, StatementAnswer};
+pub use transaction::{TransactPlan, TransactStatement};
 
 use crate::error::{Error, Result};
-use crate::limits::STATEMENT_CHARS_MAX;
 use crate::value::AttributeValue;
 
 /// A parsed statement.
@@ -62,28 +65,21 @@ impl Statement {
     /// Parses a statement. Each `?` stands for the next parameter.
     ///
     /// # Errors
-    /// `ValidationException` with DynamoDB's text if the statement is invalid or too long, or if
-    /// there are too few parameters.
+    /// `ValidationException` with DynamoDB's text if the statement is invalid or too long, if there
+    /// are too few parameters, or for `EXISTS`, which needs a [`TransactStatement`].
     pub fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Self> {
-        if text.chars().nth(STATEMENT_CHARS_MAX).is_some() {
-            let shown: String = text.chars().take(STATEMENT_CHARS_MAX).collect();
-            return Err(Error::validation(format!(
-                "1 validation error detected: Value '{shown}...' at 'statement' failed to satisfy constraint: \
-                 Member must have length less than or equal to {STATEMENT_CHARS_MAX}"
-            )));
+        match parser::parse(text, parameters)? {
+            parser::Parsed::Plain(statement) => Ok(Self(statement)),
+            parser::Parsed::Exists(_) => Err(Error::validation(
+                "EXISTS can only be used in ExecuteTransaction write requests.",
+            )),
         }
-        parser::parse(text, parameters).map(Self)
     }
 
     /// Returns the name of the table that the statement reads or writes.
     #[must_use]
     pub fn table_name(&self) -> &str {
-        match &self.0 {
-            ast::Statement::Select(select) => &select.table,
-            ast::Statement::Insert(insert) => &insert.table,
-            ast::Statement::Update(update) => &update.table,
-            ast::Statement::Delete(delete) => &delete.table,
-        }
+        self.0.table()
     }
 
     /// Whether the statement is a `SELECT`.

@@ -14,7 +14,7 @@ use super::lexer::{Token, TokenKind, tokens};
 use super::selection::column;
 use crate::error::{Error, Result};
 use crate::expr::path::{Element, Path};
-use crate::limits::TOP_LEVEL;
+use crate::limits::{STATEMENT_CHARS_MAX, TOP_LEVEL};
 use crate::value::AttributeValue;
 
 /// Words that cannot be a name unless they are in quotes.
@@ -61,11 +61,30 @@ struct Parser<'a> {
     parameters_used: usize,
 }
 
+/// A statement of any kind.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Parsed {
+    Plain(Statement),
+    /// `EXISTS(SELECT …)`, which only transactions accept.
+    Exists(Select),
+}
+
 /// Reads a whole statement.
-pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Statement> {
+pub(super) fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Parsed> {
+    if text.chars().nth(STATEMENT_CHARS_MAX).is_some() {
+        let shown: String = text.chars().take(STATEMENT_CHARS_MAX).collect();
+        return Err(Error::validation(format!(
+            "1 validation error detected: Value '{shown}...' at 'statement' failed to satisfy constraint: \
+             Member must have length less than or equal to {STATEMENT_CHARS_MAX}"
+        )));
+    }
     let tokens = tokens(text);
     let mut parser = Parser { text, tokens, at: 0, parameters, parameters_used: 0 };
-    let statement = parser.statement()?;
+    let statement = if parser.peek().is("EXISTS") && parser.peek_second().is_symbol("(") {
+        Parsed::Exists(parser.exists()?)
+    } else {
+        Parsed::Plain(parser.statement()?)
+    };
     parser.finish()?;
     // Too few parameters are an error, but extra parameters are ignored.
     if parser.parameters_used > parameters.len() {
@@ -99,6 +118,15 @@ impl<'a> Parser<'a> {
         } else {
             Err(malformed("Expected data manipulation"))
         }
+    }
+
+    /// Reads `EXISTS(SELECT …)`, whose first two tokens the caller has seen.
+    fn exists(&mut self) -> Result<Select> {
+        self.at += 2;
+        self.expect_word("SELECT", "Expected SELECT after EXISTS")?;
+        let select = self.select()?;
+        self.expect(")", "Expected RIGHT_PAREN")?;
+        Ok(select)
     }
 
     fn finish(&mut self) -> Result<()> {

@@ -1,11 +1,13 @@
 //! Converts statements to requests.
 //!
 //! `reads` plans `SELECT`, and `writes` plans `INSERT`, `UPDATE` and `DELETE`. `keys` splits a
-//! `SELECT` into one request for each of the `branches` of its `WHERE` clause.
+//! `SELECT` into one request for each of the `branches` of its `WHERE` clause. `transaction`
+//! plans the statements of a transaction.
 
 mod branches;
 mod keys;
 mod reads;
+mod transaction;
 mod writes;
 
 use super::Statement;
@@ -66,8 +68,12 @@ impl Statement {
                 reads::select(select, schema, global_indexes, options)
             }
             ast::Statement::Insert(insert) => writes::insert(insert, schema),
-            ast::Statement::Update(update) => writes::update(update, schema),
-            ast::Statement::Delete(delete) => writes::delete(delete, schema),
+            ast::Statement::Update(update) => {
+                writes::update(update, schema, check_key_type).map(writes::plan)
+            }
+            ast::Statement::Delete(delete) => {
+                writes::delete(delete, schema, check_key_type).map(writes::plan)
+            }
         };
         plan.map_err(without_expression)
     }
@@ -108,12 +114,15 @@ impl Plan {
 
     fn reword(&self, error: Error) -> Error {
         match (&self.request, error.kind()) {
-            (Request::PutItem(_), ErrorKind::ConditionalCheckFailed) => {
-                Error::new(ErrorKind::DuplicateItem, "Duplicate primary key exists in table")
-            }
+            (Request::PutItem(_), ErrorKind::ConditionalCheckFailed) => duplicate_item(),
             _ => without_expression(error),
         }
     }
+}
+
+/// The error of an `INSERT` whose item exists.
+pub(super) fn duplicate_item() -> Error {
+    Error::new(ErrorKind::DuplicateItem, "Duplicate primary key exists in table")
 }
 
 /// Removes prefixes such as `Invalid FilterExpression: ` from an error message, because the client
@@ -150,6 +159,12 @@ impl Substitutions {
 
 /// Refuses a value that the key attribute cannot have.
 fn check_key_type(attribute: &KeyAttribute, value: &AttributeValue) -> Result<()> {
+    check_scalar(attribute, value)?;
+    check_schema_type(attribute, value)
+}
+
+/// Refuses a value of a type that no key can have.
+fn check_scalar(attribute: &KeyAttribute, value: &AttributeValue) -> Result<()> {
     use AttributeValue::{B, N, S};
     let name = &attribute.name;
     if !matches!(value, S(_) | N(_) | B(_)) {
@@ -158,7 +173,7 @@ fn check_key_type(attribute: &KeyAttribute, value: &AttributeValue) -> Result<()
             value.type_name()
         )));
     }
-    check_schema_type(attribute, value)
+    Ok(())
 }
 
 /// Refuses a value whose type is not that of the key attribute.

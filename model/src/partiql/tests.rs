@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Plan, ReadOptions, Statement};
+use super::{Plan, ReadOptions, Statement, TransactPlan, TransactStatement};
 use crate::api::{
     Answer, DeleteItemAnswer, Names, PutItemAnswer, Request, UpdateItemAnswer, Values,
 };

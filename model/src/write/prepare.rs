@@ -13,6 +13,7 @@ use crate::expr::{Condition, ExpressionKind, Substitutions, Update};
 use crate::key::{Key, LocalIndexKey};
 use crate::limits::{ITEM_BYTES_MAX, LOGGED_WRITE_BYTES_MAX};
 use crate::schema::KeySchema;
+use crate::size::item_size;
 
 impl PutItem {
     /// Checks the write against the table's key schema and parses its expressions.
@@ -125,12 +126,17 @@ impl TransactAction {
     /// an update without an expression: only its condition counts, not its [`Decision`].
     ///
     /// # Errors
-    /// The errors of the same write outside a transaction.
+    /// The errors of the same write outside a transaction. A put is also too large if its item and
+    /// its entries in local indexes are too large together.
     ///
     /// [`Decision`]: super::Decision
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         let write = match self {
-            Self::Put(it) => it.prepare(schema)?,
+            Self::Put(it) => {
+                let write = it.prepare(schema)?;
+                check_size_with_local_indexes(&it.item, &write.key, schema)?;
+                write
+            }
             Self::Update(it) => it.prepare(schema)?,
             Self::Delete(it) => it.prepare(schema)?,
             Self::Check(it) => PreparedWrite {
@@ -199,10 +205,29 @@ pub(crate) fn check_size(item: &EncodedItem) -> Result<EncodedItem> {
 pub(crate) fn canonical_item(item: &EncodedItem) -> Result<(EncodedItem, usize)> {
     let (item, size) = item.clone().canonicalize()?;
     if size > ITEM_BYTES_MAX || item.as_bytes().len() > LOGGED_WRITE_BYTES_MAX {
-        let error = Error::validation("Item size has exceeded the maximum allowed size");
-        return Err(error.with_code(ErrorCode::ItemTooLarge));
+        return Err(too_large());
     }
     Ok((item, size))
+}
+
+/// Refuses an item that exceeds the size limit together with its entries in local indexes.
+fn check_size_with_local_indexes(item: &EncodedItem, key: &Key, schema: &KeySchema) -> Result<()> {
+    if schema.local_indexes.is_empty() {
+        return Ok(());
+    }
+    let size = item.check()?.size;
+    let mut total = size;
+    for index in &schema.local_indexes {
+        if LocalIndexKey::of_item(index, key, item)?.is_some() {
+            total += index.attributes_of(schema, item)?.as_ref().map_or(size, item_size);
+        }
+    }
+    if total > ITEM_BYTES_MAX { Err(too_large()) } else { Ok(()) }
+}
+
+fn too_large() -> Error {
+    let error = Error::validation("Item size has exceeded the maximum allowed size");
+    error.with_code(ErrorCode::ItemTooLarge)
 }
 
 fn prepare_put(

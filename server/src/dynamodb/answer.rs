@@ -43,13 +43,11 @@ pub(super) fn write_batch_write(
     consumed: &[ConsumedCapacity],
 ) -> serde_json::Result<Vec<u8>> {
     let unprocessed = answer.unprocessed_items.iter();
-    let metrics = answer.item_collection_metrics.iter();
-    let metrics = metrics.map(|(name, metrics)| (name, metrics.iter().map(Metrics::new).collect()));
     serde_json::to_vec(&BatchWriteBody {
         unprocessed_items: unprocessed
             .map(|(name, writes)| (name, writes.iter().map(UnprocessedWrite::new).collect()))
             .collect(),
-        item_collection_metrics: metrics.collect(),
+        item_collection_metrics: metrics_by_table(&answer.item_collection_metrics),
         consumed_capacity: consumed.iter().map(Consumed::new).collect(),
     })
 }
@@ -88,6 +86,12 @@ pub(super) fn write_page(
     serde_json::to_vec(&page)
 }
 
+pub(super) fn metrics_by_table(
+    tables: &BTreeMap<String, Vec<ItemCollectionMetrics>>,
+) -> BTreeMap<&String, Vec<Metrics<'_>>> {
+    tables.iter().map(|(name, all)| (name, all.iter().map(Metrics::new).collect())).collect()
+}
+
 pub(super) fn encoded(items: &[EncodedItem]) -> Vec<Encoded<'_>> {
     items.iter().map(Encoded).collect()
 }
@@ -114,7 +118,7 @@ struct WriteItemBody<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Metrics<'a> {
+pub(super) struct Metrics<'a> {
     item_collection_key: TypedItem<'a>,
     #[serde(rename = "SizeEstimateRangeGB")]
     size_estimate_range_gb: [f64; 2],
@@ -134,7 +138,8 @@ impl<'a> Metrics<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Consumed<'a> {
     table_name: &'a str,
-    capacity_units: f64,
+    #[serde(flatten)]
+    total: Units,
     #[serde(skip_serializing_if = "Option::is_none")]
     table: Option<Units>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -147,17 +152,37 @@ pub(super) struct Consumed<'a> {
 #[serde(rename_all = "PascalCase")]
 struct Units {
     capacity_units: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    read_capacity_units: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    write_capacity_units: Option<f64>,
+}
+
+/// What a transaction has used its capacity for. Other operations do not report this.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum UnitKind {
+    Read,
+    Write,
 }
 
 impl<'a> Consumed<'a> {
     pub(super) fn new(consumed: &'a ConsumedCapacity) -> Self {
-        let units = |capacity_units: f64| Units { capacity_units };
+        Self::of_kind(consumed, None)
+    }
+
+    /// Repeats each number as `ReadCapacityUnits` or `WriteCapacityUnits`, if `kind` is given.
+    pub(super) fn of_kind(consumed: &'a ConsumedCapacity, kind: Option<UnitKind>) -> Self {
+        let units = |capacity_units: f64| Units {
+            capacity_units,
+            read_capacity_units: (kind == Some(UnitKind::Read)).then_some(capacity_units),
+            write_capacity_units: (kind == Some(UnitKind::Write)).then_some(capacity_units),
+        };
         let all = |indexes: &'a BTreeMap<String, f64>| {
             indexes.iter().map(|(name, used)| (name.as_str(), units(*used))).collect()
         };
         Self {
             table_name: &consumed.table_name,
-            capacity_units: consumed.capacity_units,
+            total: units(consumed.capacity_units),
             table: consumed.table.map(units),
             local_secondary_indexes: all(&consumed.local_secondary_indexes),
             global_secondary_indexes: all(&consumed.global_secondary_indexes),

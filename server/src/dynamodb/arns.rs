@@ -32,6 +32,9 @@ impl TableArns {
                 self.restore_keys(&mut answer.unprocessed_items);
                 self.restore_keys(&mut answer.item_collection_metrics);
             }
+            Answer::TransactWriteItems(answer) => {
+                self.restore_keys(&mut answer.item_collection_metrics);
+            }
             // Other answers do not name the tables of the request.
             _ => {}
         }

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use serde::Serialize;
 use serde_json::{Map, Value};
-use stator_model::error::{Applied, Cause};
+use stator_model::error::{Applied, CancellationReason, Cause};
 use stator_model::expr::ExpressionKind;
 use stator_model::{Error, ErrorKind};
-use stator_proto::json::TypedItem;
+use stator_proto::json::{Encoded, TypedItem};
 
 use super::value::is_unreadable;
 use crate::entry::Failure;
@@ -94,10 +95,14 @@ impl Refusal {
                 add("__type", &format!("com.amazon.coral.service#{}", denial.exception));
                 add("message", &denial.message);
             }
+            Self::Error(error) if error.kind() == ErrorKind::TransactionCanceled => {
+                return cancellation(error)
+                    .unwrap_or_else(|error| Self::Error(super::unwritable(error)).body());
+            }
             Self::Error(error) => {
                 add("__type", &exception(error.kind()));
                 if !error.message().is_empty() {
-                    add("message", error.message());
+                    add(message_member(error.kind()), error.message());
                 }
                 if let Some(Ok(item)) = error.item().map(stator_model::EncodedItem::decode) {
                     // Converting an item to a JSON value cannot fail.
@@ -107,6 +112,49 @@ impl Refusal {
             }
         }
         Value::Object(body).to_string().into_bytes()
+    }
+}
+
+/// Encodes the error of a cancelled transaction. Its reasons can contain megabytes of items, so
+/// they are written directly.
+fn cancellation(error: &Error) -> serde_json::Result<Vec<u8>> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Body<'a> {
+        #[serde(rename = "__type")]
+        exception: String,
+        message: &'a str,
+        cancellation_reasons: Vec<Reason<'a>>,
+    }
+
+    #[derive(Serialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Reason<'a> {
+        code: &'static str,
+        #[serde(skip_serializing_if = "str::is_empty")]
+        message: Cow<'a, str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        item: Option<Encoded<'a>>,
+    }
+
+    let reasons = error.cancellation_reasons().iter();
+    let reasons = reasons.map(|CancellationReason { code, message, item, .. }| Reason {
+        code: code.name(),
+        message: shortened(message),
+        item: item.as_ref().map(Encoded),
+    });
+    serde_json::to_vec(&Body {
+        exception: exception(error.kind()),
+        message: error.message(),
+        cancellation_reasons: reasons.collect(),
+    })
+}
+
+/// The member that contains an exception's text, as the service model spells it.
+const fn message_member(kind: ErrorKind) -> &'static str {
+    match kind {
+        ErrorKind::TransactionInProgress | ErrorKind::IdempotentParameterMismatch => "Message",
+        _ => "message",
     }
 }
 

@@ -169,7 +169,7 @@ pub(super) fn returns_old(fields: &mut Fields<'_>) -> bool {
     fields.is("ReturnValuesOnConditionCheckFailure", "ALL_OLD")
 }
 
-fn returns_metrics(fields: &mut Fields<'_>) -> bool {
+pub(super) fn returns_metrics(fields: &mut Fields<'_>) -> bool {
     fields.is("ReturnItemCollectionMetrics", "SIZE")
 }
 

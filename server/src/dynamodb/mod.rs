@@ -9,9 +9,9 @@
 //!    generated shape of the operation ([`stator_model::shape`]). A value of the wrong JSON type
 //!    ends the request with a `SerializationException`.
 //! 2. [`check`] compares it with the bounds in the shape, and reports all violations together.
-//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy` and
-//!    `streams`. The call then passes the node's [`Entry`] once, under its own name. `partiql`
-//!    converts statements after that, when it has their table.
+//! 3. `typed` converts it to a request of [`stator_model::api`], with `items`, `legacy`,
+//!    `transactions` and `streams`. The call then passes the node's [`Entry`] once, under its own
+//!    name. `partiql` converts statements after that, when it has their table.
 //! 4. `table_call` does the operations on a table, which has settings and tags that the typed API
 //!    does not have. `tables` and `schema` read their parameters, and `changing` adjusts the table
 //!    description in the answer to a change.
@@ -50,6 +50,7 @@ mod tables;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod typed;
 mod value;
 
@@ -108,6 +109,7 @@ enum Work {
     Policy(PolicyCall),
     Statement(partiql::Execution),
     Statements(partiql::Batch),
+    Transaction(partiql::Transaction),
 }
 
 impl Call {
@@ -144,6 +146,7 @@ impl Call {
         match &self.work {
             Work::Statement(statement) if statement.is_read() => Access::ReadItems,
             Work::Statements(batch) if batch.is_read() => Access::ReadItems,
+            Work::Transaction(transaction) if transaction.is_read() => Access::ReadItems,
             _ => self.kind.access(),
         }
     }
@@ -166,10 +169,10 @@ impl Call {
             Work::Policy(call) => vec![call.table_name.as_str()],
             Work::Statement(statement) => vec![statement.table_name()],
             Work::Statements(batch) => batch.table_names(),
+            Work::Transaction(transaction) => transaction.table_names(),
         };
         // A statement that writes may become an update.
-        let is_update =
-            matches!(self.work, Work::Statement(_) | Work::Statements(_)) && self.access().writes();
+        let is_update = self.access() == Access::WriteItems;
         let memory = if is_update { Memory::MessageTwice } else { self.kind.memory() };
         Action { access: self.access(), memory, ..Action::new(self.kind, tables, body_bytes) }
     }
@@ -218,6 +221,7 @@ impl Call {
             },
             Work::Statement(statement) => Box::pin(statement.answer(node, cx)).await,
             Work::Statements(batch) => Box::pin(batch.answer(node, cx)).await,
+            Work::Transaction(transaction) => Box::pin(transaction.answer(node, cx)).await,
         };
         body.map_err(|error| error::worded(operation, error).into())
     }
@@ -320,6 +324,9 @@ fn convert_others(kind: OperationKind, mut fields: Fields<'_>) -> Result<Work> {
     match kind {
         OperationKind::ExecuteStatement => partiql::Execution::read(fields).map(Work::Statement),
         OperationKind::BatchExecuteStatement => partiql::Batch::read(fields).map(Work::Statements),
+        OperationKind::ExecuteTransaction => {
+            partiql::Transaction::read(fields).map(Work::Transaction)
+        }
         OperationKind::DescribeEndpoints => Ok(Work::Endpoints),
         _ => typed::read(kind, fields).map(Work::Request),
     }

@@ -15,11 +15,15 @@ const EXPRESSIONS: [&str; 4] =
 /// Refuses an item or key with an invalid value. PutItem, UpdateItem and DeleteItem check it before
 /// their other parameters.
 pub(super) fn check_written(operation: &str, fields: &Fields<'_>) -> Result<()> {
-    let name = match operation {
-        "PutItem" => "Item",
-        "UpdateItem" | "DeleteItem" => "Key",
-        _ => return Ok(()),
-    };
+    match operation {
+        "PutItem" => check_target("Item", fields),
+        "UpdateItem" | "DeleteItem" => check_target("Key", fields),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses an invalid value in the member `name`, which is the item or key of a write.
+pub(super) fn check_target(name: &str, fields: &Fields<'_>) -> Result<()> {
     match fields.get(name) {
         Some(Document::Item(Err(invalid))) if !is_unreadable(&invalid.error) => {
             Err(invalid.error.clone())

@@ -1,4 +1,4 @@
-//! PartiQL: `ExecuteStatement` and `BatchExecuteStatement`.
+//! PartiQL: `ExecuteStatement`, `BatchExecuteStatement` and `ExecuteTransaction`.
 //!
 //! A statement runs as a request of [`stator_model::api`]. The keys and indexes of its table decide
 //! which one.
@@ -7,6 +7,7 @@ mod batch;
 #[cfg(test)]
 mod tests;
 mod token;
+mod transaction;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use stator_model::{EncodedItem, Result};
 use stator_proto::json::{Encoded, TypedItem};
 
 pub(crate) use self::batch::Batch;
+pub(crate) use self::transaction::Transaction;
 use super::answer::{Consumed, encoded};
 use super::fields::Fields;
 use super::items::returns_old;

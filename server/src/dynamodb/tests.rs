@@ -12,6 +12,7 @@ pub(super) mod reads;
 mod regions;
 mod streams;
 pub(super) mod tables;
+mod transactions;
 
 use serde_json::{Value, json};
 use stator_model::Item;
@@ -263,8 +264,8 @@ fn tables_are_checked_before_they_are_created() {
 #[test]
 fn unknown_operations_are_named() {
     let kind = "com.amazon.coral.service#UnknownOperationException".to_owned();
-    let text = "Stator does not support the operation TransactGetItems".to_owned();
-    assert_eq!(refusal("TransactGetItems", "{}"), (kind, Some(text)));
+    let text = "Stator does not support the operation RestoreTableToPointInTime".to_owned();
+    assert_eq!(refusal("RestoreTableToPointInTime", "{}"), (kind, Some(text)));
     assert!(Call::read(None, b"{}").is_err());
     assert!(Call::read(Some("Other.GetItem"), b"{}").is_err());
 }

@@ -8,6 +8,7 @@ use stator_model::api::{
 
 use super::answer::{write_batch_get, write_batch_write, write_got, write_item, write_page};
 use super::fields::Fields;
+use super::transactions::{self, TransactionBody};
 use super::{items, operations, streams, tables};
 
 /// Converts the fields of a request.
@@ -22,6 +23,8 @@ pub(super) fn read(kind: OperationKind, mut fields: Fields<'_>) -> Result<Reques
         Kind::Scan => items::scan(fields)?.into(),
         Kind::BatchGetItem => items::batch_get_item(fields)?.into(),
         Kind::BatchWriteItem => items::batch_write_item(fields)?.into(),
+        Kind::TransactGetItems => transactions::transact_get_items(fields)?.into(),
+        Kind::TransactWriteItems => transactions::transact_write_items(fields)?.into(),
         Kind::ListTables => tables::list_tables(fields).into(),
         Kind::UpdateTimeToLive => update_time_to_live(fields).into(),
         Kind::DescribeTimeToLive => DescribeTimeToLive { table_name: fields.table_name() }.into(),
@@ -83,6 +86,15 @@ pub(super) fn write(
         }
         Answer::BatchGetItem(it) => return write_batch_get(it, consumed),
         Answer::BatchWriteItem(it) => return write_batch_write(it, consumed),
+        Answer::TransactGetItems(it) => {
+            // An item that its projection leaves empty looks like a missing one.
+            let items = it.items.iter().map(Option::as_ref);
+            let items = items.map(|item| item.filter(|item| !item.as_bytes().is_empty()));
+            return serde_json::to_vec(&TransactionBody::of_read(items, consumed));
+        }
+        Answer::TransactWriteItems(it) => {
+            return serde_json::to_vec(&TransactionBody::of_write(it, consumed));
+        }
         Answer::ListStreams(it) => return serde_json::to_vec(&streams::write_list(it)),
         Answer::DescribeStream(it) => {
             return serde_json::to_vec(&streams::write_description(&it.stream));

@@ -175,6 +175,11 @@ async fn every_operation_over_http_is_denied() {
         let body = serde_json::json!({"Statement": statement}).to_string();
         guarded.http("ExecuteStatement", &body, true).await;
         assert_eq!(guarded.was_asked("client", "ExecuteStatement"), access);
+        let both = [statement.replace("songs", "more"), statement.to_owned()];
+        let both = both.map(|text| serde_json::json!({"Statement": text}));
+        let body = serde_json::json!({"TransactStatements": both}).to_string();
+        guarded.http("ExecuteTransaction", &body, true).await;
+        assert_eq!(guarded.was_asked("client", "ExecuteTransaction"), access);
     }
     guarded.assert_unchanged().await;
 }

@@ -171,8 +171,29 @@ proptest! {
         check_select(&Tree::And(albums.into(), either.into()))?;
     }
 
+    /// `EXISTS` is true exactly if its `SELECT` would return the item. Album 3 has no items.
+    #[test]
+    fn exists_checks_the_item_of_its_key(album in 0..4, track in 0..4, tree in tree()) {
+        // A condition in `OR` cannot be taken for a part of the key.
+        let text = format!(
+            "EXISTS(SELECT * FROM tracks WHERE album = '{album}' AND ({} OR never = 1) AND track = {track})",
+            tree.text()
+        );
+        let plan = TransactStatement::parse(&text, &[])?.plan(&schema(), false)?;
+        let TransactPlan::Write(action) = plan else { panic!("not an action: {plan:?}") };
+        let (check, table) = (action.prepare(&schema())?, table());
+        let stored = table.0.get(check.key.bytes());
+        prop_assert_eq!(stored.is_some(), album < 3);
+        let is_selected = stored.is_some_and(|item| tree.holds(&item.decode().expect("an item")));
+        let failure = check.evaluate(&schema(), stored).err().map(|error| error.kind());
+        prop_assert_eq!(failure, (!is_selected).then_some(ErrorKind::ConditionalCheckFailed));
+    }
+
     #[test]
     fn any_text_is_a_statement_or_refused(text in "([A-Za-z'\"(){}<>=?.,0-9-]| SELECT | FROM | WHERE | SET | AND ){0,60}") {
         let _ = plan(&text, &[1.into()]);
+        for text in [format!("EXISTS({text}"), format!("EXISTS(SELECT * FROM t WHERE {text})"), text] {
+            let _ = TransactStatement::parse(&text, &[1.into()]).and_then(|it| it.plan(&schema(), true));
+        }
     }
 }

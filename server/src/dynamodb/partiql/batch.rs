@@ -7,6 +7,7 @@ use futures::future::join_all;
 use serde::Serialize;
 use stator_model::api::{ConsumedCapacity, Request};
 use stator_model::codec::key_of_encoded;
+use stator_model::error::CancellationReason;
 use stator_model::key::Key;
 use stator_model::partiql::Plan;
 use stator_model::schema::KeySchema;
@@ -202,25 +203,12 @@ struct StatementError<'a> {
 impl<'a> Response<'a> {
     fn new(outcome: &'a Outcome<'a>) -> Self {
         let error = outcome.item.as_ref().err().map(|error| StatementError {
-            code: code(error.kind()),
+            // A batch has the same codes as a cancelled transaction.
+            code: CancellationReason::from(error.clone()).code.name(),
             message: error.message(),
             item: error.item().map(Encoded),
         });
         let item = outcome.item.as_ref().ok().and_then(Option::as_ref);
         Self { error, item: item.map(Encoded), table_name: outcome.table_name }
-    }
-}
-
-/// DynamoDB's code for the error of a statement in a batch.
-const fn code(kind: ErrorKind) -> &'static str {
-    match kind {
-        ErrorKind::Validation => "ValidationError",
-        ErrorKind::ConditionalCheckFailed => "ConditionalCheckFailed",
-        ErrorKind::DuplicateItem => "DuplicateItem",
-        ErrorKind::ResourceNotFound => "ResourceNotFound",
-        ErrorKind::ItemCollectionSizeLimitExceeded => "ItemCollectionSizeLimitExceeded",
-        ErrorKind::ProvisionedThroughputExceeded => "ProvisionedThroughputExceeded",
-        ErrorKind::Throttling => "ThrottlingError",
-        _ => "InternalServerError",
     }
 }

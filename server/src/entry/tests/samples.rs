@@ -20,9 +20,12 @@ pub(super) fn tables_of(kind: OperationKind) -> &'static [&'static str] {
     use OperationKind as Kind;
     match kind {
         Kind::CreateTable | Kind::CreateTableWithCopies => &["new"],
-        Kind::BatchGetItem | Kind::BatchWriteItem | Kind::BatchExecuteStatement => {
-            &["more", "songs"]
-        }
+        Kind::BatchGetItem
+        | Kind::BatchWriteItem
+        | Kind::BatchExecuteStatement
+        | Kind::TransactGetItems
+        | Kind::TransactWriteItems
+        | Kind::ExecuteTransaction => &["more", "songs"],
         Kind::ListStreams | Kind::ListTagsOfResource => &["songs"],
         _ if kind.name().starts_with("List") => &[],
         _ if matches!(kind.access(), Access::ReadCluster | Access::ChangeCluster) => &[],
@@ -62,6 +65,8 @@ pub(super) fn typed() -> Vec<Request> {
     let changed = EncodedItem::encode(&item("changed"));
     let keys = KeysAndAttributes { keys: vec![key()], ..Default::default() };
     let deletes = both.clone().map(|name| (name, vec![WriteRequest::Delete(key())]));
+    let get = |table_name| GetItem { table_name, key: key(), ..Default::default() };
+    let delete = |table_name| DeleteItem { table_name, key: key(), ..Default::default() }.into();
     let stream_arn = STREAM_ARN.to_owned();
     let requests: Vec<Request> = vec![
         new_table("new").into(),
@@ -79,6 +84,8 @@ pub(super) fn typed() -> Vec<Request> {
         of_songs!(Query),
         of_songs!(Scan),
         of_songs!(Watch),
+        TransactGetItems::new(both.clone().map(get).into()).into(),
+        TransactWriteItems::new(both.clone().map(delete).into()).into(),
         BatchGetItem { request_items: both.map(|name| (name, keys.clone())).into() }.into(),
         BatchWriteItem { request_items: deletes.into(), ..Default::default() }.into(),
         ListStreams { table_name: Some(songs()), ..Default::default() }.into(),
@@ -128,6 +135,11 @@ pub(super) fn json(operation: &str) -> String {
         "BatchGetItem" => json!({"Keys": [key]}),
         _ => json!([{"DeleteRequest": {"Key": key}}]),
     };
+    let element = |table| {
+        let target = json!({"TableName": table, "Key": key});
+        json!({"Get": target, "Delete": target})
+    };
+    let statements = json!([{"Statement": DELETE.replace("songs", "more")}, {"Statement": DELETE}]);
     let body = json!({
         "TableName": if operation == "CreateTable" { "new" } else { "songs" },
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
@@ -139,7 +151,9 @@ pub(super) fn json(operation: &str) -> String {
         "KeyConditionExpression": "id = id",
         "RequestItems": {"more": share, "songs": share},
         "Statement": DELETE,
-        "Statements": [{"Statement": DELETE.replace("songs", "more")}, {"Statement": DELETE}],
+        "Statements": statements,
+        "TransactStatements": statements,
+        "TransactItems": [element("more"), element("songs")],
         "ResourceArn": TABLE_ARN,
         "Tags": [{"Key": "a", "Value": "b"}],
         "TagKeys": ["a"],

@@ -10,7 +10,7 @@ use crate::dynamodb::Client;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT};
 
 /// An item of about `bytes` bytes, with the keys of both indexes.
-fn song(artist: &str, bytes: usize) -> Value {
+pub(super) fn song(artist: &str, bytes: usize) -> Value {
     json!({
         "artist": {"S": artist}, "song": {"S": "a"}, "year": {"N": "1971"}, "label": {"S": "Road"},
         "lyrics": {"S": "l".repeat(bytes)},
@@ -18,7 +18,7 @@ fn song(artist: &str, bytes: usize) -> Value {
 }
 
 /// Creates a table of three partitions, with a local index by year and a global one by label.
-async fn create(client: &mut Client) {
+pub(super) async fn create(client: &mut Client) {
     let key = |name: &str, kind: &str| json!({"AttributeName": name, "KeyType": kind});
     let attribute = |name: &str, kind: &str| json!({"AttributeName": name, "AttributeType": kind});
     client

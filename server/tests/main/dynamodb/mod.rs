@@ -5,6 +5,7 @@ mod http;
 mod legacy;
 mod partiql;
 mod tables;
+mod transactions;
 
 use std::time::Duration;
 
