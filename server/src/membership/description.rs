@@ -11,7 +11,7 @@ use stator_proto::v1;
 
 use super::Membership;
 use crate::context::CallContext;
-use crate::formats::FIRST;
+use crate::formats::{FIRST, NEWEST};
 use crate::status::copies::count_copies;
 use crate::status::moves::evacuations;
 use crate::status::partitions::describe_partitions;
@@ -99,7 +99,7 @@ pub(crate) async fn describe_cluster(
     let cluster_id = membership.peers.as_ref().and_then(|peers| peers.cluster_id());
     let (partitions, partition_count) = describe_partitions(&cluster);
     let written = membership.catalog.written_format();
-    let is_upgrading = (FIRST..membership.config.newest_format).contains(&written);
+    let is_upgrading = (FIRST..NEWEST).contains(&written);
     v1::DescribeClusterResponse {
         cluster_id: cluster_id.unwrap_or_default(),
         answering_node_id: membership.record.id.0,
