@@ -8,9 +8,14 @@
 # Measures Stator as the SDKs use it, beside etcd, PostgreSQL and an older build, and prints a table of results and targets:
 #   [STATOR=PROGRAM] scripts/compare.sh --sdks [--old PROGRAM] [--quick] [--rounds N] [--seconds N] [ROW]...
 # This takes about a quarter of an hour. `scripts/compare.sh --sdks --help` lists the rows.
+#
+# Measures transactions on three nodes, as ratios of PutItem and beside etcd and PostgreSQL, with their targets:
+#   [STATOR=PROGRAM] scripts/compare.sh --transactions [--short] [--quick] [--rounds N] [--seconds N]
+# This takes about eight minutes, and about three with --short.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 if [[ ${1-} == --sdks ]]; then PYTHONPATH=$(dirname "$0") exec python3 -m compare "${@:2}"; fi
+if [[ ${1-} == --transactions ]]; then exec "$0" --sdks transactions transfer "${@:2}"; fi
 cd "$(dirname "$0")/.."
 cargo build --target-dir target --release
 exec cargo run --manifest-path benches/bars/Cargo.toml --target-dir target --release --features peers -- --compare "$@"

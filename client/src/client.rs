@@ -1,6 +1,5 @@
 //! The client: a transport, a retry policy and a timeout.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,32 +8,20 @@ use stator_model::api::{
 };
 use stator_model::error::{Applied, ErrorKind};
 use stator_model::schema::{IndexStatus, TableStatus};
-use stator_model::{Answer, Request};
 use stator_proto::operation::Effect;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use crate::entropy::Entropy;
-use crate::error::{Error, Result, is_late};
+use crate::error::Result;
 use crate::retry::{Decision, RetryPolicy};
-use crate::transport::{CallOptions, Transport};
+use crate::transport::Transport;
 
+mod attempts;
 #[cfg(test)]
 pub(crate) mod tests;
 
 /// The default timeout of a call, which includes all attempts.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-
-/// How long the client waits past the deadline, so that the transport can return its own, more
-/// detailed timeout error.
-const GRACE: Duration = Duration::from_millis(100);
-
-/// The longest timeout. A longer one could overflow the clock.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-
-/// Returns `now + time`, with `time` capped at [`TIMEOUT_MAX`].
-fn add_timeout(now: Instant, time: Duration) -> Instant {
-    now + time.min(TIMEOUT_MAX)
-}
 
 /// A client of a Stator database. It is cheap to clone, and clones share connections and routes.
 ///
@@ -359,96 +346,6 @@ impl Client {
             Decision::Wait(pause) => Some(pause),
             Decision::Stop => None,
         }
-    }
-
-    async fn attempts(
-        &self,
-        request: Request,
-        wanted: RequestOptions,
-        settings: CallSettings,
-    ) -> Result<(Answer, AnswerDetails)> {
-        let shared = &*self.shared;
-        let effect = Effect::of(&request);
-        let mut policy = shared.retry.clone();
-        if let Some(resend) = settings.resend_uncertain {
-            policy.resend_uncertain_writes = resend;
-        }
-        let mut now = Instant::now();
-        let deadline = add_timeout(now, settings.timeout.unwrap_or(shared.timeout));
-        let request_id = shared.entropy.request_id();
-        let mut uncertain_before = None;
-        let mut last_error: Option<stator_model::Error> = None;
-        let mut attempt = 1;
-        loop {
-            // If the retry pause ran past the deadline, return the previous attempt's error, which
-            // is more useful than a timeout.
-            if now >= deadline
-                && let Some(error) = last_error
-            {
-                return Err(Error::of_request(final_error(error, uncertain_before), request_id));
-            }
-            let mut until = deadline;
-            if effect == Effect::Read {
-                until = until.min(add_timeout(now, policy.read_attempt_timeout));
-            }
-            let options =
-                CallOptions { deadline: until.into_std(), request_id: Arc::clone(&request_id) };
-            let until = until + GRACE;
-            let answer = shared.transport.call_with(&request, options, wanted.clone());
-            let error = match in_time(answer, until, effect).await {
-                Ok(answered) => return Ok(answered),
-                Err(error) => error,
-            };
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            let jitter = shared.entropy.fraction();
-            match policy.decide(&error, effect, attempt, remaining, jitter) {
-                Decision::Wait(pause) => sleep(pause).await,
-                Decision::Stop => {
-                    // If this attempt timed out before it reached a node, return the previous
-                    // attempt's error, which is more useful.
-                    let error = last_error.filter(|_| is_late(&error)).unwrap_or(error);
-                    let error = final_error(error, uncertain_before);
-                    return Err(Error::of_request(error, request_id));
-                }
-            }
-            if effect == Effect::Write && error.applied() == Applied::Unknown {
-                uncertain_before.get_or_insert(error.clone());
-            }
-            last_error = Some(error);
-            attempt += 1;
-            now = Instant::now();
-        }
-    }
-}
-
-/// Waits for an answer until a deadline.
-async fn in_time<T>(
-    answering: impl Future<Output = stator_model::Result<T>>,
-    until: Instant,
-    effect: Effect,
-) -> stator_model::Result<T> {
-    let text = "The deadline passed without an answer";
-    match timeout_at(until, answering).await {
-        Ok(result) => result,
-        Err(_) if effect == Effect::Read => {
-            Err(stator_model::Error::new(ErrorKind::DeadlineExceeded, text))
-        }
-        Err(_) => Err(stator_model::Error::uncertain(text)),
-    }
-}
-
-/// Returns `error`, made uncertain if an earlier attempt may have been applied. That attempt's
-/// write could be the cause of `error`, for example of a failed condition.
-fn final_error(
-    error: stator_model::Error,
-    uncertain_before: Option<stator_model::Error>,
-) -> stator_model::Error {
-    match uncertain_before {
-        Some(before) if error.applied() == Applied::No => stator_model::Error::uncertain(format!(
-            "{} (a retry failed: {error})",
-            before.message()
-        )),
-        _ => error,
     }
 }
 

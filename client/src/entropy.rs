@@ -1,4 +1,4 @@
-//! Random numbers for jitter and request ids. They need not be secret.
+//! Random numbers for jitter, request ids and tokens. They need not be secret.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,6 +28,12 @@ impl Entropy {
     pub(crate) fn fraction(&self) -> f64 {
         // Keep the top 53 bits, which an `f64` can represent exactly.
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
+    }
+
+    /// Generates the token of a transaction. Two generators can reach the same state, so half of
+    /// its bits come from the machine.
+    pub(crate) fn token(&self) -> String {
+        format!("{:016x}{:016x}", self.next(), stator_machine::random())
     }
 
     /// Generates a unique request id.

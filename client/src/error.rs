@@ -4,7 +4,10 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use stator_model::error::{Applied, Cause, ErrorKind};
+
+use crate::serde_item::from_item;
 
 /// Whether the error means that the deadline passed before any node was reached. Some nodes may not
 /// have been tried.
@@ -60,6 +63,24 @@ impl Error {
     #[must_use]
     pub fn is_conditional_check_failed(&self) -> bool {
         self.kind() == ErrorKind::ConditionalCheckFailed
+    }
+
+    /// Whether a transaction was cancelled, and has changed nothing.
+    /// [`cancellation_reasons`](stator_model::Error::cancellation_reasons) has one reason for each
+    /// of its actions.
+    #[must_use]
+    pub fn is_transaction_canceled(&self) -> bool {
+        self.kind() == ErrorKind::TransactionCanceled
+    }
+
+    /// Converts the item in the cancellation reason of an action, counted from 0. A reason has an
+    /// item if the action asked for it, its condition was false, and the item exists.
+    ///
+    /// # Errors
+    /// `ValidationException` if the item does not fit the type.
+    pub fn cancellation_item_as<T: DeserializeOwned>(&self, action: usize) -> Result<Option<T>> {
+        let item = self.cancellation_reasons().get(action).and_then(|reason| reason.item.as_ref());
+        item.map(|item| from_item(item.decode()?)).transpose()
     }
 
     /// Whether the table, index or stream does not exist, or is not ready.

@@ -7,7 +7,7 @@
 //! table is missing, and every 30 seconds while they are in use.
 //!
 //! Small requests for one item use a [lane](stator_proto::lane), a plain connection to the same
-//! node, if there is one.
+//! node, if there is one. So do small transactions, which are routed by their first item.
 //!
 //! # Which node receives a request
 //! First the leader of the item's partition (for an eventually consistent read, any of its

@@ -1,8 +1,8 @@
 //! The Rust client of Stator, a replicated key-value database modelled on DynamoDB.
 //!
 //! [`Client`] builds requests with a fluent API and sends them through a [`Transport`]: over gRPC ([`GrpcTransport`]) or to a node in the
-//! same process. It retries reads, and writes that were certainly not applied ([`retry`]). Every
-//! other failure is returned as an [`Error`], which says whether a write failed or may have been
+//! same process. It retries reads, transactions, and writes that were certainly not applied
+//! ([`retry`]). Every other failure is returned as an [`Error`], which says whether a write failed or may have been
 //! applied.
 //!
 //! ```
@@ -45,7 +45,8 @@
 //! # }
 //! ```
 //!
-//! - [`client`]: the client. [`request`]: the request builders, paginators and batches.
+//! - [`client`]: the client. [`request`]: the request builders, paginators, batches and
+//!   transactions.
 //! - [`api`]: typed requests, for [`Client::execute`] and for your own transports.
 //! - [`transport`] and [`grpc`]: how requests are sent. [`retry`]: when they are sent again.
 //! - [`follow`]: the changes of a table. [`watch`]: the items of a table, then their changes.
@@ -99,7 +100,9 @@ pub use stator_model::api::{
     ConsumedCapacity, EventName, ItemCollectionMetrics, KeysAndAttributes, ReturnConsumedCapacity,
     ReturnValues, Select, ShardIteratorType, WatchFrom, WriteRequest,
 };
-pub use stator_model::error::{Applied, ErrorCode, ErrorKind, Retry};
+pub use stator_model::error::{
+    Applied, CancellationCode, CancellationReason, ErrorCode, ErrorKind, Retry,
+};
 pub use stator_model::schema::{
     GlobalIndex, GlobalIndexDescription, IndexProjection, IndexStatus, KeyType, StreamView,
     TableDescription, TableStatus,

@@ -9,6 +9,7 @@ pub mod item;
 pub mod read;
 pub mod stream;
 pub mod table;
+pub mod transaction;
 
 /// Defines a builder with its struct, constructor and call settings.
 macro_rules! builder {

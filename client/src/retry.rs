@@ -2,7 +2,8 @@
 //!
 //! The client retries reads, and writes that were certainly not applied. It retries a write with an
 //! unknown outcome only if the caller allows it, because even a plain put is not idempotent: a
-//! repeated put can overwrite another client's later write.
+//! repeated put can overwrite another client's later write. A transaction has a token, which
+//! makes it idempotent, so the client always retries it.
 //!
 //! Pauses grow exponentially and are random ("full jitter"), so that clients that failed together
 //! do not retry together. If a pause would exceed the deadline, the error is returned at once.
@@ -64,6 +65,7 @@ pub struct RetryPolicy {
     /// have no such limit, because the outcome of an abandoned write is unknown.
     pub read_attempt_timeout: Duration,
     /// Whether to retry writes that may have been applied. They may then be applied twice.
+    /// Transactions are retried in any case, and are applied only once.
     pub resend_uncertain_writes: bool,
 }
 

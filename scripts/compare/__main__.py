@@ -39,6 +39,7 @@ def parse_options() -> argparse.Namespace:
     add("--seconds", type=positive, metavar="N", help="measure a turn for this long [default: 4]")
     add("--latency-seconds", type=positive, metavar="N", help="the same for latency [default: 60]")
     add("--quick", action="store_true", help="try the rows: few records, one round of one second")
+    add("--short", action="store_true", help="run two rounds with turns of two seconds")
     options = parser.parse_intermixed_args()
     for row in set(options.rows) - set(table.ROWS):
         parser.error(f'invalid row "{row}": expected one of {", ".join(table.ROWS)}')
@@ -73,8 +74,8 @@ def create_lab(options: argparse.Namespace) -> experiments.Lab:
     return experiments.Lab(
         program=release_build(),
         old=old,
-        rounds=options.rounds or (1 if options.quick else 3),
-        seconds=options.seconds or (1 if options.quick else 4),
+        rounds=options.rounds or (1 if options.quick else 2 if options.short else 3),
+        seconds=options.seconds or (1 if options.quick else 2 if options.short else 4),
         latency_seconds=options.latency_seconds or (1 if options.quick else 60),
         is_quick=options.quick,
         missing=missing,

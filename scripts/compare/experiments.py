@@ -28,6 +28,10 @@ SLOW_GET, SLOW_A = "get, slow disk", "YCSB A, slow disk"
 CACHED_GET = "cached get at 1,000/s"
 CLIENT_LOAD, EMBEDDED_LOAD = "{}, Rust client", "{}, embedded"
 
+PUT, LOCAL, TRANSFER, TEN = "put", "transact-local", "transfer", "transact-ten"
+LONE_TRANSFER = "transfer, 1 caller"
+TRANSACTION_PARTITIONS = 12
+
 LIGHT_RATE = 1000
 CACHED_RECORDS = 100
 # One caller gets more items a second only if nearly all of its reads avoid the delay.
@@ -101,6 +105,31 @@ def throughput(lab: Lab, rows: set[str], folder: Path) -> None:
             servers.fill(lab.records)
         for workload, names in plan.items():
             lab.compare(workload, lab.load(workload), {name: databases[name] for name in names})
+
+
+def transactions(lab: Lab, rows: set[str], folder: Path) -> None:
+    """Transactions and puts in one table on three nodes, and the transfer beside other databases."""
+    table = ("--table=bench", f"--partitions={TRANSACTION_PARTITIONS}")
+    with stator.cluster(lab.program, folder / "stator") as nodes, contextlib.ExitStack() as stack:
+        client, http = (it.with_arguments(*table) for it in (nodes.client(), nodes.http()))
+        client.fill(lab.records)
+        if "transactions" in rows:
+            for callers, clients in ((MANY_CALLERS, 64), (ONE_CALLER, 1)):
+                loads = [replace(lab.load(it), clients=clients) for it in (PUT, LOCAL, TRANSFER, TEN)]
+                turns = {it.workload: functools.partial(client.measure, it) for it in loads}
+                lab.take_turns(callers, turns)
+        if "transfer" in rows:
+            databases: dict[str, Database] = {CLIENT: client, HTTP: http}
+            if ETCD not in lab.missing:
+                members = stack.enter_context(etcd.cluster(lab.program, folder))
+                databases[ETCD] = members = members.with_arguments(*table)
+                members.fill(lab.records)
+            if POSTGRES not in lab.missing:
+                databases[POSTGRES] = servers = stack.enter_context(postgres.cluster())
+                servers.fill(lab.records)
+                servers.add_balances()
+            lab.compare(TRANSFER, lab.load(TRANSFER), databases)
+            lab.compare(LONE_TRANSFER, replace(lab.load(TRANSFER), clients=1), databases)
 
 
 def bare(lab: Lab, _rows: set[str], folder: Path) -> None:
@@ -200,6 +229,7 @@ def _two_builds(deployment: str, name: str, lab: Lab, _rows: set[str], _folder: 
 
 EXPERIMENTS: dict[tuple[str, ...], Experiment] = {
     ("put", "get", "grpc"): throughput,
+    ("transactions", "transfer"): transactions,
     ("bare",): bare,
     ("latency",): latency,
     ("cpu",): cpu,

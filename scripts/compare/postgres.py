@@ -53,6 +53,11 @@ SCRIPTS = {
     + f"\\set stamp random({10 ** (STAMP_DIGITS - 1)}, {10**STAMP_DIGITS - 1})\n"
     + "INSERT INTO bench VALUES ('user' || :key, :stamp || :filler || :stamp)"
     + " ON CONFLICT (pk) DO UPDATE SET field0 = excluded.field0;\n",
+    # One statement is one transaction and one round trip. It locks the rows in the index's order.
+    "transfer": CHOOSE_KEY
+    + f"\\set other {FIRST_KEY} + (:key - {FIRST_KEY} + random(1, :records - 1)) % :records\n"
+    + "UPDATE bench SET balance = balance + CASE pk WHEN 'user' || :key THEN -1 ELSE 1 END"
+    + " WHERE pk IN ('user' || :key, 'user' || :other);\n",
 }
 
 
@@ -121,8 +126,11 @@ class Postgres:
         self.sql(f"INSERT INTO bench SELECT 'user' || key, '{value}' FROM {keys}")
         self.sql("VACUUM ANALYZE bench")
 
+    def add_balances(self) -> None:
+        self.sql("ALTER TABLE bench ADD balance bigint NOT NULL DEFAULT 0")
+
     def measure(self, load: Load) -> Sample:
-        """Measures uniform puts or gets, as fast as the clients can send them."""
+        """Measures uniform puts, gets or transfers, as fast as the clients can send them."""
         script = self.folder / f"{load.workload}.sql"
         script.write_text(SCRIPTS[load.workload])
         script.chmod(0o644)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from . import experiments as ex
 from .bench import Sample
 
-MEASURES = {"rate": "throughput", "p99_ms": "p99", "cpu_us": "CPU time"}
+MEASURES = {"rate": "throughput", "p50_ms": "median", "p99_ms": "p99", "cpu_us": "CPU time"}
 COMPARISONS = {"at least": operator.ge, "at most": operator.le, "under": operator.lt}
 
 
@@ -20,7 +20,7 @@ class Target:
     load: str
     contender: str
     baseline: str | None
-    bar: float
+    bar: float | None
     goal: float | None
     measure: str = "rate"
     comparison: str = "at least"
@@ -43,6 +43,18 @@ TARGETS = [
     Target("put", "put", ex.HTTP, ex.POSTGRES, 1.2, 2),
     Target("get", "get", ex.HTTP, ex.POSTGRES, 1, 1.5),
     Target("grpc", "put", ex.GRPC, ex.ETCD, 1.7, 2.5),
+    Target("transactions", ex.MANY_CALLERS, ex.LOCAL, ex.PUT, 0.6, None),
+    Target("transactions", ex.MANY_CALLERS, ex.TRANSFER, ex.PUT, 0.2, 0.3),
+    Target("transactions", ex.MANY_CALLERS, ex.TEN, ex.PUT, 0.05, 0.08),
+    *(
+        Target("transactions", ex.ONE_CALLER, workload, ex.PUT, bar, None, "p50_ms", "at most")
+        for workload, bar in ((ex.LOCAL, 1.5), (ex.TRANSFER, 3), (ex.TEN, 5))
+    ),
+    *(
+        Target("transfer", ex.TRANSFER, contender, baseline, None, 1)
+        for contender in (ex.CLIENT, ex.HTTP)
+        for baseline in (ex.ETCD, ex.POSTGRES)
+    ),
     Target("bare", ex.ONE_NODE_GET, ex.HTTP, ex.BARE, 0.6, 0.8),
     Target("latency", ex.STEADY_PUT, ex.HTTP, None, 10, 5, "p99_ms", "under"),
     Target("latency", ex.STEADY_PUT, ex.HTTP, ex.ETCD, 0.25, None, "p99_ms", "at most"),
@@ -78,6 +90,8 @@ def _outcome(target: Target, lab: ex.Lab) -> tuple[str, str, str]:
         verdict = f"invalid: {errors} errors"
     elif target.goal is not None and meets(median, target.goal):
         verdict = "goal met"
+    elif target.bar is None:
+        verdict = "goal missed"
     else:
         verdict = "bar met" if meets(median, target.bar) else "MISSED"
     return target.show(median), f"{target.show(min(values))} to {target.show(max(values))}", verdict
@@ -93,7 +107,7 @@ def verdicts(targets: list[Target], lab: ex.Lab) -> str:
     lines = [["row", "target", "measured", "rounds", "bar", "goal", "result"]]
     for target in targets:
         median, spread, verdict = _outcome(target, lab)
-        bar = f"{target.comparison} {target.show(target.bar)}"
+        bar = "" if target.bar is None else f"{target.comparison} {target.show(target.bar)}"
         goal = "" if target.goal is None else target.show(target.goal)
         lines.append([target.row, target.title(), median, spread, bar, goal, verdict])
     return _markdown(lines)

@@ -41,7 +41,7 @@ pub(super) struct Tally {
     pub(super) errors: u64,
     /// For each kind of error: its count and one example message.
     pub(super) error_kinds: BTreeMap<String, (u64, String)>,
-    /// The number of values that the successful operations have written.
+    /// The number of successful operations that have written values.
     pub(super) values_written: u64,
     /// The number of reads that ended in the window and found no record.
     pub(super) missing: u64,

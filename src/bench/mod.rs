@@ -4,8 +4,8 @@
 //! that their results can be compared.
 //!
 //! # Map
-//! - `options`: the command line. `workload`: the operations, with `distribution`, `records` and
-//!   `rng` under it.
+//! - `options`: the command line. `workload`: the operations, with `distribution`, `records`,
+//!   `transactions` and `rng` under it.
 //! - `pace`: when operations start. `measure`: what is counted, and `timeline`: how that changes
 //!   over time. `cost`: CPU time and disk writes, from `process` and the nodes' metrics.
 //! - `target`: the databases. `load` and `run`: the two phases. `report` and `progress`: the
@@ -33,6 +33,7 @@ mod rng;
 mod run;
 mod target;
 mod timeline;
+mod transactions;
 mod workload;
 
 use std::path::Path;

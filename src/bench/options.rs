@@ -17,6 +17,8 @@ use crate::cli::output::Failure;
 
 /// Where etcd listens by default.
 const ETCD_DEFAULT: &str = "http://127.0.0.1:2379";
+/// The default number of partitions for workloads with transactions.
+const TRANSACTION_PARTITIONS: u32 = 12;
 /// The engine that keeps its data in memory.
 pub(super) const MEMORY_ENGINE: &str = "memory";
 
@@ -95,12 +97,13 @@ pub(crate) struct Bench {
     #[arg(long)]
     no_load: bool,
 
-    /// Use this table, or this prefix for the keys of etcd [default: bench, or bench-ranges for
-    /// workload e]
+    /// Use this table, or this prefix for the keys of etcd [default: bench; bench-ranges for
+    /// workload e; bench-transactions for transactions]
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
 
-    /// Create the table with this many partitions [default: the node's --table-partitions]
+    /// Create the table with this many partitions [default: the node's --table-partitions; 12 for
+    /// transactions]
     #[arg(long, value_name = "COUNT", value_parser = number::from(1..=TABLE_PARTITIONS_MAX))]
     partitions: Option<u32>,
 
@@ -252,7 +255,7 @@ impl Bench {
         }
         writable("--json", self.json.as_deref())?;
         writable("--report", self.report.as_deref())?;
-        let table = if self.workload == Workload::E { "bench-ranges" } else { "bench" };
+        let partitions = self.partitions()?;
         Ok(Settings {
             target: self.target,
             workload: self.workload,
@@ -268,8 +271,8 @@ impl Bench {
             expires,
             rate: self.rate,
             load: !self.no_load && !self.target.is_echo(),
-            table: self.table.unwrap_or_else(|| table.to_owned()),
-            partitions: self.partitions,
+            table: self.table.unwrap_or_else(|| self.workload.table().to_owned()),
+            partitions,
             engine: self.engine,
             dir: self.dir,
             measured: MeasuredProcesses {
@@ -280,6 +283,23 @@ impl Bench {
             json: self.json,
             report: self.report,
         })
+    }
+
+    /// Returns the number of partitions, and checks that the workload's transactions fit the table.
+    fn partitions(&self) -> Result<Option<u32>, Failure> {
+        if !self.workload.has_transactions() {
+            return Ok(self.partitions);
+        }
+        let (name, needed) = (self.workload.name(), self.workload.records_per_write());
+        if self.records < needed {
+            return Err(Failure::usage(format!(
+                "--workload {name} needs --records {needed} or more"
+            )));
+        }
+        if self.workload == Workload::Transfer && self.partitions == Some(1) {
+            return Err(Failure::usage("--workload transfer needs --partitions 2 or more"));
+        }
+        Ok(self.partitions.or(Some(TRANSACTION_PARTITIONS)))
     }
 
     /// Finds the cluster on this machine that is measured, if there is one.

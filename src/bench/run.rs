@@ -16,6 +16,7 @@ use super::progress::Progress;
 use super::records::{Frontier, Values};
 use super::target::{Caller, Target};
 use super::timeline::{Slice, SliceRecorder, Timeline};
+use super::transactions::Partitions;
 use super::workload::{Generator, Operation};
 use crate::cli::output::Failure;
 
@@ -42,8 +43,9 @@ pub(super) async fn run(
 ) -> Result<Run, Failure> {
     let frontier = Arc::new(Frontier::new(settings.records));
     let chooser = Chooser::new(settings.distribution, settings.records);
-    let generator =
-        Generator::new(settings.workload, chooser, frontier.clone(), values, settings.seed);
+    let partitions = Partitions::new(settings.partitions.unwrap_or(1), settings.records);
+    let Settings { workload, seed, .. } = *settings;
+    let generator = Generator::new(workload, chooser, frontier.clone(), values, partitions, seed);
 
     let begin = Instant::now();
     let start = begin + Duration::from_secs(settings.warmup.into());

@@ -25,6 +25,7 @@ use self::dynamodb::{Dynamodb, DynamodbCaller};
 use self::echo::{Echo, EchoCaller};
 use self::echo_http::EchoHttp;
 use self::etcd::{Etcd, EtcdCaller};
+pub(super) use self::stator::key_schema;
 use self::stator::{Stator, StatorCaller};
 use super::cost::MeasuredProcesses;
 use super::options::{Settings, TargetKind};

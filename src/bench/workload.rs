@@ -1,5 +1,5 @@
-//! The workloads: YCSB's core workloads, three with a single kind of operation, and one that keeps
-//! the number of records constant.
+//! The workloads: YCSB's core workloads, three with a single kind of operation, one that keeps
+//! the number of records constant, and three with transactions.
 //!
 //! | | operations | records |
 //! |---|---|---|
@@ -12,6 +12,9 @@
 //! | `e` | 95% ranges of 1 to 100 items, 5% inserts | zipfian |
 //! | `f` | half reads, half read-modify-writes | zipfian |
 //! | `churn` | 40% reads, 40% puts, 20% deletes | uniform |
+//! | `transact-local` | transactions of two puts in one partition | uniform |
+//! | `transfer` | transactions of two conditional updates in two partitions | uniform |
+//! | `transact-ten` | transactions of ten puts in any partitions | uniform |
 //!
 //! Reads are strongly consistent unless the name says otherwise. An item has a key and one other
 //! attribute, which updates change. Reads of `churn` find nothing if the record was deleted. A
@@ -25,6 +28,7 @@ use bytes::Bytes;
 use super::distribution::{Chooser, Distribution};
 use super::records::{Frontier, Layout, Values};
 use super::rng::Rng;
+use super::transactions::{Partitions, Spread};
 
 #[cfg(test)]
 mod tests;
@@ -55,6 +59,12 @@ pub(super) enum Workload {
     F,
     /// 40% reads, 40% puts, 20% deletes: for long runs
     Churn,
+    /// Transactions that put two items in one partition
+    TransactLocal,
+    /// Transactions that move an amount between two items in two partitions
+    Transfer,
+    /// Transactions that put ten items in any partitions
+    TransactTen,
 }
 
 /// The kind of an operation. Reports use this order.
@@ -67,10 +77,11 @@ pub(super) enum Kind {
     Insert,
     ReadModifyWrite,
     Delete,
+    Transaction,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Read,
         Self::Range,
         Self::Update,
@@ -78,6 +89,7 @@ impl Kind {
         Self::Insert,
         Self::ReadModifyWrite,
         Self::Delete,
+        Self::Transaction,
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -89,6 +101,7 @@ impl Kind {
             Self::Insert => "insert",
             Self::ReadModifyWrite => "read_modify_write",
             Self::Delete => "delete",
+            Self::Transaction => "transaction",
         }
     }
 
@@ -111,6 +124,9 @@ impl Workload {
             Self::E => "e",
             Self::F => "f",
             Self::Churn => "churn",
+            Self::TransactLocal => "transact-local",
+            Self::Transfer => "transfer",
+            Self::TransactTen => "transact-ten",
         }
     }
 
@@ -118,6 +134,7 @@ impl Workload {
     pub(super) const fn distribution(self) -> Distribution {
         match self {
             Self::Put | Self::Get | Self::GetEventual | Self::Churn => Distribution::Uniform,
+            Self::TransactLocal | Self::Transfer | Self::TransactTen => Distribution::Uniform,
             Self::A | Self::B | Self::C | Self::E | Self::F => Distribution::Zipfian,
             Self::D => Distribution::Latest,
         }
@@ -138,6 +155,29 @@ impl Workload {
         matches!(self, Self::Put | Self::Get | Self::GetEventual)
     }
 
+    /// The number of records that one operation writes, if it writes.
+    pub(super) const fn records_per_write(self) -> u64 {
+        match self {
+            Self::TransactLocal | Self::Transfer => 2,
+            Self::TransactTen => 10,
+            _ => 1,
+        }
+    }
+
+    /// Whether the workload consists of transactions.
+    pub(super) const fn has_transactions(self) -> bool {
+        self.records_per_write() > 1
+    }
+
+    /// The default name of the table.
+    pub(super) const fn table(self) -> &'static str {
+        match self {
+            Self::E => "bench-ranges",
+            _ if self.has_transactions() => "bench-transactions",
+            _ => "bench",
+        }
+    }
+
     /// The kinds of operations, with their shares in percent.
     const fn mix(self) -> &'static [(Kind, u64)] {
         match self {
@@ -149,6 +189,7 @@ impl Workload {
             Self::E => &[(Kind::Range, 95), (Kind::Insert, 5)],
             Self::F => &[(Kind::Read, 50), (Kind::ReadModifyWrite, 50)],
             Self::Churn => &[(Kind::Read, 40), (Kind::Put, 40), (Kind::Delete, 20)],
+            Self::TransactLocal | Self::Transfer | Self::TransactTen => &[(Kind::Transaction, 100)],
         }
     }
 }
@@ -170,6 +211,11 @@ pub(super) enum Operation {
     ReadModifyWrite { record: u64, value: Bytes },
     /// Delete a record, if it exists.
     Delete { record: u64 },
+    /// Replace several records in one transaction.
+    PutAll { records: Vec<(u64, Bytes)> },
+    /// Move an amount from the first record to the second, if both exist. A database that cannot
+    /// add to a number puts the values instead.
+    Transfer { records: [(u64, Bytes); 2] },
 }
 
 impl Operation {
@@ -182,6 +228,7 @@ impl Operation {
             Self::Insert { .. } => Kind::Insert,
             Self::ReadModifyWrite { .. } => Kind::ReadModifyWrite,
             Self::Delete { .. } => Kind::Delete,
+            Self::PutAll { .. } | Self::Transfer { .. } => Kind::Transaction,
         }
     }
 }
@@ -193,6 +240,7 @@ pub(super) struct Generator {
     chooser: Chooser,
     frontier: Arc<Frontier>,
     values: Values,
+    partitions: Partitions,
     rng: Rng,
 }
 
@@ -204,9 +252,10 @@ impl Generator {
         chooser: Chooser,
         frontier: Arc<Frontier>,
         values: Values,
+        partitions: Partitions,
         seed: u64,
     ) -> Self {
-        Self { workload, chooser, frontier, values, rng: Rng::new(seed, 0) }
+        Self { workload, chooser, frontier, values, partitions, rng: Rng::new(seed, 0) }
     }
 
     /// Copies the generator for another client, with other random numbers.
@@ -231,6 +280,28 @@ impl Generator {
                 Operation::ReadModifyWrite { record: self.record(), value: self.value() }
             }
             Kind::Delete => Operation::Delete { record: self.record() },
+            Kind::Transaction => self.transaction(),
+        }
+    }
+
+    fn transaction(&mut self) -> Operation {
+        let spread = match self.workload {
+            Workload::TransactLocal => Spread::SamePartition,
+            Workload::Transfer => Spread::OtherPartition,
+            _ => Spread::Anywhere,
+        };
+        let mut chosen = vec![self.record()];
+        for _ in 1..self.workload.records_per_write() {
+            let start = self.record();
+            chosen.push(self.partitions.next_record(&chosen, start, spread));
+        }
+        match chosen[..] {
+            [from, to] if self.workload == Workload::Transfer => {
+                Operation::Transfer { records: [from, to].map(|record| (record, self.value())) }
+            }
+            _ => Operation::PutAll {
+                records: chosen.into_iter().map(|record| (record, self.value())).collect(),
+            },
         }
     }
 

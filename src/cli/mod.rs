@@ -3,8 +3,8 @@
 //! # Map
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
-//! - [`table`], [`region`], [`item`], [`query`], [`changes`], [`dump`], [`status`], [`node`],
-//!   [`admin`]: the commands that use a database.
+//! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`changes`], [`dump`], [`status`],
+//!   [`node`], [`admin`]: the commands that use a database.
 //! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line.
 //!   [`key_advice`]: errors about keys. [`number`]: numbers on the command line. [`copies`]: the
 //!   copies of tables.
@@ -41,6 +41,7 @@ mod serve;
 mod status;
 pub(crate) mod stop;
 mod table;
+mod transact;
 mod values;
 mod verify_index;
 
@@ -95,6 +96,7 @@ enum Command {
     Table(table::Table),
     Region(region::Region),
     Item(item::ItemCommand),
+    Transact(transact::Transact),
     Query(query::Query),
     Scan(query::Scan),
     Changes(changes::Changes),
@@ -171,6 +173,7 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Table(table) => table::run(table).await,
             Command::Region(region) => region::run(region).await,
             Command::Item(item) => item::run(item).await,
+            Command::Transact(transact) => transact::run(transact).await,
             Command::Query(query) => query::query(query).await,
             Command::Scan(scan) => query::scan(scan).await,
             Command::Changes(changes) => changes::run(changes).await,

@@ -11,6 +11,8 @@
 //! regions also use the fronts. To cut regions off from each other but not from the clients,
 //! clients use the direct endpoints.
 
+mod output;
+
 use std::fs::{self, OpenOptions};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,10 +23,11 @@ use rustix::process::Signal;
 use stator_test_support::process::{PATIENCE, http_get, program, signal};
 use stator_test_support::relay::{Relay, Way};
 use stator_test_support::small_disk::SmallDisk;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+
+use self::output::read_output;
 
 /// Texts that no node may log, whatever the faults are. The last two are alarms of the background
 /// verification.
@@ -279,6 +282,13 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether a node has ended because a test has asked a coordinator to crash.
+    pub(crate) fn has_crashed(&mut self, node: usize) -> bool {
+        let process = self.nodes[node].process.as_mut();
+        let ended = process.and_then(|process| process.child.try_wait().expect("waited"));
+        ended.and_then(|status| status.code()) == Some(crate::crashes::EXIT_CODE)
+    }
+
     /// Sends a signal to a node if it is running.
     pub(crate) fn signal(&self, node: usize, sent: Signal) {
         let process = self.nodes[node].process.as_ref();
@@ -373,26 +383,5 @@ impl Cluster {
         // Replace the file atomically, because the node may read it at any time.
         let (file, new) = (self.file(node, ".toml"), self.file(node, ".toml.new"));
         fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
-    }
-}
-
-/// Reads from a node's output where it listens, and when it is ready.
-async fn read_output(
-    stdout: ChildStdout,
-    at: watch::Sender<Option<SocketAddr>>,
-    admin: watch::Sender<String>,
-    is_ready: watch::Sender<bool>,
-) {
-    let mut lines = BufReader::new(stdout).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        if let Some((_, address)) = line.split_once(" listens on http://") {
-            at.send_replace(address.parse().ok());
-        }
-        if let Some((_, address)) = line.split_once("admin port: http://") {
-            admin.send_replace(address.to_owned());
-        }
-        if line == "ready" {
-            is_ready.send_replace(true);
-        }
     }
 }

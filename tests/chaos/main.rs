@@ -19,12 +19,15 @@
 //!   real ones. [`nemesis`] causes the faults on a [`cluster`], through [`relay`]s. [`gray`]: gray
 //!   failures.
 //! - [`members`]: nodes are lost, wiped and drained, and others take their places.
+//! - [`bank`]: transfers and audits in transactions. [`crashes`]: their coordinators crash.
 //! - [`serving`]: whether every node serves again soon after each fault, with small disks and logs.
 //! - [`callers`]: the load. [`record`]: histories. [`replicas`]: compares replicas.
 
 #![allow(clippy::print_stdout)]
 
+mod bank;
 mod cluster;
+mod crashes;
 mod gray;
 mod members;
 mod nemesis;
@@ -46,6 +49,7 @@ use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{self, Caller, Callers};
 use stator_test_support::workload::record;
 
+use crate::bank::Bank;
 use crate::cluster::Cluster;
 use crate::options::Long;
 use crate::plan::Fault;
@@ -54,19 +58,46 @@ const PARTITIONS: u32 = 4;
 /// The timeout of a call after the last fault.
 const CALL: Duration = Duration::from_secs(5);
 
+/// The load of a round. The callers of single items always run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Load {
+    Plain,
+    /// The bank runs, too.
+    Bank,
+    /// The same, and a coordinator crashes during each replacement of a node.
+    BankWithCrashes,
+}
+
+impl Load {
+    async fn open_bank(self, endpoints: &[String], seed: u64) -> Result<Option<Bank>, String> {
+        if self == Self::Plain { Ok(None) } else { Bank::open(endpoints, seed).await.map(Some) }
+    }
+}
+
+/// Checks the bank, if the round has one, and prints its summary.
+async fn close_bank(bank: Option<Bank>, dir: &Path) -> Result<(), String> {
+    if let Some(bank) = bank {
+        println!("  bank: {}", bank.close(dir).await?);
+    }
+    Ok(())
+}
+
 type Running<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 type Scenario = for<'a> fn(&'a Path) -> Running<'a>;
 
 /// The scenarios of `cargo test`. The last one is a round with a fixed plan.
-const SCENARIOS: [(&str, Scenario); 8] = [
+const SCENARIOS: [(&str, Scenario); 9] = [
     ("a follower without its leader", |dir| Box::pin(gray::a_follower_without_its_leader(dir))),
     ("a leader without its followers", |dir| Box::pin(gray::a_leader_without_its_followers(dir))),
     ("a paused leader", |dir| Box::pin(gray::a_paused_leader(dir))),
     ("a leader with a slow disk", |dir| Box::pin(gray::a_leader_with_a_slow_disk(dir))),
     ("every node serves again", |dir| Box::pin(serving::run(serving::Run::SHORT, dir))),
     ("two regions", |dir| Box::pin(regions::round(0, regions::short(), dir))),
-    ("all founders are replaced", |dir| Box::pin(members::run(0, members::SHORT.to_vec(), dir))),
-    ("a short round", |dir| Box::pin(round(3, 0, plan::short(), dir))),
+    ("all founders are replaced", |dir| {
+        Box::pin(members::run(0, members::SHORT.to_vec(), Load::Bank, dir))
+    }),
+    ("coordinators crash in a bank", |dir| Box::pin(crash_at_each_step(dir))),
+    ("a short round", |dir| Box::pin(round(3, 0, plan::short(), Load::Bank, dir))),
 ];
 
 fn main() -> ExitCode {
@@ -112,10 +143,11 @@ fn play_seed(long: &Long, seed: u64) -> bool {
         let name = format!("every node serves again, seed {seed}");
         return play(&name, keep, |dir| Box::pin(serving::run(run, dir)));
     }
-    if let Some(count) = long.replace {
+    let load = if long.bank { Load::BankWithCrashes } else { Load::Plain };
+    if let Some(count) = long.replacements(seed) {
         let departures = long.departures().iter().copied().cycle().take(count).collect();
         let name = format!("{count} nodes are replaced, seed {seed}");
-        return play(&name, keep, |dir| Box::pin(members::run(seed, departures, dir)));
+        return play(&name, keep, |dir| Box::pin(members::run(seed, departures, load, dir)));
     }
     if long.regions {
         let plan = regions::draw(seed, 1000 * long.seconds, long.kinds());
@@ -125,7 +157,7 @@ fn play_seed(long: &Long, seed: u64) -> bool {
     match long.plan_of(seed) {
         Ok((nodes, plan)) => {
             let name = format!("seed {seed}");
-            play(&name, keep, |dir| Box::pin(round(nodes, seed, plan, dir)))
+            play(&name, keep, |dir| Box::pin(round(nodes, seed, plan, load, dir)))
         }
         Err(why) => {
             println!("{why}");
@@ -164,18 +196,34 @@ fn play(name: &str, keep: Option<&Path>, run: impl FnOnce(&Path) -> Running<'_>)
     ended.is_ok()
 }
 
+/// Crashes a coordinator at each step of a transaction.
+async fn crash_at_each_step(dir: &Path) -> Result<(), String> {
+    round(3, 0, plan::crashes(), Load::Bank, dir).await?;
+    let counts = crashes::counts(dir);
+    if counts == [1; 3] { Ok(()) } else { Err(format!("a step had no crash: {counts:?}")) }
+}
+
 /// Runs a plan on a new cluster under load, and checks everything.
-async fn round(nodes: usize, seed: u64, plan: Vec<Fault>, dir: &Path) -> Result<(), String> {
+async fn round(
+    nodes: usize,
+    seed: u64,
+    plan: Vec<Fault>,
+    load: Load,
+    dir: &Path,
+) -> Result<(), String> {
     plan::save(dir, &plan).map_err(|error| error.to_string())?;
     let mut cluster = Cluster::start(dir, nodes).await?;
     let endpoints = cluster.endpoints();
     callers::create(&endpoints, PARTITIONS).await;
     let call_log = CallLog::new();
     let callers = Callers::start(&endpoints, seed, Duration::from_millis(20), &call_log);
-    let survived = match nemesis::carry_out(&mut cluster, &plan, &call_log, dir).await {
-        Ok(()) => callers.are_served().await,
-        Err(why) => Err(why),
+    let survived = async {
+        let bank = load.open_bank(&endpoints, seed).await?;
+        nemesis::carry_out(&mut cluster, &plan, &call_log, dir).await?;
+        callers.are_served().await?;
+        close_bank(bank, dir).await
     };
+    let survived = survived.await;
     callers.stop().await;
     let summary = check_history(dir, &endpoints, call_log, survived).await?;
     cluster.check_nodes().await?;

@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use stator::GrpcTransport;
 use stator_proto::v1::DescribeClusterResponse;
 use stator_sim::rng::Rng;
-use stator_test_support::process::{PATIENCE, Running, finish, program};
+use stator_test_support::process::{PATIENCE, Running, finish, program, runs};
 use stator_test_support::relay::{Relay, Way};
 use stator_test_support::workload::call_log::CallLog;
 use stator_test_support::workload::callers::{self, Callers};
@@ -22,9 +22,14 @@ use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::alarm_in;
-use crate::{PARTITIONS, check_history};
+use crate::crashes::{self, crash_coordinator};
+use crate::plan::Kind;
+use crate::{Load, PARTITIONS, check_history, close_bank};
 
 const NODES: usize = 3;
+
+/// The fault file of all nodes. It is empty, but enables the crashes of coordinators.
+const FAULTS: &str = "faults.toml";
 
 /// How a node leaves the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -66,12 +71,26 @@ struct Cluster<'a> {
     nodes: VecDeque<Node>,
     balancers: [Front; NODES],
     directories: usize,
+    /// The steps at which coordinators crash, one during each replacement, in turn.
+    crashes: VecDeque<Kind>,
 }
 
 /// Runs the departures on a new cluster. The oldest node leaves each time.
-pub(crate) async fn run(seed: u64, departures: Vec<Departure>, dir: &Path) -> Result<(), String> {
+pub(crate) async fn run(
+    seed: u64,
+    departures: Vec<Departure>,
+    load: Load,
+    dir: &Path,
+) -> Result<(), String> {
     let balancers = std::array::from_fn(|_| Front::new());
-    let mut cluster = Cluster { dir, nodes: VecDeque::new(), balancers, directories: 0 };
+    let mut crashes = VecDeque::new();
+    if load == Load::BankWithCrashes {
+        crashes.extend(Kind::CRASHES);
+        // Each seed pairs the steps with other departures.
+        crashes.rotate_left((seed / 3 % 3) as usize);
+    }
+    std::fs::write(dir.join(FAULTS), "").map_err(|error| error.to_string())?;
+    let mut cluster = Cluster { dir, nodes: VecDeque::new(), balancers, directories: 0, crashes };
     let endpoints = cluster.endpoints();
     cluster.add(Front::new());
     callers::create(&endpoints, PARTITIONS).await;
@@ -79,6 +98,7 @@ pub(crate) async fn run(seed: u64, departures: Vec<Departure>, dir: &Path) -> Re
     let callers = Callers::start(&endpoints, seed, Duration::from_millis(20), &call_log);
     let mut rng = Rng::new(seed);
     let survived = async {
+        let bank = load.open_bank(&endpoints, seed).await?;
         (1..NODES).for_each(|_| cluster.add(Front::new()));
         cluster.wait_until_healed().await?;
         for (round, departure) in (1..).zip(&departures) {
@@ -86,7 +106,8 @@ pub(crate) async fn run(seed: u64, departures: Vec<Departure>, dir: &Path) -> Re
             cluster.replace_oldest(*departure, &mut rng).await?;
             println!("  {round}: {departure:?}, three copies again after {:.1?}", begun.elapsed());
         }
-        callers.are_served().await
+        callers.are_served().await?;
+        close_bank(bank, dir).await
     };
     let survived = survived.await;
     callers.stop().await;
@@ -108,26 +129,8 @@ impl Cluster<'_> {
     }
 
     fn start(&mut self, data: String, front: Front) {
-        // The node is not ready until the others reach it, so its port must be known first.
-        let listen = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-        let listen = listen.expect("a free port");
-        front.target.send_replace(Some(listen));
-        let mut command = program(self.dir);
-        command.args([
-            "serve",
-            "--json",
-            "--parent-pipe",
-            "--data-dir",
-            &data,
-            "--replace-after",
-            "2s",
-        ]);
-        command.args(["--listen", &listen.to_string(), "--admin-listen", "127.0.0.1:0"]);
-        command.arg("--advertise").arg(front.relay.address.to_string());
-        for other in &self.nodes {
-            command.arg("--join").arg(other.front.relay.address.to_string());
-        }
-        let process = block_in_place(|| Running::start(command));
+        let others: Vec<_> = self.nodes.iter().map(|node| node.front.relay.address).collect();
+        let process = serve(self.dir, &data, &front, &others);
         let id = process.ready["node"].as_u64().expect("a node id");
         self.nodes.push_back(Node { id, data, front, process });
         self.update_balancers();
@@ -147,15 +150,18 @@ impl Cluster<'_> {
             Departure::Loss => {
                 old.kill()?;
                 self.add(Front::new());
+                self.crash_and_restart(None).await?;
                 self.wait_until_healed().await?;
                 self.command(&["node", "remove", &id])?;
             }
             Departure::Wipe => {
                 old.kill()?;
                 self.add(old.front);
+                self.crash_and_restart(None).await?;
             }
             Departure::Drain => {
                 self.add(Front::new());
+                self.crash_and_restart(Some(&mut old)).await?;
                 self.command(&["node", "drain", &id, "--no-wait"])?;
                 sleep(Duration::from_millis(rng.below(1000))).await;
                 let mut third = self.nodes.pop_front().expect("a node");
@@ -172,6 +178,24 @@ impl Cluster<'_> {
         }
         std::fs::remove_dir_all(self.dir.join(&old.data)).map_err(|error| error.to_string())?;
         self.wait_until_healed().await
+    }
+
+    /// Crashes a coordinator at the next step, if the round has crashes, and restarts its node.
+    /// `leaving` is a node that still runs, but is not in `nodes`.
+    async fn crash_and_restart(&mut self, leaving: Option<&mut Node>) -> Result<(), String> {
+        let Some(step) = self.crashes.pop_front() else { return Ok(()) };
+        self.crashes.push_back(step);
+        let mut nodes: Vec<_> = self.nodes.iter_mut().chain(leaving).collect();
+        let find = || nodes.iter().position(|node| !runs(node.process.pid()));
+        let crashed = crash_coordinator(self.dir, step, PATIENCE, find).await;
+        let node = &mut nodes[crashed.ok_or(format!("no transaction has reached {step:?}"))?];
+        let (code, log) = block_in_place(|| node.process.wait());
+        if code != Some(crashes::EXIT_CODE) || alarm_in(&log).is_some() {
+            return Err(format!("node {} ended for another reason: {log}", node.id));
+        }
+        node.process = serve(self.dir, &node.data, &node.front, &[]);
+        self.update_balancers();
+        Ok(())
     }
 
     fn command(&self, arguments: &[&str]) -> Result<(), String> {
@@ -209,6 +233,23 @@ impl Cluster<'_> {
             sleep(Duration::from_millis(100)).await;
         }
     }
+}
+
+/// Starts the process of a node, which joins `others` if its directory is empty.
+fn serve(dir: &Path, data: &str, front: &Front, others: &[SocketAddr]) -> Running {
+    // The node is not ready until the others reach it, so its port must be known first.
+    let listen = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    let listen = listen.expect("a free port");
+    front.target.send_replace(Some(listen));
+    let mut command = program(dir);
+    command.args(["serve", "--json", "--parent-pipe", "--data-dir", data, "--replace-after", "2s"]);
+    command.args(["--listen", &listen.to_string(), "--admin-listen", "127.0.0.1:0"]);
+    command.arg("--advertise").arg(front.relay.address.to_string());
+    command.env("STATOR_FAULTS", FAULTS);
+    for other in others {
+        command.arg("--join").arg(other.to_string());
+    }
+    block_in_place(|| Running::start(command))
 }
 
 impl Node {

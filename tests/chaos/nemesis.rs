@@ -12,6 +12,7 @@ use stator_test_support::workload::call_log::CallLog;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
+use crate::crashes::crash_coordinator;
 use crate::plan::{Fault, Kind};
 
 /// How long a restarted node may delay the next one in a rolling restart. Other faults may keep it
@@ -56,7 +57,7 @@ pub(crate) async fn carry_out(
         sleep_until(due).await;
         let from_ns = call_log.now_ns();
         match step {
-            Step::Begins => begin(cluster, fault).await?,
+            Step::Begins => begin(cluster, fault, dir).await?,
             Step::Ends => end(cluster, fault).await,
         }
         let done = FaultRecord { from_ns, to_ns: call_log.now_ns(), step, fault };
@@ -70,7 +71,7 @@ pub(crate) async fn carry_out(
     Ok(())
 }
 
-async fn begin(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
+async fn begin(cluster: &mut Cluster, fault: &Fault, dir: &Path) -> Result<(), String> {
     let node = fault.node;
     match fault.kind {
         Kind::Kill => cluster.kill(node).await,
@@ -84,6 +85,13 @@ async fn begin(cluster: &mut Cluster, fault: &Fault) -> Result<(), String> {
         Kind::Rebuild => {
             cluster.kill(node).await;
             cluster.rebuild(node);
+        }
+        Kind::CrashAfterPrepares | Kind::CrashAfterCommit | Kind::CrashAmidFinishes => {
+            let patience = Duration::from_millis(fault.amount_ms.unsigned_abs());
+            let find = || (0..cluster.len()).find(|node| cluster.has_crashed(*node));
+            if let Some(crashed) = crash_coordinator(dir, fault.kind, patience, find).await {
+                cluster.kill(crashed).await;
+            }
         }
         Kind::Pause => cluster.signal(node, Signal::STOP),
         Kind::Roll => {
@@ -114,7 +122,10 @@ async fn end(cluster: &mut Cluster, fault: &Fault) {
     let node = fault.node;
     match fault.kind {
         Kind::Kill => cluster.run(node),
-        Kind::KillAll => (0..cluster.len()).for_each(|node| cluster.run(node)),
+        Kind::KillAll
+        | Kind::CrashAfterPrepares
+        | Kind::CrashAfterCommit
+        | Kind::CrashAmidFinishes => (0..cluster.len()).for_each(|node| cluster.run(node)),
         Kind::Pause => cluster.signal(node, Signal::CONT),
         Kind::Roll => {}
         Kind::SlowDisk => cluster.set_faults(node, |faults| faults.sync_delay_ms = 0),

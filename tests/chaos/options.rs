@@ -49,6 +49,11 @@ pub(crate) struct Long {
     #[arg(long, conflicts_with_all = ["nodes", "plan", "check", "regions", "seconds", "faults"])]
     pub(crate) serving: bool,
 
+    /// Also run a bank on transactions, and crash their coordinators at each step. Without
+    /// --replace, --faults or --plan, every third round replaces nodes
+    #[arg(long, conflicts_with_all = ["check", "regions", "serving"])]
+    pub(crate) bank: bool,
+
     /// Replace this many nodes one after another in each round
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["nodes", "plan", "check", "regions", "serving", "seconds", "faults"])]
     pub(crate) replace: Option<usize>,
@@ -101,7 +106,18 @@ impl Long {
             return read(file, self.nodes.map(|nodes| nodes as usize));
         }
         let nodes = self.nodes_of(seed);
-        Ok((nodes, crate::plan::draw(seed, nodes, 1000 * self.seconds, self.kinds())))
+        let mut kinds = self.kinds().to_vec();
+        if self.bank && self.faults.is_empty() {
+            // About a third of the faults are crashes of coordinators.
+            kinds.extend(Kind::CRASHES.repeat(2));
+        }
+        Ok((nodes, crate::plan::draw(seed, nodes, 1000 * self.seconds, &kinds)))
+    }
+
+    /// How many nodes the round of a seed replaces, if it is such a round.
+    pub(crate) fn replacements(&self, seed: u64) -> Option<usize> {
+        let is_mixed = self.bank && self.faults.is_empty() && self.plan.is_none();
+        self.replace.or((is_mixed && seed % 3 == 1).then_some(6))
     }
 
     /// The ways in which nodes leave.

@@ -41,9 +41,20 @@ pub(crate) enum Kind {
     FullDisk,
     /// Set the node's wall clock hours ahead or back.
     Clock,
+    /// Crash the coordinator of a transaction after its prepares; needs --bank.
+    CrashAfterPrepares,
+    /// Crash the coordinator of a transaction after its commit; needs --bank.
+    CrashAfterCommit,
+    /// Crash the coordinator of a transaction amid its finishes; needs --bank.
+    CrashAmidFinishes,
 }
 
 impl Kind {
+    /// The faults that need transactions.
+    pub(crate) const CRASHES: [Self; 3] =
+        [Self::CrashAfterPrepares, Self::CrashAfterCommit, Self::CrashAmidFinishes];
+
+    /// All other faults.
     pub(crate) const ALL: &'static [Self] = &[
         Self::Kill,
         Self::KillAll,
@@ -66,12 +77,13 @@ pub(crate) struct Fault {
     /// The start, from the start of the clients.
     pub(crate) at_ms: u64,
     pub(crate) kind: Kind,
-    /// The position of the node, from 0. [`Kind::KillAll`] and [`Kind::Roll`] ignore it.
+    /// The position of the node, from 0. [`Kind::KillAll`], [`Kind::Roll`] and the crashes of
+    /// coordinators ignore it.
     pub(crate) node: usize,
     /// The other node, for faults between two nodes.
     pub(crate) other: usize,
     pub(crate) for_ms: u64,
-    /// The duration of a sync, or the error of a clock.
+    /// The duration of a sync, the error of a clock, or the longest wait for a crash.
     pub(crate) amount_ms: i64,
 }
 
@@ -90,6 +102,7 @@ pub(crate) fn draw(seed: u64, nodes: usize, length_ms: u64, kinds: &[Kind]) -> V
         let amount_ms = match kind {
             Kind::SlowDisk => rng.between(20, 600) as i64,
             Kind::Clock => rng.between(0, 12 * 3_600_000) as i64 - 6 * 3_600_000,
+            _ if Kind::CRASHES.contains(&kind) => 3_000,
             _ => 0,
         };
         let other = (node + 1 + rng.index(nodes - 1)) % nodes;
@@ -123,6 +136,13 @@ pub(crate) fn short() -> Vec<Fault> {
         fault(8_700, Kind::FullDisk, 1, 1_000, 0),
         fault(10_000, Kind::KillAll, 0, 0, 0),
     ]
+}
+
+/// A crash of a coordinator at each step. Each waits until transactions run again.
+pub(crate) fn crashes() -> Vec<Fault> {
+    let crash =
+        |(at_ms, kind)| Fault { at_ms, kind, node: 0, other: 1, for_ms: 100, amount_ms: 60_000 };
+    [200, 500, 800].into_iter().zip(Kind::CRASHES).map(crash).collect()
 }
 
 /// Writes a plan to the directory of its round.

@@ -39,6 +39,9 @@ fn every_workload_has_its_operations() {
         ("e", &["range", "insert"]),
         ("f", &["read", "read_modify_write"]),
         ("churn", &["read", "put", "delete"]),
+        ("transact-local", &["transaction"]),
+        ("transfer", &["transaction"]),
+        ("transact-ten", &["transaction"]),
     ] {
         let report = run(&["--workload", workload]);
         assert_eq!(report["workload"], json!(workload));
@@ -76,6 +79,37 @@ fn the_api_of_dynamodb_is_measured_over_http() {
         }
         let is_missed = report["missing"].as_u64().is_some_and(|missing| missing > 0);
         assert_eq!(is_missed, workload == "churn", "{report}");
+    }
+}
+
+#[test]
+fn transactions_are_measured_over_http() {
+    let node = Node::start();
+    let dir = directory();
+    let target = ["--target", "dynamodb", "--endpoints", node.database.endpoints()];
+    for workload in ["transact-local", "transfer"] {
+        let report = run_in(&dir, &[&target[..], &["--workload", workload]].concat());
+        assert_eq!(report["errors"], json!(0), "{report}");
+    }
+    let mut scan = program(dir.path());
+    scan.args(["scan", "bench-transactions", "--projection", "balance", "--output", "json"]);
+    scan.args(["--endpoints", node.database.endpoints()]);
+    let balance = |line| serde_json::from_str::<Value>(line).expect("JSON")["balance"].as_i64();
+    let items = finish(scan, "").ok();
+    let balances: Vec<i64> = items.lines().filter_map(balance).collect();
+    assert!(balances.iter().any(|it| *it > 0) && balances.iter().sum::<i64>() == 0, "{items}");
+}
+
+#[test]
+fn transactions_need_enough_records_and_partitions() {
+    let dir = directory();
+    for (workload, flag, advice) in [
+        ("transact-ten", "--records=9", "--records 10 or more"),
+        ("transfer", "--partitions=1", "--partitions 2 or more"),
+    ] {
+        let mut command = program(dir.path());
+        command.args(["bench", "--target", "embedded", "--workload", workload, flag]);
+        assert!(finish(command, "").refused(2).contains(advice));
     }
 }
 

@@ -67,12 +67,17 @@ fn a_program_without_tokio_can_write_and_read() {
         database.wait(client.wait_until_active("music")).expect("active");
         let put = client.put_item().table_name("music").item("artist", key());
         database.wait(put.send()).expect("put");
+        let other = client.put_item().table_name("music").item("artist", "Zenith");
+        database.wait(client.transact_write_items().put(other).send()).expect("committed");
         drop(client);
         assert!(database.close(), "no client keeps it open");
     }
     let database = stator::blocking::open(&path).expect("opens again");
     let get = database.client().get_item().table_name("music").key("artist", key());
     assert!(database.wait(get.send()).expect("read").item.is_some());
+    let get = database.client().get_item().table_name("music").key("artist", "Zenith");
+    let read = database.wait(database.client().transact_get_items().get(get).send());
+    assert!(read.expect("read").items[0].is_some());
     assert!(stator::blocking::open(&path).is_err(), "the directory is locked");
 }
 

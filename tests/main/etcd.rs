@@ -79,7 +79,7 @@ impl MemberState {
             self.loaded += 1;
             self.records.insert(put.key, put.value);
         }
-        Ok(TxnResponse {})
+        Ok(TxnResponse { succeeded: true })
     }
 
     fn range(&mut self, range: RangeRequest) -> Result<RangeResponse, Status> {

@@ -7,6 +7,7 @@ mod api;
 #[cfg(feature = "cli")]
 mod bench;
 mod catalog;
+mod checkout;
 #[cfg(feature = "cli")]
 mod cli;
 #[cfg(feature = "cli")]

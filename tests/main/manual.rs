@@ -185,6 +185,22 @@ fn the_guide_to_tables_works() {
     assert!(count >= 10, "{count} commands");
 }
 
+#[test]
+fn the_guide_to_transactions_works() {
+    let node = Node::start();
+    let (database, guide) = (&node.database, Page::at("docs/guide/transactions.md"));
+    fs::write(database.dir().join("sign-up.json"), guide.blocks("json")[0]).expect("written");
+    let commands = commands(guide.blocks("")[0]);
+    let output: Vec<_> = commands.iter().map(|it| database.run(&strs(it)).ok()).collect();
+    assert!(output[3].contains("ada@example.com"), "{output:?}");
+    assert_eq!(database.run(&strs(&commands[2])).refused(1).trim_end(), guide.blocks("text")[0]);
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = stator::Client::connect(database.endpoints()).expect("an endpoint");
+        programs::sign_up(&client).await.expect("cancelled");
+    });
+    assert_eq!(database.run(&["scan", "users", "--count"]).json()["count"], 1);
+}
+
 /// Returns the anchor of a heading.
 fn anchor(heading: &str) -> String {
     let letters = heading.trim().chars().filter_map(|letter| match letter {
@@ -263,6 +279,20 @@ mod programs {
         Ok(())
     }
 
+    #[rustfmt::skip]
+    #[expect(clippy::print_stdout, reason = "the example prints")]
+    pub(super) async fn sign_up(client: &stator::Client) -> stator_client::Result<()> {
+        let user = client.put_item().table_name("users").item("id", 2).item("email", "ada@example.com");
+        let claim = client.put_item().table_name("emails").item("email", "ada@example.com");
+        let claim = claim.condition_expression("attribute_not_exists(email)");
+        match client.transact_write_items().put(user).put(claim).send().await {
+            Ok(_) => println!("signed up"),
+            Err(error) if error.is_transaction_canceled() => println!("{:?}", error.cancellation_reasons()),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// This is only compiled, because it would open a directory where the tests run.
     #[rustfmt::skip]
     #[expect(dead_code, reason = "it is compiled only")]
@@ -332,5 +362,5 @@ fn the_rust_examples_match_their_compiled_copies() {
             count += 1;
         }
     }
-    assert_eq!(count, 6);
+    assert_eq!(count, 7);
 }

@@ -10,7 +10,11 @@ use stator_model::error::Retry;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType, TableDescription};
 use stator_model::{AttributeValue, EncodedItem, Error as ModelError, Item};
 
+use super::attempts::GRACE;
 use super::*;
+use crate::CallOptions;
+
+mod transactions;
 
 /// How the scripted transport responds to one call.
 #[expect(clippy::large_enum_variant, reason = "tests create only a few steps")]

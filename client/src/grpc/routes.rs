@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use stator_model::Request;
-use stator_model::api::Query;
+use stator_model::api::{Query, TransactAction};
 use stator_model::codec::key_of_encoded;
 use stator_model::error::{Error, ErrorKind, Result};
 use stator_model::expr::{KeyCondition, Substitutions};
@@ -284,6 +284,8 @@ impl TableRoutes {
 fn target(request: &Request) -> Option<(&str, bool)> {
     let strongly = match request {
         Request::PutItem(_) | Request::UpdateItem(_) | Request::DeleteItem(_) => true,
+        // The leader of the first item's partition coordinates a transaction.
+        Request::TransactWriteItems(_) | Request::TransactGetItems(_) => true,
         Request::GetItem(get) => get.consistent_read,
         Request::Query(query) => query.consistent_read.unwrap_or(true),
         Request::Scan(scan) => scan.consistent_read.unwrap_or(true),
@@ -301,6 +303,16 @@ fn hash_of(request: &Request, schema: &KeySchema) -> Option<u64> {
         Request::GetItem(get) => Key::of_key_attributes(schema, &get.key),
         Request::Scan(scan) => Key::of_key_attributes(schema, scan.exclusive_start_key.as_ref()?),
         Request::Query(query) => return hash_of_query(query, schema),
+        Request::TransactWriteItems(transaction) => match transaction.actions.first()? {
+            TransactAction::Put(put) => key_of_encoded(schema, &put.item),
+            TransactAction::Update(update) => Key::of_key_attributes(schema, &update.key),
+            TransactAction::Delete(delete) => Key::of_key_attributes(schema, &delete.key),
+            TransactAction::Check(check) => Key::of_key_attributes(schema, &check.key),
+            _ => return None,
+        },
+        Request::TransactGetItems(transaction) => {
+            Key::of_key_attributes(schema, &transaction.gets.first()?.key)
+        }
         _ => return None,
     };
     key.ok().map(|key| key.hash())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message as _;
-use stator_model::api::{AnswerDetails, RequestOptions, WriteRequest};
+use stator_model::api::{AnswerDetails, RequestOptions, TransactAction, WriteRequest};
 use stator_model::error::{ErrorCode, Result};
 use stator_model::limits::ITEM_BYTES_MAX;
 use stator_model::{Answer, EncodedItem, Error, Request};
@@ -117,6 +117,10 @@ fn too_large(request: &Request, bytes: usize) -> Error {
         Request::BatchWriteItem(batch) => {
             let mut writes = batch.request_items.values().flatten();
             writes.any(|write| matches!(write, WriteRequest::Put(item) if is_large(item)))
+        }
+        Request::TransactWriteItems(transaction) => {
+            let mut actions = transaction.actions.iter();
+            actions.any(|action| matches!(action, TransactAction::Put(put) if is_large(&put.item)))
         }
         _ => false,
     };

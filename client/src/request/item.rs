@@ -116,6 +116,21 @@ pub(crate) struct PutItemFields {
     return_item_collection_metrics: bool,
 }
 
+impl PutItemFields {
+    pub(super) fn encode(self) -> PutItem {
+        PutItem {
+            table_name: self.table_name,
+            item: EncodedItem::encode(&self.item),
+            condition_expression: self.condition_expression,
+            expression_attribute_names: self.expression_attribute_names,
+            expression_attribute_values: self.expression_attribute_values,
+            return_values: self.return_values,
+            return_old_on_condition_failure: self.return_old_on_condition_failure,
+            return_item_collection_metrics: self.return_item_collection_metrics,
+        }
+    }
+}
+
 builder! {
     /// Puts an item, which replaces the item with the same key.
     ///
@@ -166,17 +181,7 @@ impl PutItemBuilder {
     /// `ConditionalCheckFailedException` if the condition is false. An uncertain error if the item
     /// may have been written.
     pub async fn send(self) -> Result<WriteOutput> {
-        let put = self.request;
-        let request = PutItem {
-            table_name: put.table_name,
-            item: EncodedItem::encode(&put.item),
-            condition_expression: put.condition_expression,
-            expression_attribute_names: put.expression_attribute_names,
-            expression_attribute_values: put.expression_attribute_values,
-            return_values: put.return_values,
-            return_old_on_condition_failure: put.return_old_on_condition_failure,
-            return_item_collection_metrics: put.return_item_collection_metrics,
-        };
+        let request = self.request.encode();
         let (answer, consumed) = self.client.call_with_capacity(request, self.settings).await?;
         WriteOutput::new(answer.attributes, answer.item_collection_metrics, consumed)
     }

@@ -1,4 +1,5 @@
-//! Fault injection for tests: a slow disk, a full disk, or a wrong wall clock.
+//! Fault injection for tests: a slow disk, a full disk, a wrong wall clock, or a crash at a step of
+//! a transaction (`crashes`).
 //!
 //! Only test builds have the feature `faults`. Other builds refuse to start if `STATOR_FAULTS` is
 //! set. The variable names a file that is read ten times a second, so a test can change the faults
@@ -15,6 +16,7 @@
 //! cannot pass without its fault. Replace the file atomically, because it may be read at any
 //! moment.
 
+mod crashes;
 mod slow_reads;
 
 use std::io;

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use stator_replicas::Fatal;
 use stator_storage::engine::Engine;
@@ -36,6 +37,16 @@ impl Faults {
     }
 
     pub(crate) const fn before_sync(&self) {}
+
+    pub(crate) const fn before_commit(&self) {}
+
+    pub(crate) const fn after_commit(&self) {}
+
+    pub(crate) const fn finish_delay(&self, _: u64) -> Option<Duration> {
+        None
+    }
+
+    pub(crate) const fn after_finish(&self) {}
 
     pub(crate) const fn is_disk_full(&self) -> bool {
         false

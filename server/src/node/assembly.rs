@@ -418,6 +418,7 @@ fn service_context(
     ServiceContext {
         config: config.clone(),
         time: time.clone(),
+        faults: storage.faults.clone(),
         is_in_memory: dir.is_none(),
         catalog: catalog.clone(),
         feeds: feeds.clone(),

@@ -46,6 +46,7 @@ use crate::clock::Clock;
 use crate::clock::cluster::ClusterClock;
 use crate::config::NodeConfig;
 use crate::context::{CallContext, Caller};
+use crate::faults::Faults;
 use crate::metrics::Metrics;
 use crate::routing::Router;
 
@@ -74,6 +75,7 @@ pub(crate) struct Service {
     router: Arc<Router>,
     admission: Arc<Admission>,
     metrics: Arc<Metrics>,
+    faults: Faults,
     /// Notified when a read finds damaged data.
     damage_found: Arc<Notify>,
     /// How many requests this node has made itself.
@@ -93,6 +95,7 @@ pub(crate) struct ServiceContext {
     pub(crate) router: Arc<Router>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) faults: Faults,
     pub(crate) damage_found: Arc<Notify>,
     pub(crate) lifecycle: Arc<Lifecycle>,
 }
@@ -121,6 +124,7 @@ impl Service {
             router: context.router,
             admission: context.admission,
             metrics: context.metrics,
+            faults: context.faults,
             damage_found: context.damage_found,
             background_requests: AtomicU64::new(0),
             lifecycle: context.lifecycle,

@@ -26,6 +26,8 @@ use crate::bench::records::{Layout, RecordKey};
 use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
+mod transactions;
+
 const TARGET: &str = "DynamoDB_20120810";
 /// The content type of requests and answers.
 pub(super) const JSON: &str = "application/x-amz-json-1.0";
@@ -163,6 +165,8 @@ struct Body<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key_condition_expression: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    condition_expression: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     expression_attribute_values: Option<TypedItem<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consistent_read: Option<bool>,
@@ -194,6 +198,8 @@ impl DynamodbCaller {
                 self.write("DeleteItem", Body { key: Some(TypedItem(&key)), ..Body::default() })
                     .await
             }
+            Operation::PutAll { records } => self.put_all(records).await,
+            Operation::Transfer { records } => self.transfer(records.map(|it| it.0)).await,
         }
     }
 

@@ -5,6 +5,9 @@
 //! consistent one is `serializable`, and a batch is one Txn. Clients are distributed over all
 //! members. etcd's members forward writes to their leader, while Stator's client sends them
 //! directly to the partition's leader.
+//!
+//! A transaction is one Txn, too. etcd cannot add to a number, so a transfer checks that both keys
+//! exist and puts new values. A real transfer would also have to read them first.
 
 mod messages;
 
@@ -17,8 +20,8 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use self::messages::{
-    DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, RequestOp, StatusRequest, StatusResponse, TxnRequest, TxnResponse,
 };
 use super::{OperationError, Success, TIMEOUT, connect, failed};
 use crate::bench::options::Settings;
@@ -105,7 +108,30 @@ impl EtcdCaller {
                     self.call(DELETE_RANGE, DeleteRangeRequest { key }).await?;
                 Ok(Success::Done)
             }
+            Operation::PutAll { records } => self.transact(Vec::new(), records).await,
+            Operation::Transfer { records } => {
+                let keys = records.iter().map(|(record, _)| self.key(&self.layout.key(*record)));
+                self.transact(keys.map(Compare::exists).collect(), records.into()).await
+            }
         }
+    }
+
+    async fn transact(
+        &mut self,
+        compare: Vec<Compare>,
+        records: Vec<(u64, Bytes)>,
+    ) -> Result<Success, OperationError> {
+        let put = |(record, value)| self.put_operation(&self.layout.key(record), value);
+        let success = records.into_iter().map(put).collect();
+        let response: TxnResponse = self.call(TXN, TxnRequest { compare, success }).await?;
+        if response.succeeded {
+            return Ok(Success::Done);
+        }
+        Err(failed(&Status::failed_precondition("a key of the transaction does not exist")))
+    }
+
+    fn put_operation(&self, key: &RecordKey, value: Bytes) -> RequestOp {
+        RequestOp { put: Some(PutRequest { key: self.key(key), value }) }
     }
 
     async fn get(&mut self, record: u64) -> Result<Success, OperationError> {
@@ -140,9 +166,9 @@ impl EtcdCaller {
         &mut self,
         records: Vec<(RecordKey, Bytes)>,
     ) -> Result<(), OperationError> {
-        let put = |(key, value)| RequestOp { put: Some(PutRequest { key: self.key(&key), value }) };
+        let put = |(key, value)| self.put_operation(&key, value);
         let success = records.into_iter().map(put).collect();
-        let _: TxnResponse = self.call(TXN, TxnRequest { success }).await?;
+        let _: TxnResponse = self.call(TXN, TxnRequest { compare: Vec::new(), success }).await?;
         Ok(())
     }
 

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use stator::{
     AttributeValue, Client, Database, EncodedItem, GrpcTransport, Item, KeyType, OpenOptions,
 };
-use stator_model::api::{DeleteItem, GetItem, PutItem, Query, UpdateItem};
+use stator_model::api::{
+    DeleteItem, GetItem, PutItem, Query, TransactAction, TransactWriteItems, UpdateItem,
+};
 use stator_model::schema::{KeyAttribute, KeySchema};
 use tempfile::TempDir;
 
@@ -24,6 +26,12 @@ pub(super) const PARTITION_KEY: &str = "pk";
 pub(super) const SORT_KEY: &str = "sk";
 /// The name of the attribute that holds a record's value.
 pub(super) const VALUE: &str = "field0";
+/// The update of a transfer.
+pub(super) const TRANSFER_UPDATE: &str = "ADD balance :amount";
+/// The condition of each update of a transfer.
+pub(super) const TRANSFER_CONDITION: &str = "attribute_exists(pk)";
+/// The amounts that a transfer adds to its two records.
+pub(super) const TRANSFER_AMOUNTS: [i32; 2] = [-1, 1];
 /// The attribute with the expiry time, if items expire.
 const EXPIRES: &str = "expires";
 
@@ -122,6 +130,14 @@ impl Stator {
             );
             return Err(Failure::refused(text));
         }
+        // Transactions choose their records by partition.
+        if settings.workload.has_transactions() && settings.partitions != Some(table.partitions) {
+            let count = table.partitions;
+            return Err(Failure::refused(format!(
+                "the table {table_name} has {count} partitions; give --partitions {count}, or \
+                 another name with --table"
+            )));
+        }
         let version = format!("{version}, partitions: {}", table.partitions);
         let eventual = settings.workload.eventual();
         let expires = settings.expires;
@@ -153,7 +169,8 @@ impl Stator {
     }
 }
 
-fn key_schema(layout: Layout) -> KeySchema {
+/// The key of the table.
+pub(in crate::bench) fn key_schema(layout: Layout) -> KeySchema {
     let attribute = |name: &str, key_type| KeyAttribute { name: name.to_owned(), key_type };
     let sort = match layout {
         Layout::Single => None,
@@ -196,6 +213,17 @@ impl StatorCaller {
                 Err(error) => Err(error),
             },
             Operation::Delete { record } => self.delete(record).await,
+            Operation::PutAll { records } => {
+                let puts =
+                    records.into_iter().map(|(record, value)| self.put_request(record, value));
+                self.transact(puts.map(Into::into).collect()).await
+            }
+            Operation::Transfer { records } => {
+                let updates = records.iter().zip(TRANSFER_AMOUNTS);
+                let updates =
+                    updates.map(|((record, _), amount)| self.add_request(*record, amount));
+                self.transact(updates.map(Into::into).collect()).await
+            }
         };
         done.map_err(failed)
     }
@@ -207,9 +235,27 @@ impl StatorCaller {
     }
 
     async fn put(&self, record: u64, value: Bytes) -> stator::Result<Success> {
+        self.client.execute(self.put_request(record, value)).await.map(|_| Success::Done)
+    }
+
+    fn put_request(&self, record: u64, value: Bytes) -> PutItem {
         let item = self.item(self.layout.key(record), value);
-        let request = put_item(&self.table_name, EncodedItem::encode(&item));
-        self.client.execute(request).await.map(|_| Success::Done)
+        put_item(&self.table_name, EncodedItem::encode(&item))
+    }
+
+    fn add_request(&self, record: u64, amount: i32) -> UpdateItem {
+        UpdateItem {
+            table_name: self.table_name.clone(),
+            key: key_item(self.layout.key(record)),
+            update_expression: Some(TRANSFER_UPDATE.to_owned()),
+            condition_expression: Some(TRANSFER_CONDITION.to_owned()),
+            expression_attribute_values: [(":amount".to_owned(), amount.into())].into(),
+            ..UpdateItem::default()
+        }
+    }
+
+    async fn transact(&self, actions: Vec<TransactAction>) -> stator::Result<Success> {
+        self.client.execute(TransactWriteItems::new(actions)).await.map(|_| Success::Done)
     }
 
     /// Creates the item of a record, with an expiry time if records expire.

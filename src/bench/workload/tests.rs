@@ -1,15 +1,18 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum as _;
+use stator_model::key::Key;
 
 use super::*;
+use crate::bench::target::key_schema;
 
 const RECORDS: u64 = 1000;
 
 fn generator(workload: Workload) -> (Generator, Arc<Frontier>) {
     let frontier = Arc::new(Frontier::new(RECORDS));
     let chooser = Chooser::new(workload.distribution(), RECORDS);
-    (Generator::new(workload, chooser, frontier.clone(), Values::new(8), 1), frontier)
+    let partitions = Partitions::new(12, RECORDS);
+    (Generator::new(workload, chooser, frontier.clone(), Values::new(8), partitions, 1), frontier)
 }
 
 #[test]
@@ -30,6 +33,34 @@ fn operations_have_the_defined_shares() {
         for (kind, share) in workload.mix() {
             let wanted = share * 200;
             assert!(counts[kind].abs_diff(wanted) <= 300, "{workload:?} {kind:?}: {counts:?}");
+        }
+    }
+}
+
+#[test]
+fn transactions_have_different_records_in_the_defined_partitions() {
+    let cases = [
+        (Workload::TransactLocal, 2, 1..=1),
+        (Workload::Transfer, 2, 2..=2),
+        (Workload::TransactTen, 10, 3..=10),
+    ];
+    let schema = key_schema(Layout::Single);
+    let group_of = |record: &u64| {
+        let key = [("pk".to_owned(), Layout::Single.key(*record).partition.into())].into();
+        Key::of_key_attributes(&schema, &key).unwrap().hash() / (u64::MAX / 12)
+    };
+    for (workload, count, partitions) in cases {
+        let (mut generator, _) = generator(workload);
+        for _ in 0..500 {
+            let records = match generator.next() {
+                Operation::PutAll { records } => records,
+                Operation::Transfer { records } => records.into(),
+                other => panic!("{other:?}"),
+            };
+            let records: BTreeSet<u64> = records.into_iter().map(|(record, _)| record).collect();
+            assert!(records.len() == count && records.iter().all(|it| *it < RECORDS));
+            let groups: BTreeSet<_> = records.iter().map(group_of).collect();
+            assert!(partitions.contains(&groups.len()), "{workload:?}: {groups:?}");
         }
     }
 }

@@ -22,6 +22,7 @@ mod queries;
 mod races;
 mod scans;
 mod tables;
+mod transactions;
 mod updates;
 
 use deployments::Deployment;
@@ -114,6 +115,11 @@ api_tests! {
         invalid_batches_are_refused
         large_batch_gets_return_unprocessed_keys
         batches_use_a_table_that_was_created_again;
+    transactions:
+        all_kinds_of_actions_apply_across_tables
+        a_cancellation_has_a_reason_for_each_action
+        a_token_applies_a_transaction_once
+        reads_see_whole_transfers;
     capacity:
         writes_report_their_capacity
         reads_report_their_capacity
@@ -147,6 +153,8 @@ async fn use_every_operation(deployment: Deployment) {
         Box::pin(queries::pagination_by_size_returns_all_items(deployment)),
         Box::pin(scans::a_scan_sees_every_item_once(deployment)),
         Box::pin(batches::batches_write_and_read_across_tables(deployment)),
+        Box::pin(transactions::all_kinds_of_actions_apply_across_tables(deployment)),
+        Box::pin(transactions::a_cancellation_has_a_reason_for_each_action(deployment)),
         Box::pin(capacity::scans_and_batches_report_their_capacity(deployment)),
         Box::pin(capacity::writes_report_their_capacity(deployment)),
         Box::pin(indexes::an_index_orders_items_by_another_key(deployment)),
@@ -178,8 +186,9 @@ fn every_operation_over_grpc() {
     deployments::run(use_every_operation(Deployment::SingleNode));
     // The other deployments run the same tests.
     let sent = deployments::sent_operations();
-    // Operations between regions are not for clients.
-    let is_missing = |kind: &Operation| *kind != Operation::MergeItems && !sent.contains(kind);
+    // Only nodes send these.
+    let internal = [Operation::MergeItems, Operation::Transaction];
+    let is_missing = |kind: &Operation| !internal.contains(kind) && !sent.contains(kind);
     let all = (1..).map_while(|number| Operation::try_from(number).ok());
     let missing: Vec<_> = all.filter(is_missing).collect();
     assert!(missing.is_empty(), "no test in `use_every_operation` sends {missing:?}");

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use futures::TryStreamExt as _;
 use stator::api::TimeToLiveStatus;
 use stator::{
-    Client, Database, GlobalIndex, IndexProjection, Item, KeyType, OpenOptions, StreamView, put,
+    Client, Database, ErrorKind, GlobalIndex, IndexProjection, Item, KeyType, OpenOptions,
+    StreamView, put,
 };
 
 use super::RELEASES;
@@ -106,6 +107,30 @@ async fn check(release: &str) {
     client.put_item().table_name("music").set_item(song(SONGS + 1)).send().await.expect("put");
     let by_artist = years(&client, "by-year", "artist = :v", "artist 5").await;
     assert_eq!(by_artist.last(), Some(&(1960 + SONGS + 1)));
+
+    // The first transaction raises the directory's format.
+    let put = |n| client.put_item().table_name("music").set_item(song(n));
+    let both = client.transact_write_items().put(put(SONGS + 2)).put(put(SONGS + 3));
+    both.client_request_token("first").send().await.expect("committed");
+    drop(client);
+    assert!(database.close().await);
+    check_transaction(&dir.path().join("data")).await;
+}
+
+/// Checks that the items and the token of the transaction are there after a restart.
+async fn check_transaction(path: &Path) {
+    let database = open(path).await;
+    let client = database.client();
+    for (n, artist) in [(SONGS + 2, "artist 6"), (SONGS + 3, "artist 0")] {
+        let by_artist = years(&client, "by-year", "artist = :v", artist).await;
+        assert_eq!(by_artist.last(), Some(&(1960 + n)));
+    }
+    let put = client.put_item().table_name("music").set_item(song(SONGS + 2));
+    let other = client.transact_write_items().put(put).client_request_token("first").send().await;
+    assert_eq!(
+        other.expect_err("the token is used").kind(),
+        ErrorKind::IdempotentParameterMismatch
+    );
     drop(client);
     assert!(database.close().await);
 }

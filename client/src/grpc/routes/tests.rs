@@ -1,6 +1,8 @@
 //! Which routes the cache keeps, and when.
 
-use stator_model::api::{GetItem, PutItem};
+use stator_model::api::{
+    ConditionCheck, DeleteItem, GetItem, PutItem, TransactGetItems, TransactWriteItems, UpdateItem,
+};
 use stator_model::schema::{KeyAttribute, KeyType};
 use stator_model::{AttributeValue, EncodedItem, Item};
 use stator_proto::v1::{NodeEndpoint, PartitionRoute};
@@ -74,6 +76,33 @@ fn every_key_has_the_leader_of_its_range_first_and_every_replica_once() {
         all.sort();
         assert_eq!(all, [1, 2, 3].map(endpoint), "node 99 has no endpoint");
     }
+}
+
+#[test]
+fn a_transaction_goes_to_the_leader_of_its_first_item() {
+    let leaders = [1, 2, 3, 1];
+    let cache = cache(1, &leaders);
+    let key = |number: i32| Item::from([("p".to_owned(), number.into())]);
+    let table = || "t".to_owned();
+    let get = |table_name, key| GetItem { table_name, key, ..GetItem::default() };
+    for number in 0..20 {
+        let item = EncodedItem::encode(&key(number));
+        let firsts: [TransactAction; 4] = [
+            PutItem { table_name: table(), item, ..PutItem::default() }.into(),
+            UpdateItem { table_name: table(), key: key(number), ..UpdateItem::default() }.into(),
+            DeleteItem { table_name: table(), key: key(number), ..DeleteItem::default() }.into(),
+            ConditionCheck::new("t", key(number), "").into(),
+        ];
+        let second = ConditionCheck::new("other", key(-1), "");
+        let writes =
+            firsts.map(|first| TransactWriteItems::new(vec![first, second.clone().into()]));
+        let read = TransactGetItems::new(vec![get(table(), key(number)), get(table(), key(-1))]);
+        let leader = endpoint(leaders[(hash(number) >> 62) as usize]);
+        for request in writes.map(Request::from).iter().chain([&read.into()]) {
+            assert!(cache.preference(request).leads(&leader), "{request:?}");
+        }
+    }
+    assert!(cache.preference(&TransactWriteItems::default().into()).endpoints().is_empty());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use stator_replicas::runtime::Runtime;
 use stator_replicas::transactions::{
     Call, Failure, Reply, TransactionEvent, TransactionService, Transactions,
 };
-use stator_storage::partition::transactions::Place;
+use stator_storage::partition::transactions::{Place, Step, StepOutcome};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use crate::admission::RETRY_AFTER;
@@ -187,8 +187,21 @@ impl TransactionService for Service {
         deadline_ns: u64,
     ) -> BoxFuture<'a, Result<PartitionOutcome, Failure>> {
         Box::pin(async move {
+            let commits_locks = matches!(&request, PartitionRequest::Transaction(step)
+                if matches!(&**step, Step::Commit(commit) if !commit.places.is_empty()));
+            if commits_locks {
+                self.faults.before_commit();
+            }
             match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
-                Attempt::Done(result) => Ok(result?),
+                Attempt::Done(result) => {
+                    if let Ok(PartitionOutcome::Transaction(StepOutcome::Evaluated(part))) = &result
+                        && commits_locks
+                        && !part.has_failed()
+                    {
+                        self.faults.after_commit();
+                    }
+                    Ok(result?)
+                }
                 Attempt::NotHere(leader) => Err(Failure::NotHere(leader)),
                 Attempt::NoAnswer(_) | Attempt::StaleRoute => Err(Failure::NotHere(None)),
             }
@@ -202,8 +215,17 @@ impl TransactionService for Service {
         deadline_ns: u64,
     ) -> BoxFuture<'a, Result<Reply, Failure>> {
         Box::pin(async move {
+            let finishes_commit = matches!(call, Call::Finish(_, Some(_)));
+            if finishes_commit && let Some(delay) = self.faults.finish_delay(to.hash) {
+                tokio::time::sleep(delay).await;
+            }
             match self.call_leader(to, &call, &self.context_until(deadline_ns)).await {
-                Ok(reply) => reply.ok_or(Failure::Gone),
+                Ok(reply) => {
+                    if finishes_commit {
+                        self.faults.after_finish();
+                    }
+                    reply.ok_or(Failure::Gone)
+                }
                 // Another partition has no leader. The caller must not take this for a fault of
                 // the partition that it has called.
                 Err(error) if error.retry() == Retry::Elsewhere => {

@@ -52,9 +52,30 @@ pub(super) struct DeleteRangeRequest {
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct DeleteRangeResponse {}
 
-/// A transaction without conditions, so that the operations in `success` are always executed.
+/// A condition on the version of a key, which is etcd's default target of a comparison.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Compare {
+    #[prost(int32, tag = "1")]
+    result: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    key: Bytes,
+    #[prost(int64, optional, tag = "4")]
+    version: Option<i64>,
+}
+
+impl Compare {
+    /// The condition that a key exists: its version is greater than 0.
+    pub(super) const fn exists(key: Bytes) -> Self {
+        const GREATER: i32 = 1;
+        Self { result: GREATER, key, version: Some(0) }
+    }
+}
+
+/// A transaction. It executes the operations in `success` if all conditions in `compare` are true.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct TxnRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
     pub(super) success: Vec<RequestOp>,
 }
@@ -68,7 +89,10 @@ pub(super) struct RequestOp {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct TxnResponse {}
+pub(super) struct TxnResponse {
+    #[prost(bool, tag = "2")]
+    pub(super) succeeded: bool,
+}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct StatusRequest {}

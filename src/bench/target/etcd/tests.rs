@@ -9,8 +9,11 @@ fn messages_have_etcds_field_numbers() {
     let put = PutRequest { key: "k".into(), value: "v".into() };
     assert_eq!(put.encode_to_vec(), b"\x0a\x01k\x12\x01v");
     assert_eq!(DeleteRangeRequest { key: "k".into() }.encode_to_vec(), b"\x0a\x01k");
-    let txn = TxnRequest { success: vec![RequestOp { put: Some(put) }] };
+    let txn = TxnRequest { compare: Vec::new(), success: vec![RequestOp { put: Some(put) }] };
     assert_eq!(txn.encode_to_vec(), b"\x12\x08\x12\x06\x0a\x01k\x12\x01v");
+    let txn = TxnRequest { compare: vec![Compare::exists("k".into())], success: Vec::new() };
+    assert_eq!(txn.encode_to_vec(), b"\x0a\x07\x08\x01\x1a\x01k\x20\x00");
+    assert!(TxnResponse::decode(&b"\x10\x01"[..]).unwrap().succeeded);
     let range =
         RangeRequest { key: "a".into(), range_end: "b".into(), limit: 9, serializable: true };
     assert_eq!(range.encode_to_vec(), b"\x0a\x01a\x12\x01b\x18\x09\x38\x01");
