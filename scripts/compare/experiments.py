@@ -115,7 +115,9 @@ def transactions(lab: Lab, rows: set[str], folder: Path) -> None:
         client.fill(lab.records)
         if "transactions" in rows:
             for callers, clients in ((MANY_CALLERS, 64), (ONE_CALLER, 1)):
-                loads = [replace(lab.load(it), clients=clients) for it in (PUT, LOCAL, TRANSFER, TEN)]
+                loads = [
+                    replace(lab.load(it), clients=clients) for it in (PUT, LOCAL, TRANSFER, TEN)
+                ]
                 turns = {it.workload: functools.partial(client.measure, it) for it in loads}
                 lab.take_turns(callers, turns)
         if "transfer" in rows:

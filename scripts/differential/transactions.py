@@ -24,7 +24,12 @@ class Transactions(Statements):
         return {kind: body}
 
     def elements(self, kinds):
-        return {"TransactItems": [self.element(self.random.choice(kinds)) for _ in range(self.random.choice([1, 2, 2, 3]))]}
+        return {
+            "TransactItems": [
+                self.element(self.random.choice(kinds))
+                for _ in range(self.random.choice([1, 2, 2, 3]))
+            ]
+        }
 
     def with_token(self, body):
         if self.maybe(0.3):
@@ -41,7 +46,10 @@ class Transactions(Statements):
     def ExecuteTransaction(self):
         """Dynoxide has no EXISTS, so there is nothing to compare it with."""
         kinds = [self.select_item] if self.maybe(0.3) else [self.insert, self.change, self.delete]
-        statements = [self.statement([self.select] if self.fails(0.03) else kinds) for _ in range(self.random.choice([1, 2, 2, 3]))]
+        statements = [
+            self.statement([self.select] if self.fails(0.03) else kinds)
+            for _ in range(self.random.choice([1, 2, 2, 3]))
+        ]
         for statement in statements:
             if not self.fails(0.05):
                 statement["Statement"] = statement["Statement"].partition(" RETURNING ")[0]

@@ -1,6 +1,7 @@
 //! Runs `stator bench --target etcd` against a fake etcd member that keeps records in a map, and
 //! compares its counters with the results.
 
+#[expect(dead_code, reason = "only the benchmark sends some of the messages")]
 #[path = "../../src/bench/target/etcd/messages.rs"]
 mod messages;
 

@@ -70,7 +70,8 @@ async fn a_majority_that_lost_its_data_makes_no_second_cluster() {
 
 /// Deletes the catalog's applied record from a stopped node's engine, so that this replica cannot
 /// start.
-fn damage_catalog(cluster: &Cluster, number: usize) {
+async fn damage_catalog(cluster: &Cluster, number: usize) {
+    drop(cluster.lock_directory(number).await);
     let folder = cluster.config(number).data_dir.join("engine");
     let engine = open(&folder, EngineKind::Fjall, &EngineOptions::default()).expect("opens").engine;
     let mut batch = Batch::default();
@@ -85,7 +86,7 @@ async fn a_founder_that_lost_its_data_is_detected_without_the_catalog() {
     for number in 0..3 {
         cluster.crash(number).await;
     }
-    damage_catalog(&cluster, 0);
+    damage_catalog(&cluster, 0).await;
     cluster.wipe(1).await;
     cluster.restart(0).await;
     wait_for_reason(&cluster, 0, |why| why.contains("the replica of group 0 has stopped")).await;

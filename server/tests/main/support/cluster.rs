@@ -121,9 +121,8 @@ impl Cluster {
         tokio::task::spawn_blocking(move || drop(node)).await.expect("dropped");
     }
 
-    /// Deletes the directory of a node that has crashed. Its last task may still write a file, so
-    /// this waits for the directory's lock.
-    pub(crate) async fn wipe(&self, number: usize) {
+    /// Locks the directory of a node that has crashed. Its last task may still use the files.
+    pub(crate) async fn lock_directory(&self, number: usize) -> std::fs::File {
         let directory = &self.configs[number].data_dir;
         let lock = std::fs::File::open(directory.join("lock")).expect("a lock file");
         let deadline = Instant::now() + TEST_TIMEOUT;
@@ -131,6 +130,13 @@ impl Cluster {
             assert!(Instant::now() < deadline, "the directory is still in use: {error}");
             sleep(Duration::from_millis(5)).await;
         }
+        lock
+    }
+
+    /// Deletes the directory of a node that has crashed.
+    pub(crate) async fn wipe(&self, number: usize) {
+        let _lock = self.lock_directory(number).await;
+        let directory = &self.configs[number].data_dir;
         std::fs::remove_dir_all(directory).expect("removed");
     }
 
