@@ -19,5 +19,5 @@ scripts() {
 scripts '*.sh' '.ci/*' | xargs shellcheck --external-sources
 scripts '*.py' | xargs ruff check --no-cache --line-length 100
 scripts '*.py' | xargs ruff format --no-cache --line-length 100 --check
-scripts '*.py' ':!*_test.py' | xargs mypy --strict --ignore-missing-imports --cache-dir target/mypy
+scripts '*.py' ':!*_test.py' | xargs mypy --strict --follow-imports silent --ignore-missing-imports --cache-dir target/mypy
 scripts '*.js' | xargs biome check --indent-style=space

@@ -1,10 +1,21 @@
 """Random transactions."""
 
+# The base classes have no types.
+# mypy: allow-untyped-calls, no-warn-return-any
+
+from collections.abc import Callable
+from typing import Any
+
 from statements import Statements
+
+Body = dict[str, Any]
 
 
 class Transactions(Statements):
-    def element(self, kind):
+    move_placeholders: Callable[[Body], None]
+    spoil: Callable[[str, Body], None]
+
+    def element(self, kind: str) -> Body:
         """An element of TransactItems. Each has its own placeholders."""
         name, body = self.table_name()
         body |= {"Item": self.item(name)} if kind == "Put" else {"Key": self.key(name)}
@@ -23,7 +34,7 @@ class Transactions(Statements):
             self.spoil(kind, body)
         return {kind: body}
 
-    def elements(self, kinds):
+    def elements(self, kinds: list[str]) -> Body:
         return {
             "TransactItems": [
                 self.element(self.random.choice(kinds))
@@ -31,19 +42,19 @@ class Transactions(Statements):
             ]
         }
 
-    def with_token(self, body):
+    def with_token(self, body: Body) -> Body:
         if self.maybe(0.3):
             body["ClientRequestToken"] = f"{self.random.getrandbits(64):x}"
         return body
 
-    def TransactWriteItems(self):
+    def TransactWriteItems(self) -> Body:
         body = self.elements(["Put", "Put", "Update", "Update", "Delete", "ConditionCheck"])
         return self.reports(self.with_token(body), metrics=True)
 
-    def TransactGetItems(self):
+    def TransactGetItems(self) -> Body:
         return self.reports(self.elements(["Get"]))
 
-    def ExecuteTransaction(self):
+    def ExecuteTransaction(self) -> Body:
         """Dynoxide has no EXISTS, so there is nothing to compare it with."""
         kinds = [self.select_item] if self.maybe(0.3) else [self.insert, self.change, self.delete]
         statements = [
