@@ -78,7 +78,7 @@ fn an_invalid_command_line_is_explained_in_one_line() {
         ("bench --pids 1,x", &["--pids", "from 1 to"]),
         (
             "bench --workload z",
-            &["--workload", "[possible values: put, ", "a, b, c, d, e, f, churn]"],
+            &["--workload", "[possible values: put, ", "a, b, c, d, e, f, churn, "],
         ),
         ("table create", &["not provided", "--key <NAME:TYPE>", "<TABLE>"]),
         ("table create t --key a:S --partitions 1025", &["--partitions", "from 1 to 1024"]),
