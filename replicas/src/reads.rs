@@ -106,6 +106,7 @@ impl Replica {
                 match self.locks.state() {
                     LockState::Unknown if freshness == Freshness::Strong => break,
                     LockState::Unknown | LockState::Free => {}
+                    LockState::Held if planted(Mutation::ReadIgnoresLocks) => {}
                     LockState::Held => {
                         if let Some(wait) = request.await_locks(self, freshness) {
                             wait.await.map_err(NotRead::Unconfirmed)?;

@@ -2,28 +2,30 @@
 //!
 //! The simulator reimplements no node logic. It runs the real loops (host, log writer, applier,
 //! flusher) and the real async tasks of the crates `replicas` and `catalog`: reads, replica
-//! lifecycle, snapshots, feeds, expiry, trimming, and the catalog's client and controllers. It
-//! supplies only the executor, disks, engine, network and clients. A crash can lose unsynced disk
-//! writes and unflushed engine writes.
+//! lifecycle, snapshots, feeds, expiry, trimming, transactions, and the catalog's client and
+//! controllers. It supplies only the executor, disks, engine, network and clients. A crash can lose
+//! unsynced disk writes and unflushed engine writes.
 //!
 //! # A run
 //! 1. Safety phase: clients run for at least 60 virtual seconds under crashes, power cuts, network
 //!    faults, pauses, slow and full disks, engine failures, and clock drift and jumps. In 40% of
 //!    the seeds, the members of groups change meanwhile, and from seed 100 on, 12% lose a node for
-//!    good. Invariants are checked throughout.
+//!    good. Some seeds also run transactions, see [`has_transactions`]. Invariants are checked
+//!    throughout.
 //! 2. Liveness phase: all faults end. Each partition must serve again within a time limit and have
 //!    its copies, and replicas must converge.
-//! 3. The history of each item is checked for linearizability.
+//! 3. The history of each item is checked for linearizability, and that of the transactions for
+//!    strict serializability.
 //!
 //! # Map
 //! - `world`: the event loop, the seed's plan, virtual time, the executor, the network, the
 //!   partition layout, the trace and [`Coverage`].
 //! - `node`: starts, steps and crashes a node, and provides its transports for Raft, snapshots,
-//!   feeds and the catalog.
-//! - `workload`: clients that read and write items, create and delete tables, change settings, and
-//!   move partitions.
+//!   feeds, transactions and the catalog.
+//! - `workload`: clients that read and write items, run transactions, create and delete tables,
+//!   change settings, and move partitions.
 //! - `faults`: the faults and their schedule.
-//! - `invariants`: the checks.
+//! - `invariants`: the checks. `serializability` checks operations on several items.
 //! - [`history`], [`requests`], [`rng`]: the linearizability checker, its operations, and random
 //!   numbers. Other test suites use them too.
 //! - [`run`] runs one seed, and [`run_many`] runs seeds in parallel.
@@ -39,6 +41,7 @@
 //! - The loss of a quorum, and the commands that join and remove nodes. The server's tests,
 //!   `tests/nodes` and `tests/chaos` cover them.
 //! - fjall and sled. They have their own crash tests.
+//! - Gets that see half a batch of the engine, as on sled.
 //! - Clock drift of more than 10%.
 
 mod faults;
@@ -48,6 +51,7 @@ mod node;
 mod parallel;
 pub mod requests;
 pub mod rng;
+mod serializability;
 mod workload;
 mod world;
 
@@ -55,6 +59,7 @@ pub use invariants::Violation;
 pub use parallel::{all_cores, run_many};
 pub use stator_storage::mutation;
 pub use world::coverage::{Coverage, REQUIRED};
+pub use world::plan::has_transactions;
 pub use world::trace::Sink;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

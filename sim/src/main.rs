@@ -1,19 +1,19 @@
-//! Runs seeds of the simulator: `stator-sim --seeds 5000 [--from N] [--threads N] [--first]`, or
-//! one of them, `stator-sim --seed N [--trace]`.
+//! Runs seeds of the simulator: `stator-sim --seeds 5000 [--from N] [--threads N] [--first]
+//! [--transactions]`, or one of them, `stator-sim --seed N [--trace]`.
 
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use stator_sim::{Coverage, Outcome, Sink, all_cores, run, run_many};
+use stator_sim::{Coverage, Outcome, Sink, all_cores, has_transactions, run, run_many};
 
 fn main() -> ExitCode {
     match Arguments::read(std::env::args().skip(1)) {
         Ok(arguments) => arguments.run(),
         Err(message) => {
             println!(
-                "{message}\nusage: stator-sim --seeds COUNT [--from SEED] [--threads COUNT] [--first] | --seed SEED [--trace]"
+                "{message}\nusage: stator-sim --seeds COUNT [--from SEED] [--threads COUNT] [--first] [--transactions] | --seed SEED [--trace]"
             );
             ExitCode::FAILURE
         }
@@ -40,6 +40,8 @@ struct Arguments {
     threads: Option<usize>,
     /// Whether to stop at the first failure.
     first: bool,
+    /// Whether to skip the seeds without transactions.
+    transactions: bool,
     planted: bool,
 }
 
@@ -57,6 +59,7 @@ impl Arguments {
                 "--from" => arguments.from = number()?,
                 "--threads" => arguments.threads = Some(usize::try_from(number()?).unwrap_or(1)),
                 "--first" => arguments.first = true,
+                "--transactions" => arguments.transactions = true,
                 "--trace" => arguments.trace = true,
                 #[cfg(feature = "mutations")]
                 "--mutation" => {
@@ -114,7 +117,8 @@ impl Arguments {
         };
         // Use one thread with `--mutation`, because the planted bug is thread-local.
         let threads = if self.planted { 1 } else { self.threads.unwrap_or_else(all_cores) };
-        run_many(self.from..self.from.saturating_add(self.count), threads, each);
+        let seeds = (self.from..u64::MAX).filter(|it| !self.transactions || has_transactions(*it));
+        run_many(seeds.take(self.count as usize), threads, each);
         println!("{coverage}");
         println!(
             "{run} seeds of {fewest} operations or more, {failed} failed, {:.1} s; never reached: {:?}",

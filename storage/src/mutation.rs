@@ -148,6 +148,34 @@ pub enum Mutation {
     KnownForEver,
     /// The last item of a batch for a global index or another region is dropped.
     VersionNotDelivered,
+    /// R39: a single write ignores the lock on its item.
+    WriteIgnoresLock,
+    /// R39: a new leader does not load the partition's locks.
+    LocksNotLoaded,
+    /// R44: a reading transaction does not compare the versions of its two rounds.
+    VersionsUncompared,
+    /// R44: an absent item always has the same version, although it may have existed in between.
+    AbsentWithoutVersion,
+    /// R46: the home picks a commit time without regard to those of the prepares.
+    OwnCommitTime,
+    /// R48: an attempt commits in a later term than it began in.
+    CommitInLaterTerm,
+    /// R48: the locks of an attempt are released as aborted after an uncertain commit.
+    AbortAfterUncertainCommit,
+    /// R48: a commit record is deleted although a partition has not confirmed its finish.
+    RecordDeletedEarly,
+    /// R49: a prepare is sent again if its answer is late.
+    PrepareSentTwice,
+    /// R50: a read returns its item as it was before the locks that it has found.
+    ReadIgnoresLocks,
+    /// R50: a read of a range waits only for a lock on its first key.
+    RangeIgnoresLocks,
+    /// R53: a transaction is cancelled before its token is looked up.
+    CancelledWithoutToken,
+    /// R53: a commit does not store its token.
+    TokenNotStored,
+    /// R54: the replicas of a deleted table are removed without closing its partitions.
+    NotClosed,
 }
 
 impl Mutation {
@@ -217,6 +245,20 @@ impl Mutation {
         Self::VersionNotDelivered,
         Self::SnapshotBlocked,
         Self::FlushFailureIgnored,
+        Self::WriteIgnoresLock,
+        Self::LocksNotLoaded,
+        Self::VersionsUncompared,
+        Self::AbsentWithoutVersion,
+        Self::OwnCommitTime,
+        Self::CommitInLaterTerm,
+        Self::AbortAfterUncertainCommit,
+        Self::RecordDeletedEarly,
+        Self::PrepareSentTwice,
+        Self::ReadIgnoresLocks,
+        Self::RangeIgnoresLocks,
+        Self::CancelledWithoutToken,
+        Self::TokenNotStored,
+        Self::NotClosed,
     ];
 }
 

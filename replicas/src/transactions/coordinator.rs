@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_model::error::{Applied, Retry};
 use stator_model::{Error, ErrorKind};
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::transactions::{
     AttemptId, Commit, Effect, NotBegun, Owner, Part, Place, Step, StepOutcome,
 };
@@ -111,7 +112,8 @@ impl Transactions {
         }
         let version = |result: &Result<Effect, Error>| result.as_ref().ok().map(|it| it.version);
         let [first, second] = [0, 1].map(|round| rounds[round].iter().flatten().map(version));
-        Ok(first.eq(second).then(|| rounds.swap_remove(0)))
+        let is_same = first.eq(second) || planted(Mutation::VersionsUncompared);
+        Ok(is_same.then(|| rounds.swap_remove(0)))
     }
 
     async fn run_attempts(
@@ -140,6 +142,9 @@ impl Transactions {
             let locked = attempt.prepared.iter().map(|share| share.place.clone()).collect();
             let (result, time) = match end {
                 End::Committed(results, time) => (Ok(Verdict::Evaluated(results)), Some(time)),
+                End::Uncertain(failure) if planted(Mutation::AbortAfterUncertainCommit) => {
+                    (Err(failure), None)
+                }
                 End::Uncertain(failure) => return Err(failure),
                 End::Hindered(_) if self.now_ns() < until_ns => {
                     self.service.record(TransactionEvent::Retried);
@@ -173,7 +178,8 @@ impl Transactions {
         attempt: AttemptId,
         time: Option<u64>,
     ) {
-        if self.release(places, attempt, time, self.after(FINISH_TIMEOUT)).await {
+        let is_released = self.release(places, attempt, time, self.after(FINISH_TIMEOUT)).await;
+        if is_released || planted(Mutation::RecordDeletedEarly) {
             home.locks.note_finished(attempt);
         }
     }
@@ -202,6 +208,15 @@ impl Transactions {
         deadline_ns: u64,
     ) -> Result<(Results, u64), Failure> {
         let count = work.count();
+        if planted(Mutation::PrepareSentTwice) {
+            let call =
+                self.service.call(to, Call::Prepare(owner.clone(), work.clone()), deadline_ns);
+            if let Some(Ok(Reply::Prepared(results, time))) =
+                self.runtime.timeout(Duration::from_millis(10), call).await
+            {
+                return Ok((results, time));
+            }
+        }
         match self.service.call(to, Call::Prepare(owner, work), deadline_ns).await? {
             Reply::Prepared(results, time) if results.len() == count => Ok((results, time)),
             _ => Err(Failure::unexpected()),
@@ -275,13 +290,14 @@ impl Attempt<'_> {
     async fn commit(&self, part: Part, is_prepared: bool) -> Result<StepOutcome, Failure> {
         let Self { node, replica, transaction, deadline_ns, .. } = *self;
         let writing = self.prepared.iter().filter(|share| is_prepared && share.work.writes());
+        let time = if planted(Mutation::OwnCommitTime) { 0 } else { part.time.max(self.time) };
         let commit = Commit {
             attempt: self.owner.attempt,
             token: transaction.token.clone(),
             tokens_from_ms: node.service.older_than(TOKEN_LIFE).unwrap_or_default(),
             is_prepared,
             places: writing.flat_map(|share| share.places()).collect(),
-            part: Part { time: part.time.max(self.time), ..part },
+            part: Part { time, ..part },
         };
         let waiter = match self.prepared.is_empty() {
             true => Waiter::PATIENT,
@@ -293,7 +309,7 @@ impl Attempt<'_> {
     /// Ends an attempt that has not committed because of these results. They may only be the
     /// effect of an earlier request with the same token.
     async fn abort(&self, why: Result<Vec<Results>, Failure>) -> End {
-        if self.transaction.token.is_some() {
+        if self.transaction.token.is_some() && !planted(Mutation::CancelledWithoutToken) {
             match self.commit(Part::default(), false).await {
                 Ok(StepOutcome::NotCommitted) => {}
                 other => return self.refusal(other),

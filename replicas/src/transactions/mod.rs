@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_model::Error;
+use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::transactions::{Place, Step, StepOutcome};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
@@ -114,6 +115,7 @@ impl Transactions {
             Call::Finish(attempt, time) => {
                 self.finish(replica, attempt, time, deadline_ns).await.map(|()| Reply::Finished)
             }
+            Call::Close if planted(Mutation::NotClosed) => Ok(Reply::Closed(true)),
             Call::Close => self.close(replica, deadline_ns).await.map(Reply::Closed),
             Call::Ask(attempt) => {
                 match self.step(replica, Step::Ask(attempt), deadline_ns).await? {

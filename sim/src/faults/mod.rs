@@ -5,6 +5,7 @@ pub(crate) mod loss;
 mod members;
 mod schedule;
 mod targeted;
+mod transactions;
 
 use std::sync::atomic::Ordering::Relaxed;
 

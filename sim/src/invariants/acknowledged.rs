@@ -26,6 +26,11 @@ impl Acknowledged {
         Err(format!("write {id} was committed twice"))
     }
 
+    /// Whether a write is committed.
+    pub(crate) fn has(&self, id: u64) -> bool {
+        self.committed.contains(&id)
+    }
+
     /// Checks that an acknowledged write is committed.
     pub(crate) fn acknowledged(&self, id: u64) -> CheckResult {
         if self.committed.contains(&id) {

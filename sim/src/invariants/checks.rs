@@ -23,6 +23,7 @@ impl World {
             && self.check_tables().is_ok()
             && self.check_regions().is_ok()
             && self.check_index().is_ok()
+            && self.check_all_finished().is_ok()
     }
 
     /// Checks, at the end of a run, that replicas have converged and histories are linearizable.
@@ -49,6 +50,7 @@ impl World {
         if self.failure.is_none() {
             let result = self.callers.check_histories();
             self.check("histories", result);
+            self.check_transactions();
         }
     }
 

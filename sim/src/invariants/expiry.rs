@@ -1,5 +1,6 @@
 //! Checks that each expiring item is queued for deletion at or before its expiry time. An item
-//! written after its expiry time may be queued for the time of the write instead.
+//! written after its expiry time may be queued for the time of the write instead, and a locked item
+//! for the second after its last check.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -32,9 +33,9 @@ fn missing(engine: &dyn Engine, spec: &PartitionSpec) -> Result<Option<Bytes>> {
         // time.
         first.entry(due.item_key(spec.table_id)).or_insert(due.at);
     }
-    // Use the partition's highest stamp as an upper bound for the time of any write.
+    // Use the partition's highest stamp as an upper bound for the time of any write or check.
     let stamp = AppliedRecord::read(engine, spec.group)?.map_or(0, |record| record.highest_stamp);
-    let latest = (stamp >> WALL_SHIFT) / 1000;
+    let latest = (stamp >> WALL_SHIFT) / 1000 + 1;
     let mut missing = None;
     engine.scan(&spec.items(), Direction::Forward, &mut |key, value| {
         let at = expiry::expires_at(&StoredItem::open(&value, &key)?.item, &attribute)?;

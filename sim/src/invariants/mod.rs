@@ -7,6 +7,7 @@ pub(crate) mod acknowledged;
 pub(crate) mod backlog;
 pub(crate) mod changes;
 mod checks;
+pub(crate) mod commit_times;
 pub(crate) mod committed;
 pub(crate) mod comparison;
 pub(crate) mod configurations;
@@ -22,12 +23,14 @@ pub(crate) mod regions;
 pub(crate) mod replicas;
 pub(crate) mod stamps;
 pub(crate) mod tables;
+pub(crate) mod transactions;
 
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant's module, or `histories` (not linearizable), `liveness` (no recovery after the
-    /// last fault) or `no_fault` (an error that no injected fault explains).
+    /// The invariant's module, or `histories` (not linearizable), `serializable`, `bank`, `tokens`,
+    /// `liveness` (no recovery after the last fault) or `no_fault` (an error that no injected fault
+    /// explains).
     pub invariant: &'static str,
     /// The time of the violation, in milliseconds of virtual time.
     pub at_ms: u64,
@@ -57,6 +60,8 @@ pub(crate) struct Invariants {
     pub(crate) stamps: stamps::Stamps,
     pub(crate) tables: tables::Tables,
     pub(crate) changes: changes::Changes,
+    pub(crate) transactions: transactions::TransactionHistory,
+    pub(crate) commit_times: commit_times::CommitTimes,
     /// The number of items merged from another region.
     pub(crate) merged: u64,
 }

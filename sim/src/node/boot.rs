@@ -142,12 +142,14 @@ impl World {
         let known_items = KnownItems::new(ITEM_CACHE_BYTES, [1, 2]);
         let lifecycle = Lifecycle::new(resources.clone(), &handles, known_items, |_| ())
             .with_image_bytes_max(self.plan.image_bytes_max());
-        let endpoint = Arc::new(Endpoint {
+        let endpoint = Arc::new_cyclic(|this| Endpoint {
             node,
             world,
             resources: resources.clone(),
             loops: handles,
             lifecycle,
+            this: this.clone(),
+            agreed_ms: state.clock.agreed_ms(self.now).into(),
         });
         state.process = Some(Process {
             clock,
@@ -227,6 +229,10 @@ impl World {
         ));
         world.start(endpoint.clone().control_catalog());
         world.start(endpoint.clone().follow_catalog());
+        if self.plan.transactions {
+            world.start(endpoint.transactions().sweep(resources.clone()));
+            world.start(endpoint.transactions().forget_tokens(resources.clone()));
+        }
         if self.plan.layout.moves {
             world.start(endpoint.clone().move_replicas(self.plan.loss.is_some()));
         }

@@ -113,6 +113,10 @@ impl Cluster for WorldHandle {
         self.catalog()
     }
 
+    async fn close(&self, table: &TableRecord) -> bool {
+        !self.has_transactions || self.close_table(table).await
+    }
+
     async fn outlast_leases(&self) {
         self.sleep(Config::default().election_timeout()).await;
     }

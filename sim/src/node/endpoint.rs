@@ -1,7 +1,7 @@
 //! Simulated RPC, in place of a server's listeners and routing.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use stator_consensus::{Answer, Event, GroupId, Refusal};
@@ -9,8 +9,10 @@ use stator_model::Error;
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::reads::{Freshness, NotRead, ReadRequest};
 use stator_replicas::runtime::until;
+use stator_replicas::transactions::Failure;
 use stator_replicas::wiring::LoopHandles;
 use stator_replicas::{Claim, HostEvent, Replica, Resources, Token};
+use stator_storage::engine::KeyRange;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 use tokio::sync::oneshot;
 
@@ -30,10 +32,13 @@ pub(crate) struct Endpoint {
     pub(crate) resources: Arc<Resources>,
     pub(crate) loops: LoopHandles,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) this: Weak<Self>,
+    /// The wall time that the nodes agree on, for transactions.
+    pub(crate) agreed_ms: AtomicU64,
 }
 
 impl Endpoint {
-    fn now_ns(&self) -> u64 {
+    pub(crate) fn now_ns(&self) -> u64 {
         self.resources.runtime.clock.monotonic_ns()
     }
 
@@ -66,7 +71,13 @@ impl Endpoint {
     }
 
     pub(crate) fn read_call(&self, timeout: Ns) -> ReadCall<'_> {
-        ReadCall { endpoint: self, arrived_ns: self.now_ns(), timeout, is_leased: true.into() }
+        ReadCall {
+            endpoint: self,
+            arrived_ns: self.now_ns(),
+            timeout,
+            is_leased: true.into(),
+            items: None,
+        }
     }
 }
 
@@ -76,9 +87,16 @@ pub(crate) struct ReadCall<'a> {
     arrived_ns: u64,
     timeout: Ns,
     is_leased: AtomicBool,
+    /// The items whose locks the read waits for.
+    items: Option<KeyRange>,
 }
 
 impl ReadCall<'_> {
+    /// Makes the read wait for the locks on these items (R50).
+    pub(crate) fn of_items(self, items: KeyRange) -> Self {
+        Self { items: Some(items), ..self }
+    }
+
     /// Whether the read has relied only on the lease so far, without asking a majority to confirm
     /// leadership.
     pub(crate) fn is_leased(&self) -> bool {
@@ -126,10 +144,18 @@ impl ReadRequest for &ReadCall<'_> {
 
     fn await_locks<'a>(
         &'a self,
-        _: &'a Replica,
-        _: Freshness,
+        replica: &'a Replica,
+        freshness: Freshness,
     ) -> Option<BoxFuture<'a, Result<(), Refusal>>> {
-        None
+        let ranges = std::slice::from_ref(self.items.as_ref()?);
+        let (node, deadline_ns) = (self.endpoint.transactions(), self.arrived_ns + self.timeout);
+        Some(Box::pin(async move {
+            node.before_read(replica, ranges, freshness, deadline_ns).await.map_err(|why| match why
+            {
+                Failure::NotHere(leader) => Refusal::NotLeader(leader),
+                Failure::Gone | Failure::Error(_) => Refusal::Expired,
+            })
+        }))
     }
 }
 
@@ -222,7 +248,7 @@ impl World {
     }
 
     /// Picks a random node that believes it leads `group`, which may be a stale leader.
-    fn draw_leader(&mut self, group: GroupId) -> Option<usize> {
+    pub(crate) fn draw_leader(&mut self, group: GroupId) -> Option<usize> {
         let count = self.nodes.len();
         let first = self.rng.index(count);
         (first..first + count)

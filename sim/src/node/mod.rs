@@ -13,7 +13,9 @@ mod members;
 pub(crate) mod observed;
 pub(crate) mod outbox;
 mod rebuild;
+pub(crate) mod routing;
 mod snapshots;
+pub(crate) mod transactions;
 mod upkeep;
 
 use std::collections::BTreeSet;

@@ -328,6 +328,9 @@ fn record_committed(
     if decoded.header.term != entry.term {
         return Ok(());
     }
+    invariants.transactions.committed(&decoded.writes).map_err(|message| ("no_fault", message))?;
+    let times = invariants.commit_times.committed(group, &decoded.writes);
+    times.map_err(|message| ("commit_times", message))?;
     for write in &decoded.writes {
         invariants.changes.committed(group, write).map_err(|message| ("changes", message))?;
         let Some(change) = write.change() else { continue };

@@ -60,8 +60,10 @@ impl World {
         self.groups.iter().all(|&group| {
             let voters: Vec<Voter> =
                 self.voters(group).into_iter().map(|it| self.describe_voter(it, group)).collect();
-            // A real node's list of partitions leaves out the tables that are being deleted.
+            // A real node's list of partitions leaves out the tables that are being deleted. An
+            // open partition must keep its quorum here, because closing never gives up.
             let is_being_deleted = self.invariants.tables.may_be_deleted(group)
+                && (!self.plan.transactions || self.closed.contains(&group))
                 && voters.iter().any(|voter| voter.state == VoterState::Unreachable);
             is_being_deleted || check_sources(node_id(node), &voters).is_ok()
         })

@@ -84,7 +84,7 @@ impl World {
                 let result = endpoint.submit(item.group, request, left).await;
                 endpoint.world.update(move |world| world.answer_write(attempt, result));
             } else {
-                let read = endpoint.read_strongly(attempt, &item, left).await;
+                let read = endpoint.read_strongly(Some(attempt), &item, left).await;
                 let reply = read.map_or_else(Reply::Refused, Reply::Found);
                 endpoint.world.update(move |world| world.reply(attempt, reply));
             }

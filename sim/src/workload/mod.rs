@@ -1,4 +1,5 @@
-//! The simulated clients. They read and write items, create and delete tables, and change settings.
+//! The simulated clients. They read and write items, run transactions, create and delete tables,
+//! and change settings.
 
 pub(crate) mod callers;
 mod calls;
@@ -7,3 +8,4 @@ mod members;
 mod reads;
 pub(crate) mod settings;
 mod tables;
+pub(crate) mod transactions;

@@ -9,6 +9,7 @@ use stator_model::EncodedItem;
 use stator_replicas::Replica;
 use stator_replicas::reads::Freshness;
 use stator_replicas::runtime::until;
+use stator_storage::engine::KeyRange;
 use stator_storage::key::item_key;
 use stator_storage::partition;
 use tokio::sync::oneshot;
@@ -25,21 +26,24 @@ impl Endpoint {
         found.expect("the engine can be read")
     }
 
-    /// Serves a caller's strongly consistent read.
+    /// Serves a caller's strongly consistent read. Pending faults hit only the attempts of
+    /// [`Callers`](super::callers::Callers).
     pub(crate) async fn read_strongly(
         &self,
-        attempt: u64,
+        attempt: Option<u64>,
         item: &ItemName,
         timeout: Ns,
     ) -> Result<Option<EncodedItem>, Refusal> {
         let (node, replica) = (self.node, self.replica(item.group)?);
-        let (call, reads) = (self.read_call(timeout), AtomicU64::new(0));
+        let start = item_key(replica.spec.table_id, &item.key);
+        let only = KeyRange { end: Some([&start[..], &[0]].concat().into()), start };
+        let (call, reads) = (self.read_call(timeout).of_items(only), AtomicU64::new(0));
         let found = call.read(&replica, Freshness::Strong, || async {
             if reads.fetch_add(1, Relaxed) > 0 {
                 self.world.count("strong reads repeated");
             }
             let mut reopened = None;
-            if call.is_leased() {
+            if let Some(attempt) = attempt.filter(|_| call.is_leased()) {
                 reopened =
                     self.world.with(move |world| world.inject_read_faults(node, attempt)).await;
             }

@@ -16,13 +16,13 @@ use crate::world::time::SECOND;
 use crate::world::{Phase, World};
 
 /// The number of expiring items in each partition.
-const EXPIRING_ITEMS: u64 = 10;
+pub(super) const EXPIRING_ITEMS: u64 = 10;
 /// The attribute that holds the id of an item's last write.
 const LAST: &str = "last";
 /// This workload's write ids start above this value, so that they do not collide with those of
 /// other clients.
 const WRITE_ID_BASE: u64 = 1 << 50;
-const EXPIRY_ATTRIBUTE: &str = "ends";
+pub(super) const EXPIRY_ATTRIBUTE: &str = "ends";
 
 /// The state of the workload that changes table settings and writes expiring items.
 #[derive(Default)]

@@ -22,10 +22,10 @@ use crate::invariants::regions::REMOTE_GROUP;
 use crate::requests::{self, Write};
 use crate::rng::Rng;
 
-const TABLE: &str = "items";
+pub(crate) const TABLE: &str = "items";
 /// The id of the simulated clients' table. It is higher than any id that the catalog assigns in a
 /// run.
-const TABLE_ID: u32 = 1_000_000;
+pub(crate) const TABLE_ID: u32 = 1_000_000;
 
 /// The number of nodes that have the initial groups at the start.
 pub(crate) const FOUNDERS: usize = 3;
@@ -80,6 +80,11 @@ impl Layout {
 /// Returns the Raft groups of the simulated clients' table.
 pub(crate) fn groups() -> impl Iterator<Item = GroupId> {
     (1..=GROUPS).map(GroupId)
+}
+
+/// The partition of the callers' table that contains a hash.
+pub(crate) fn group_of(hash: u64) -> GroupId {
+    GroupId((hash / (u64::MAX / GROUPS)).min(GROUPS - 1) + 1)
 }
 
 /// The initial groups: the catalog, the callers' table, the remote region's partition and the
@@ -198,12 +203,10 @@ impl ItemName {
     pub(crate) fn new(name: &str) -> Self {
         let attributes = Item::from([("pk".to_owned(), AttributeValue::from(name))]);
         let key = Key::of_key_attributes(&key_schema(), &attributes).expect("a name is a key");
-        let width = u64::MAX / GROUPS;
-        let group = GroupId((key.hash() / width).min(GROUPS - 1) + 1);
-        Self { name: name.into(), key, group }
+        Self { name: name.into(), group: group_of(key.hash()), key }
     }
 
-    fn attributes(&self) -> Item {
+    pub(crate) fn attributes(&self) -> Item {
         Item::from([("pk".to_owned(), AttributeValue::from(&*self.name))])
     }
 

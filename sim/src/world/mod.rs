@@ -18,10 +18,12 @@ use tokio::sync::oneshot;
 use crate::faults::{BlackoutTrigger, Fault};
 use crate::invariants::{CheckResult, Invariants, Violation};
 use crate::node::drive::Loop;
+use crate::node::routing::Routes;
 use crate::node::{Node, Presence};
 use crate::rng::Rng;
 use crate::workload::callers::{Callers, Reply};
 use crate::workload::settings::SettingsWorkload;
+use crate::workload::transactions::TransactionWorkload;
 use crate::world::coverage::Coverage;
 use crate::world::layout::{initial_groups, initial_table};
 use crate::world::network::Network;
@@ -104,7 +106,11 @@ pub(crate) struct World {
     pub(crate) groups: BTreeSet<GroupId>,
     /// The records of the initial groups, which the catalog does not list.
     pub(crate) initial_tables: BTreeMap<GroupId, TableRecord>,
+    pub(crate) routes: Routes,
+    /// The partitions of deleted tables that have finished their transactions.
+    pub(crate) closed: BTreeSet<GroupId>,
     pub(crate) settings_workload: SettingsWorkload,
+    pub(crate) transaction_workload: TransactionWorkload,
     pub(crate) invariants: Invariants,
     pub(crate) coverage: Coverage,
     pub(crate) trace: Trace,
@@ -117,8 +123,10 @@ impl World {
     pub(crate) fn new(seed: u64, trace: Trace) -> Self {
         let mut rng = Rng::new(seed);
         let mut scenario_rng = Rng::new(seed ^ 0x6d6f_7265);
-        let plan =
-            Plan::draw(&mut rng, &mut scenario_rng).with_node_loss(seed).with_busy_hosts(seed);
+        let plan = Plan::draw(&mut rng, &mut scenario_rng)
+            .with_node_loss(seed)
+            .with_busy_hosts(seed)
+            .with_transactions(seed);
         let nodes = (0..plan.layout.nodes()).map(|node| Node::new(node, &plan, &mut rng)).collect();
         let mut world = Self {
             now: 0,
@@ -126,7 +134,7 @@ impl World {
             network: Network::new(rng.fork()),
             callers: Callers::new(rng.fork(), &plan),
             last_eventual_read: None,
-            tasks: Tasks::new(),
+            tasks: Tasks::new(plan.transactions),
             groups: initial_groups().collect(),
             initial_tables: initial_groups()
                 .map(|it| (it, initial_table(it, plan.layout)))
@@ -136,6 +144,9 @@ impl World {
             phase: Phase::Safety,
             nodes,
             settings_workload: SettingsWorkload::default(),
+            routes: Routes::default(),
+            closed: BTreeSet::new(),
+            transaction_workload: TransactionWorkload::default(),
             invariants: Invariants::default(),
             coverage: Coverage::default(),
             trace,
@@ -162,6 +173,9 @@ impl World {
             self.queue.push(SECOND + caller as Ns, Action::Caller { caller });
         }
         self.start_table_clients();
+        if self.plan.transactions {
+            self.start_transaction_clients();
+        }
         if self.plan.layout.moves {
             match self.plan.loss {
                 Some(loss) => self.plan_node_loss(loss),

@@ -28,9 +28,15 @@ const ENTRY_OVERHEAD_BYTES: usize = 1 << 10;
 /// More than a padded item with its key.
 const LARGE_ITEM_BYTES_MAX: usize = 9_500;
 
-/// Lower seeds lose no node. The search for a planted bug starts with them, and no planted bug
-/// needs a lost node.
+/// Lower seeds lose no node and run no transactions. The search for most planted bugs starts with
+/// them, and no planted bug needs a lost node.
 const FIRST_LOSS_SEED: u64 = 100;
+
+/// Whether a seed runs transactions: every fourth one from 101 on.
+#[must_use]
+pub const fn has_transactions(seed: u64) -> bool {
+    seed >= FIRST_LOSS_SEED && seed % 4 == 1
+}
 
 /// The parameters of a run.
 #[derive(Debug)]
@@ -40,6 +46,8 @@ pub(crate) struct Plan {
     /// Whether the engine supports point-in-time snapshots for reads.
     pub(crate) engine_snapshots: bool,
     pub(crate) callers: usize,
+    /// Whether clients run transactions, and nodes the tasks for them.
+    pub(crate) transactions: bool,
     /// The number of contended items.
     pub(crate) contended: usize,
     /// The number of rarely shared items.
@@ -84,6 +92,7 @@ impl Plan {
             log,
             engine_snapshots: rng.chance(500),
             callers: rng.between(5, 8) as usize,
+            transactions: false,
             contended: rng.between(2, 6) as usize,
             uncontended: rng.between(30, 80) as usize,
             large_per_mille,
@@ -139,6 +148,15 @@ impl Plan {
         if seed >= FIRST_LOSS_SEED && seed.is_multiple_of(3) {
             self.config.busy_entries = 1;
             self.config.follower_apply_every = Duration::from_millis(30);
+        }
+        self
+    }
+
+    /// Lets the clients of transactions take the place of some callers.
+    pub(crate) const fn with_transactions(mut self, seed: u64) -> Self {
+        if has_transactions(seed) {
+            self.transactions = true;
+            self.callers -= 2;
         }
         self
     }

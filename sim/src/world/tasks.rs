@@ -46,16 +46,17 @@ pub(crate) struct Tasks {
     last_id: u64,
     sender: mpsc::Sender<Command>,
     commands: mpsc::Receiver<Command>,
+    has_transactions: bool,
 }
 
 impl Tasks {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(has_transactions: bool) -> Self {
         let (sender, commands) = mpsc::channel();
-        Self { running: BTreeMap::new(), last_id: 0, sender, commands }
+        Self { running: BTreeMap::new(), last_id: 0, sender, commands, has_transactions }
     }
 
     pub(crate) fn handle(&self, owner: Owner) -> WorldHandle {
-        WorldHandle { owner, sender: self.sender.clone() }
+        WorldHandle { owner, sender: self.sender.clone(), has_transactions: self.has_transactions }
     }
 
     /// Drops the tasks of a node that has crashed.
@@ -73,9 +74,21 @@ impl Tasks {
 pub(crate) struct WorldHandle {
     owner: Owner,
     sender: mpsc::Sender<Command>,
+    /// A copy from the plan, which a task can read without yielding to other tasks.
+    pub(crate) has_transactions: bool,
 }
 
 impl WorldHandle {
+    /// The node of this handle's process. `None` for a client.
+    pub(crate) fn node(&self) -> Option<usize> {
+        self.owner.map(|(node, _)| node)
+    }
+
+    /// A handle for tasks that belong to no process.
+    pub(crate) fn detached(&self) -> Self {
+        Self { owner: None, ..self.clone() }
+    }
+
     /// Starts a task that pauses and crashes with this handle's process, if it has one.
     pub(crate) fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn(task.boxed());

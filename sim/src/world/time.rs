@@ -21,6 +21,14 @@ const RATE_PPM_MAX: u64 = 100_000;
 /// When simulated wall clocks begin, in milliseconds since the Unix epoch.
 const WALL_BEGIN_MS: u64 = 1_700_000_000_000;
 
+/// How far the time that a node takes for agreed is from the true time, at most.
+const AGREED_SKEW_MS: i64 = 2_000;
+
+/// The latest time that any node takes for agreed.
+pub(crate) const fn agreed_ms_max(now: Ns) -> u64 {
+    WALL_BEGIN_MS + now / MS + AGREED_SKEW_MS as u64
+}
+
 /// Events in time order. Events with equal times keep their insertion order.
 pub(crate) struct Queue<T> {
     /// The time, sequence number and slot of each event, in one number: it is much faster to
@@ -97,6 +105,12 @@ impl NodeClock {
 
     pub(crate) fn wall_ms(&self, now: Ns) -> u64 {
         (WALL_BEGIN_MS + now / MS).saturating_add_signed(self.wall_skew_ms)
+    }
+
+    /// The time that the nodes agree on, as this node estimates it.
+    pub(crate) fn agreed_ms(&self, now: Ns) -> u64 {
+        let skew_ms = self.wall_skew_ms.clamp(-AGREED_SKEW_MS, AGREED_SKEW_MS);
+        (WALL_BEGIN_MS + now / MS).saturating_add_signed(skew_ms)
     }
 
     /// Converts a duration on this clock to virtual time.

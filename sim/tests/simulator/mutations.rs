@@ -9,10 +9,10 @@ use std::fs;
 use std::sync::Mutex;
 
 use stator_sim::mutation::{Mutation, plant};
-use stator_sim::{Violation, run};
+use stator_sim::{Violation, has_transactions, run};
 
 /// The number of seeds to search for each bug.
-const SEEDS: u64 = 400;
+const SEEDS: usize = 400;
 
 const STORED: &str = include_str!("mutations.seeds");
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/mutations.seeds");
@@ -45,14 +45,16 @@ fn violation(mutation: Mutation, seed: u64) -> Option<Violation> {
     failure
 }
 
-/// Checks that a seed finds the bug: the stored one, or else one of the first [`SEEDS`].
-fn find(mutation: Mutation, rule: &str) {
+/// Checks that a seed finds the bug: the stored one, or else one of the first [`SEEDS`] that
+/// `may_find` it.
+fn find(mutation: Mutation, rule: &str, may_find: fn(u64) -> bool) {
     let name = format!("{mutation:?}");
     let stored = stored_seed(&name);
-    let mut seeds = stored.into_iter().chain((0..SEEDS).filter(|seed| Some(*seed) != stored));
+    let others = (0..).filter(|seed| may_find(*seed) && Some(*seed) != stored).take(SEEDS);
+    let mut seeds = stored.into_iter().chain(others);
     let found = seeds.find_map(|seed| Some((seed, violation(mutation, seed)?.invariant)));
     let Some((seed, invariant)) = found else {
-        panic!("no seed below {SEEDS} finds the planted bug {name}");
+        panic!("none of {SEEDS} seeds finds the planted bug {name}");
     };
     println!("{name:24} found by seed {seed:3}, {invariant:12} {rule}");
     if stored != Some(seed) {
@@ -65,13 +67,17 @@ fn find(mutation: Mutation, rule: &str) {
     }
 }
 
+/// Defines a test for each bug. Those after the semicolon need a seed with transactions.
 macro_rules! mutations {
-    ($($name:ident => $mutation:ident,)*) => {
+    ($($name:ident => $mutation:ident,)* ; $($in_transaction:ident => $bug:ident,)*) => {
+        mutations!($($name => $mutation if |_| true,)* $($in_transaction => $bug if has_transactions,)*);
+    };
+    ($($name:ident => $mutation:ident if $may_find:expr,)*) => {
         $(
             #[test]
             #[ignore = "takes many minutes if the stored seed is outdated; CI runs it"]
             fn $name() {
-                find(Mutation::$mutation, stringify!($name));
+                find(Mutation::$mutation, stringify!($name), $may_find);
             }
         )*
 
@@ -148,4 +154,19 @@ mutations! {
     a_version_that_is_not_delivered => VersionNotDelivered,
     an_answer_before_the_commit => AnswerAtOnce,
     uncertain_write_reported_as_failed => UncertainAsFailed,
+    ;
+    r39_a_write_that_ignores_a_lock => WriteIgnoresLock,
+    r39_a_leader_without_its_locks => LocksNotLoaded,
+    r44_versions_not_compared => VersionsUncompared,
+    r44_an_absent_item_without_a_version => AbsentWithoutVersion,
+    r46_a_commit_time_of_the_home_alone => OwnCommitTime,
+    r48_a_commit_in_a_later_term => CommitInLaterTerm,
+    r48_an_abort_after_an_uncertain_commit => AbortAfterUncertainCommit,
+    r48_a_commit_record_deleted_early => RecordDeletedEarly,
+    r49_a_prepare_sent_twice => PrepareSentTwice,
+    r50_a_read_that_ignores_locks => ReadIgnoresLocks,
+    r50_a_scan_that_ignores_locks => RangeIgnoresLocks,
+    r53_cancelled_without_the_token => CancelledWithoutToken,
+    r53_a_token_that_is_not_stored => TokenNotStored,
+    r54_a_table_deleted_without_closing => NotClosed,
 }

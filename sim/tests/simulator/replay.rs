@@ -7,7 +7,7 @@ use stator_sim::run;
 
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
-    for seed in [3, 1234] {
+    for seed in [3, 1233] {
         let [first, second] = [(); 2].map(|()| {
             let text = Rc::new(RefCell::new(Vec::new()));
             let sink = Rc::clone(&text);

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::records::{AttemptId, CommitRecord, Intent, Lock, Owner};
 use crate::engine::KeyRange;
+use crate::mutation::{Mutation, planted};
 
 /// A partition prepares nothing more while its locks take this much memory.
 const BYTES_MAX: usize = 64 << 20;
@@ -192,6 +193,8 @@ impl LockTable {
         for range in ranges {
             let locks = inner.locks.range::<Bytes, _>(&range.start..);
             let locks = locks.take_while(|(key, _)| range.contains(key));
+            let locks = locks
+                .filter(|(key, _)| !planted(Mutation::RangeIgnoresLocks) || **key == range.start);
             let writes = locks.filter(|(_, lock)| lock.intent != Intent::Check);
             found.locks.extend(writes.map(|(key, lock)| (key.clone(), lock.owner.clone())));
             let landing = inner.landing.range((range.start.clone(), 0)..);

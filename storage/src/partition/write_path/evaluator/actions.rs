@@ -13,6 +13,7 @@ use super::write::{OldItem, too_large_for_stream};
 use crate::error::Result;
 use crate::key::item_key;
 use crate::machine::Draft;
+use crate::mutation::{Mutation, planted};
 use crate::partition::transactions::{Action, Effect, Intent, Part};
 
 /// An item adds its key to an entry at most so many times, besides its entries in local indexes:
@@ -75,6 +76,7 @@ impl PartitionEvaluator {
         let found = self.find(&key)?;
         let version = match (&found.item, found.stamp) {
             (Some(_), Some(stamp)) => [0, stamp.time],
+            _ if planted(Mutation::AbsentWithoutVersion) => [0, 0],
             _ => [self.term.unwrap_or_default(), self.deletions],
         };
         let old = found.into_old_item(&key)?;

@@ -9,6 +9,7 @@ use crate::engine::Reader;
 use crate::error::Result;
 use crate::key::{item_key, lock_key, locked_key};
 use crate::machine::Draft;
+use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
 use crate::partition::overlay::Overlay;
 use crate::partition::spec::PartitionSpec;
@@ -37,6 +38,7 @@ impl Ledger {
     ) -> Result<()> {
         let ranges = spec.ranges();
         let locks = Lock::read_all(reader, &ranges.locks)?.into_iter();
+        let locks = locks.filter(|_| !planted(Mutation::LocksNotLoaded));
         let locks = locks.map(|(key, lock)| (locked_key(&key), Some(Arc::new(lock))));
         let commits = CommitRecord::read_all(reader, &ranges.commits)?.into_iter();
         let commits = commits.map(|(key, record)| (key, Some(Arc::new(record))));
@@ -98,6 +100,7 @@ impl PartitionEvaluator {
         let only_reads = match request {
             // A delivery passes, because its whole feed would wait.
             PartitionRequest::Merge(_) => return None,
+            PartitionRequest::Write(_) if planted(Mutation::WriteIgnoresLock) => return None,
             PartitionRequest::Transaction(step) => match &**step {
                 Step::Prepare(owner, _) => owner.is_none(),
                 step => step.actions().iter().all(|action| action.is_check),

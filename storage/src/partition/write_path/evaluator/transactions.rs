@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::item::WALL_SHIFT;
 use crate::key::{EngineKey, item_key};
 use crate::machine::Draft;
+use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
 use crate::partition::transactions::records::{Summary, TokenRecord};
 use crate::partition::transactions::{
@@ -138,7 +139,8 @@ impl PartitionEvaluator {
         if self.state.transactions.is_closed {
             return Ok(StepOutcome::Moved);
         }
-        if !is_prepared || !self.ledger.table.is_running(attempt) {
+        let runs = self.ledger.table.is_running(attempt) || planted(Mutation::CommitInLaterTerm);
+        if !is_prepared || !runs {
             return Ok(StepOutcome::NotCommitted);
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
@@ -165,7 +167,7 @@ impl PartitionEvaluator {
         if !places.is_empty() {
             self.set_commit(attempt, Some(CommitRecord { time: part.time, places }), draft);
         }
-        if let Some((key, fingerprint)) = token {
+        if let Some((key, fingerprint)) = token.filter(|_| !planted(Mutation::TokenNotStored)) {
             let wall_ms = part.agreed_ms.unwrap_or(draft.wall_ms.max(part.time >> WALL_SHIFT));
             self.set_token(key, Some(TokenRecord { fingerprint, wall_ms }), draft);
         }

@@ -209,6 +209,10 @@ impl PartitionEvaluator {
             };
             // A locked item stays, and is checked again in a second (R39).
             let is_locked = self.ledger.lock(&key).is_some();
+            if is_locked {
+                // As in `requeue`, the hybrid clock follows the time that the queue entry is from.
+                self.next_stamp(draft.wall_ms)?;
+            }
             let at = at.map(|at| if is_locked { at.max(now + 1) } else { at });
             if at.is_some_and(|at| expiry::has_expired(at, now)) {
                 if self.reserve_image_bytes(&key, [old.image.as_ref(), None])? {

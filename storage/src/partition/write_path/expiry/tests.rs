@@ -4,10 +4,14 @@ use stator_model::write::{Action, PreparedWrite};
 
 use super::*;
 use crate::engine::{Batch, Engine as _};
+use crate::item::WALL_SHIFT;
 use crate::key::item_key;
 use crate::machine::{Applier, Evaluator};
 use crate::partition::testing::*;
-use crate::partition::{PartitionRequest, Settings, TableSettings, change_log, checksum};
+use crate::partition::transactions::{self, AttemptId, Owner, Part, Step};
+use crate::partition::{
+    AppliedRecord, PartitionRequest, Settings, TableSettings, change_log, checksum,
+};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -64,6 +68,26 @@ fn expected_queue(leader: &Leader) -> Vec<u64> {
 
 fn at(seconds: u64) -> i64 {
     seconds.try_into().unwrap()
+}
+
+#[test]
+fn a_locked_item_expires_after_its_transaction() {
+    let mut leader = expiring();
+    run_request(&mut leader, PartitionRequest::Write(put("a", 1, at(NOW + 5))));
+    let attempt = AttemptId { table_id: 99, hash: 5, term: 1, serial: 1 };
+    let owner = Owner { attempt, table_name: "other".into(), begun_ms: 0 };
+    let actions = vec![transactions::Action::read(put("a", 1, 0).key)];
+    let prepare = Step::Prepare(Some(owner), Part { actions, ..Part::default() });
+    run_request(&mut leader, PartitionRequest::Transaction(Box::new(prepare)));
+
+    sweep(&mut leader, NOW + 60);
+    assert!(leader.get("a", 1).is_some());
+    let record = AppliedRecord::expect(leader.engine.as_ref(), GROUP).unwrap();
+    assert_eq!(record.highest_stamp >> WALL_SHIFT, (NOW + 60) * 1000);
+
+    run_request(&mut leader, PartitionRequest::Transaction(Box::new(Step::Finish(attempt, None))));
+    sweep(&mut leader, NOW + 62);
+    assert!(leader.get("a", 1).is_none());
 }
 
 #[test]
