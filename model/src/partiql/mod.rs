@@ -30,12 +30,13 @@
 //! - `expressions`: conditions and changes to the texts that requests contain. `plan`: the tree to
 //!   a request.
 //! - `selection`: what a `SELECT` returns of an item.
-//! - `transaction`: a [`TransactStatement`] can also be `EXISTS(SELECT …)`, and becomes an element
-//!   of a transaction.
+//! - `transaction`: a [`TransactStatement`] can also be `EXISTS(SELECT …)`, and becomes an
+//!   element of a transaction.
 //!
 //! # Invariants
 //! - The parser recurses [`NESTING_LEVELS_MAX`](crate::limits::NESTING_LEVELS_MAX) levels at most.
-//! - A statement has [`STATEMENT_CHARS_MAX`](crate::limits::STATEMENT_CHARS_MAX) characters at most.
+//! - A statement has [`STATEMENT_CHARS_MAX`](crate::limits::STATEMENT_CHARS_MAX) characters at
+//!   most.
 //!
 //! # Caveats
 //! - A value of `SET` is the sum or difference of two operands at most.

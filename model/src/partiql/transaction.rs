@@ -2,6 +2,7 @@
 
 use super::ast::{self, Select};
 use super::parser::{self, Parsed};
+use crate::api::validate::check_value;
 use crate::api::{GetItem, ReturnValues, TransactAction};
 use crate::error::{CancellationCode, CancellationReason, Error, Result};
 use crate::value::AttributeValue;
@@ -58,6 +59,14 @@ impl TransactStatement {
             _ => return Ok(Self(parsed)),
         };
         Err(Error::validation(problem))
+    }
+
+    /// Checks the parameters of a statement, whether it uses them or not.
+    ///
+    /// # Errors
+    /// `ValidationException` for a value that no item can contain.
+    pub fn check_parameters(parameters: &[AttributeValue]) -> Result<()> {
+        parameters.iter().try_for_each(check_value)
     }
 
     /// Returns the name of the table that the statement reads or writes.

@@ -185,8 +185,8 @@ proptest! {
         let stored = table.0.get(check.key.bytes());
         prop_assert_eq!(stored.is_some(), album < 3);
         let is_selected = stored.is_some_and(|item| tree.holds(&item.decode().expect("an item")));
-        let failure = check.evaluate(&schema(), stored).err().map(|error| error.kind());
-        prop_assert_eq!(failure, (!is_selected).then_some(ErrorKind::ConditionalCheckFailed));
+        let is_false = matches!(check.evaluate(&schema(), stored)?, Decision::ConditionFailed { .. });
+        prop_assert_eq!(is_false, !is_selected);
     }
 
     #[test]

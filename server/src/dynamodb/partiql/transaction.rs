@@ -34,9 +34,7 @@ struct Element {
 impl Transaction {
     pub(in crate::dynamodb) fn read(mut fields: Fields<'_>) -> Result<Self> {
         let mut given: Vec<_> = fields.structures("TransactStatements").collect();
-        let parameters =
-            given.iter_mut().map(|it| Ok(it.value_list("Parameters")?.unwrap_or_default()));
-        let parameters: Vec<Vec<AttributeValue>> = parameters.collect::<Result<_>>()?;
+        let parameters = given.iter_mut().map(parameters).collect::<Result<Vec<_>>>()?;
         let mut elements = Vec::with_capacity(given.len());
         let parsed = given.iter_mut().zip(parameters).try_for_each(|(fields, parameters)| {
             let text = fields.text("Statement").unwrap_or_default();
@@ -128,6 +126,13 @@ impl Transaction {
         let reasons = reasons.map(|(element, reason)| element.statement.reword(reason.clone()));
         Error::transaction_canceled(reasons.collect())
     }
+}
+
+/// Reads the parameters of a statement. Their errors do not name the statement.
+fn parameters(fields: &mut Fields<'_>) -> Result<Vec<AttributeValue>> {
+    let parameters = fields.value_list("Parameters")?.unwrap_or_default();
+    TransactStatement::check_parameters(&parameters)?;
+    Ok(parameters)
 }
 
 /// Adds the position of a statement, counted from 0, to its error.

@@ -82,7 +82,7 @@ async fn the_first_invalid_statement_refuses_the_transaction() {
             "Where clause does not contain a mandatory equality on all key attributes",
         ),
     ];
-    // Each fault follows a missing table and precedes the next fault. Some also mix reads and writes.
+    // Each fault follows a missing table and precedes the next fault. Some are also reads.
     let cases =
         faults.iter().zip(faults.iter().cycle().skip(1)).map(|((fault, text), (next, _))| {
             let body = statements(&["DELETE FROM none WHERE id = 'a'", fault, next]);
@@ -94,11 +94,11 @@ async fn the_first_invalid_statement_refuses_the_transaction() {
     let mixed = "ExecuteTransaction API does not support both read and write operations in the same request.";
     let empty = "1 validation error detected: Value '' at 'transactStatements.2.member.statement' failed to \
                  satisfy constraint: Member must have length greater than or equal to 1";
-    let parameter =
-        json!({"TransactStatements": [{"Statement": SELECT, "Parameters": [{"N": "x"}]}]});
+    let parameter = |value: Value| json!({"TransactStatements": [{"Statement": SELECT, "Parameters": [value]}]});
     let cases = [
         (statements(&["nonsense", ""]), empty),
-        (parameter, "The parameter cannot be converted to a numeric value: x"),
+        (parameter(json!({"N": "x"})), "The parameter cannot be converted to a numeric value: x"),
+        (parameter(json!({"M": {"": {"N": "1"}}})), "Empty attribute name"),
         (statements(&[SELECT, exists]), mixed),
         (statements(&["DELETE FROM none WHERE id = 'a'", SELECT]), mixed),
         (statements(&[SELECT, SELECT]), TWICE),
