@@ -74,7 +74,8 @@ impl Error {
     }
 
     /// Converts the item in the cancellation reason of an action, counted from 0. A reason has an
-    /// item if the action asked for it, its condition was false, and the item exists.
+    /// item if the action asked for it, its condition was false, and the item exists. Over gRPC,
+    /// the largest items are left out if the reasons exceed 1 MiB together.
     ///
     /// # Errors
     /// `ValidationException` if the item does not fit the type.

@@ -54,7 +54,7 @@ pub trait ReadRequest {
     ) -> BoxFuture<'a, Result<(), Self::Error>>;
 
     /// Calls [`before_read`](crate::transactions::Transactions::before_read) with the ranges of the
-    /// request's items. `None` if none of them is locked.
+    /// request's items. `None` if the request reads no items.
     fn await_locks<'a>(
         &'a self,
         replica: &'a Replica,

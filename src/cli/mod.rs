@@ -41,7 +41,7 @@ mod serve;
 mod status;
 pub(crate) mod stop;
 mod table;
-mod transact;
+pub(crate) mod transact;
 mod values;
 mod verify_index;
 

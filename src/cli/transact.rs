@@ -2,8 +2,6 @@
 
 mod input;
 
-use std::hash::{BuildHasher as _, RandomState};
-
 use serde_json::Value;
 use stator_client::api::{GetItem, TransactAction, TransactGetItems, TransactWriteItems};
 use stator_client::{CancellationCode, EncodedItem, Error, ErrorKind};
@@ -62,10 +60,7 @@ async fn write(
 ) -> Result<(), Failure> {
     let titles: Vec<_> = actions.iter().map(title).collect();
     // The command chooses the token, so that it can print it.
-    let token = token.unwrap_or_else(|| {
-        let random = RandomState::new();
-        format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
-    });
+    let token = token.unwrap_or_else(random_token);
     let request = TransactWriteItems::new(actions).with_client_request_token(&token);
     match connection.client.execute(request).await {
         Ok(_) => Ok(()),
@@ -75,6 +70,11 @@ async fn write(
         ))),
         Err(error) => Err(failure(connection, error, &titles)),
     }
+}
+
+/// Generates the token of a transaction.
+pub(crate) fn random_token() -> String {
+    format!("{:016x}{:016x}", stator_machine::random(), stator_machine::random())
 }
 
 async fn read(connection: &Connection, gets: Vec<GetItem>, output: Output) -> Result<(), Failure> {

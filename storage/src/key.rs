@@ -425,22 +425,16 @@ pub fn tombstone_key(item_key: &[u8]) -> Bytes {
     with_tag(TOMBSTONE, item_key)
 }
 
-/// The key of the item that a tombstone belongs to.
+/// The key of the item that a tombstone or a lock belongs to.
 #[must_use]
-pub fn buried_key(tombstone_key: &[u8]) -> Bytes {
-    with_tag(ITEM, tombstone_key)
+pub fn item_key_of(key: &[u8]) -> Bytes {
+    with_tag(ITEM, key)
 }
 
 /// The key of the lock of the item with this key.
 #[must_use]
 pub fn lock_key(item_key: &[u8]) -> Bytes {
     with_tag(LOCK, item_key)
-}
-
-/// The key of the item that a lock belongs to.
-#[must_use]
-pub fn locked_key(lock_key: &[u8]) -> Bytes {
-    with_tag(ITEM, lock_key)
 }
 
 /// The key that stores the total size of all items with the same partition key as `key`.

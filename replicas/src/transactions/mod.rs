@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_model::Error;
+use stator_model::limits::TRANSACTION_TOKEN_MS;
 use stator_storage::mutation::{Mutation, planted};
 use stator_storage::partition::transactions::{Place, Step, StepOutcome};
 use stator_storage::partition::{PartitionOutcome, PartitionRequest};
@@ -33,7 +34,7 @@ use crate::Replica;
 use crate::runtime::Runtime;
 
 /// How long a home remembers a token at least.
-pub const TOKEN_LIFE: Duration = Duration::from_secs(600);
+pub const TOKEN_LIFE: Duration = Duration::from_millis(TRANSACTION_TOKEN_MS);
 
 /// The services of a node that transactions need. Deadlines are by the node's monotonic clock.
 pub trait TransactionService: Send + Sync + 'static {

@@ -1,7 +1,5 @@
 //! Transactions in DynamoDB's API. Each has a token, as those of the SDKs do.
 
-use std::hash::{BuildHasher as _, RandomState};
-
 use bytes::Bytes;
 use serde::Serialize;
 use stator::Item;
@@ -12,6 +10,7 @@ use crate::bench::target::stator::{
     TRANSFER_AMOUNTS, TRANSFER_CONDITION, TRANSFER_UPDATE, item, key_item,
 };
 use crate::bench::target::{OperationError, Success};
+use crate::cli::transact::random_token;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -55,9 +54,7 @@ impl DynamodbCaller {
     }
 
     async fn transact(&mut self, actions: Vec<Action<'_>>) -> Result<Success, OperationError> {
-        let random = RandomState::new();
-        let token = format!("{:016x}{:016x}", random.hash_one(0), random.hash_one(1));
-        let body = Transaction { transact_items: actions, client_request_token: token };
+        let body = Transaction { transact_items: actions, client_request_token: random_token() };
         self.call("TransactWriteItems", &body).await.map(|_| Success::Done)
     }
 }

@@ -20,7 +20,7 @@ use bytes::{BufMut, Bytes};
 use crate::engine::{Direction, Reader};
 use crate::error::{Error, Result};
 use crate::item::{Region, Stamp};
-use crate::key::{buried_key, tombstone_key};
+use crate::key::{item_key_of, tombstone_key};
 use crate::partition::cursor::{self, KeyedRecord};
 use crate::partition::spec::PartitionSpec;
 
@@ -93,7 +93,7 @@ pub fn until(
     }
     let (mut found, mut scanned, mut last) = (Vec::new(), 0, None);
     reader.scan(&range, Direction::Forward, &mut |key, value| {
-        let item = buried_key(&key);
+        let item = item_key_of(&key);
         if open(&key, &value)?.taken <= time {
             found.push(item.clone());
         }

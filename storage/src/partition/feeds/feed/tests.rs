@@ -113,7 +113,7 @@ impl TestRegion {
         let ranges = spec().ranges();
         let dead = pairs(engine, &ranges.tombstones).into_iter().map(|(key, value)| {
             let stamp = tombstone::open(&key, &value).unwrap().stamp;
-            (crate::key::buried_key(&key), (named(stamp), None))
+            (crate::key::item_key_of(&key), (named(stamp), None))
         });
         let alive = pairs(engine, &ranges.items).into_iter().map(|(key, value)| {
             let stored = StoredItem::open(&value, &key).unwrap();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{PartitionEvaluator, PartitionRequest};
 use crate::engine::Reader;
 use crate::error::Result;
-use crate::key::{item_key, lock_key, locked_key};
+use crate::key::{item_key, item_key_of, lock_key};
 use crate::machine::Draft;
 use crate::mutation::{Mutation, planted};
 use crate::partition::entry;
@@ -39,7 +39,7 @@ impl Ledger {
         let ranges = spec.ranges();
         let locks = Lock::read_all(reader, &ranges.locks)?.into_iter();
         let locks = locks.filter(|_| !planted(Mutation::LocksNotLoaded));
-        let locks = locks.map(|(key, lock)| (locked_key(&key), Some(Arc::new(lock))));
+        let locks = locks.map(|(key, lock)| (item_key_of(&key), Some(Arc::new(lock))));
         let commits = CommitRecord::read_all(reader, &ranges.commits)?.into_iter();
         let commits = commits.map(|(key, record)| (key, Some(Arc::new(record))));
         self.table.apply((Some(term), 0), locks.collect(), commits.collect());
