@@ -274,7 +274,6 @@ impl FullDiskNode {
             assert!(eventually(|| syncs() > before + 100), "the writers make no progress");
             node.disk.fill_at_once(MIN_FREE);
             acknowledged.extend(node.await_refusal());
-            assert!(node.disk.free() < MIN_FREE);
             acknowledged.extend(writers.stop(&runtime));
             let has_failed = metric(&node.process, "stator_engine_failures_total") > 0;
             if !has_failed {

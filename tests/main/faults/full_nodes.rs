@@ -1,7 +1,7 @@
 //! A cluster in which some nodes have nearly full disks goes on with the other nodes.
 
 use serde_json::{Value, json};
-use stator_test_support::process::{Database, Running, eventually, serve};
+use stator_test_support::process::{CommandResult, Database, Running, eventually, serve};
 use stator_test_support::small_disk::SmallDisk;
 
 /// With this much free space, a node refuses writes. Its reserve is 16 MiB.
@@ -110,8 +110,16 @@ fn a_lost_node_is_replaced_beside_a_full_disk() {
     let Some(mut cluster) = Cluster::start() else { return };
     cluster.fill(1, REFUSES_ENTRIES);
     cluster.nodes[1].0.kill();
-    cluster.add_node().expect("a disk");
-    cluster.newest().run(&["node", "remove", "2"]).ok();
+    // Otherwise the new node might replace the full one, and be no target for the lost one.
+    let database = cluster.newest();
+    std::thread::scope(|scope| {
+        scope.spawn(|| database.run(&["node", "remove", "2"]).ok());
+        let status = || database.run(&["status", "--output", "json"]);
+        let is_removed =
+            |it: CommandResult| it.code == Some(0) && it.json()["removed_nodes"][0] == 2;
+        assert!(eventually(|| is_removed(status())), "{:?}", status());
+        cluster.add_node().expect("a disk");
+    });
     cluster.assert_writes("after");
     cluster.assert_items(2 * KEYS);
 }

@@ -135,6 +135,9 @@ async fn a_transfer_is_resumed_where_the_receiver_crashed() {
     .await;
     cluster.restart(2).await;
     wait_for("the first frames", || files(&cluster, 2, ".part").1 > 2 << 20).await;
+    // Transfers may have failed while the node was down for the first time.
+    let failed = |cluster: &Cluster| [0, 1].map(|it| snapshot_count(&cluster.node(it), "failed"));
+    let failed_before = failed(&cluster);
     cluster.crash(2).await;
     let (partial_files, _) = files(&cluster, 2, ".part");
     let largest =
@@ -155,9 +158,7 @@ async fn a_transfer_is_resumed_where_the_receiver_crashed() {
     })
     .await;
     wait_for("the snapshot", || snapshot_count(&cluster.node(2), "installed") >= 1).await;
-    for number in 0..2 {
-        assert_eq!(snapshot_count(&cluster.node(number), "failed"), 0, "no transfer should fail");
-    }
+    assert_eq!(failed(&cluster), failed_before, "no transfer should fail");
     cluster.wait_equal().await;
 }
 

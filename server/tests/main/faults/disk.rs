@@ -11,7 +11,7 @@ use stator_model::key::Key;
 use stator_model::schema::{KeyAttribute, KeySchema, KeyType};
 use stator_model::{Answer, AttributeValue, EncodedItem, ErrorKind, Item};
 use stator_server::config::ByteSize;
-use stator_storage::engine::{Batch, EngineKind, EngineOptions, open};
+use stator_storage::engine::Batch;
 use stator_storage::key::item_key;
 use stator_storage::machine::GroupId;
 use stator_storage::partition::spec::list_specs;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::faults::unresponsive_node::leader;
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, call, get, put};
+use crate::support::engine::open_engine;
 use stator_test_support::small_disk::SmallDisk;
 
 const TABLE: &str = "music";
@@ -47,9 +48,7 @@ pub(crate) fn change(
 ) -> (GroupId, Bytes) {
     let schema = KeySchema::new(KeyAttribute { name: "id".into(), key_type: KeyType::S }, None);
     let key = Key::of_item(&schema, &key_of(id)).expect("a key");
-    let folder = cluster.config(number).data_dir.join("engine");
-    let engine = open(&folder, EngineKind::Fjall, &EngineOptions::default()).expect("opens");
-    let engine = engine.engine;
+    let engine = open_engine(&cluster.config(number).data_dir);
     let specs = list_specs(engine.as_ref()).expect("its replicas");
     let owner = specs.iter().find(|spec| &*spec.table_name == table && spec.owns(key.hash()));
     let owner = owner.expect("the replica is there");

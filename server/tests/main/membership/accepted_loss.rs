@@ -7,7 +7,7 @@ use stator_proto::peer::v1 as wire;
 use stator_proto::v1::NodeState;
 use stator_server::Node;
 use stator_server::config::{NodeConfig, PeerAddress};
-use stator_storage::engine::{self, Batch, EngineOptions};
+use stator_storage::engine::Batch;
 use stator_storage::key::EngineKey;
 use stator_storage::machine::GroupId;
 use tempfile::TempDir;
@@ -21,6 +21,7 @@ use super::peers::Sender;
 use super::shutdown::{replica_statuses, statuses_with_terms};
 use super::stale::{accept_loss, back_up, copy_of, keep_one_copy, serve, write};
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
+use crate::support::engine::open_engine;
 
 const TABLE: &str = "music";
 /// The format of version 0.1.0, in which no replica moves.
@@ -199,8 +200,7 @@ async fn a_replaced_replica_with_a_damaged_record_is_refused() {
     let (mut cluster, stale, backup) = with_replaced_replica().await;
     let (group, _) = replica_statuses(&cluster, 0).await.pop_last().expect("the table");
     accept_loss(&mut cluster, stale).await;
-    let (dir, kind) = (backup.path().join("engine"), cluster.config(stale).engine);
-    let engine = engine::open(&dir, kind, &EngineOptions::default()).expect("opened").engine;
+    let engine = open_engine(backup.path());
     let mut batch = Batch::default();
     batch.put(EngineKey::Applied { group: GroupId(group) }.encode(), vec![1, 0, 0]);
     engine.write(&batch).and_then(|()| engine.flush()).expect("written");

@@ -1,11 +1,12 @@
 //! Three nodes create a cluster, serve requests and restart.
 
-use stator_storage::engine::{Batch, EngineKind, EngineOptions, open};
+use stator_storage::engine::Batch;
 use stator_storage::key::EngineKey;
 use stator_storage::machine::GroupId;
 use tokio::time::{Instant, sleep};
 
 use crate::support::cluster::{Cluster, TEST_TIMEOUT, get, put};
+use crate::support::engine::open_engine;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_through_one_node_reach_all_nodes() {
@@ -70,10 +71,8 @@ async fn a_majority_that_lost_its_data_makes_no_second_cluster() {
 
 /// Deletes the catalog's applied record from a stopped node's engine, so that this replica cannot
 /// start.
-async fn damage_catalog(cluster: &Cluster, number: usize) {
-    drop(cluster.lock_directory(number).await);
-    let folder = cluster.config(number).data_dir.join("engine");
-    let engine = open(&folder, EngineKind::Fjall, &EngineOptions::default()).expect("opens").engine;
+fn damage_catalog(cluster: &Cluster, number: usize) {
+    let engine = open_engine(&cluster.config(number).data_dir);
     let mut batch = Batch::default();
     batch.delete(EngineKey::Applied { group: GroupId(0) }.encode());
     engine.write(&batch).expect("written");
@@ -86,7 +85,7 @@ async fn a_founder_that_lost_its_data_is_detected_without_the_catalog() {
     for number in 0..3 {
         cluster.crash(number).await;
     }
-    damage_catalog(&cluster, 0).await;
+    damage_catalog(&cluster, 0);
     cluster.wipe(1).await;
     cluster.restart(0).await;
     wait_for_reason(&cluster, 0, |why| why.contains("the replica of group 0 has stopped")).await;

@@ -2,4 +2,5 @@
 
 pub(crate) mod baseline;
 pub(crate) mod cluster;
+pub(crate) mod engine;
 pub(crate) mod raw_client;
