@@ -6,18 +6,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use stator_catalog::records::TableRecord;
+use stator_catalog::nodes::NodeState;
+use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::GroupId;
 use tokio::time::Instant;
 
 use crate::catalog::table::Table;
 use crate::serve::Service;
+use crate::status::StatusReader;
+use crate::status::partitions::PartitionState;
+use crate::status::state::ClusterState;
 
 /// How long a partition may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// If no open partition has answered for so long, the table is deleted without closing them.
-/// Otherwise a table whose data is lost could never be deleted.
+/// How long it may take to read the state of the cluster.
+const STATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// If no open partition has answered for so long, the table is deleted without closing them,
+/// unless a transaction may depend on them. Otherwise a table whose data is lost could never be
+/// deleted.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
 /// A table that no pass has asked about for so long is forgotten.
@@ -39,7 +47,12 @@ pub(crate) struct Closing(Mutex<BTreeMap<u32, Progress>>);
 
 impl Closing {
     /// Asks the open partitions to close. Returns whether the replicas may be removed.
-    pub(super) async fn close(&self, service: &Service, table: &TableRecord) -> bool {
+    pub(super) async fn close(
+        &self,
+        service: &Service,
+        status: &StatusReader,
+        table: &TableRecord,
+    ) -> bool {
         let tables = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         tables().retain(|_, progress| now - progress.asked < FORGET_AFTER);
@@ -59,17 +72,70 @@ impl Closing {
             progress.closed.extend(is_closed.then_some(table.partitions[at].group));
         }
 
-        let left = table.partitions.len().saturating_sub(progress.closed.len());
-        let gives_up = left > 0 && progress.answered.elapsed() >= GIVE_UP_AFTER;
-        if gives_up {
-            tracing::warn!(
-                table = table.name,
-                partitions = left,
-                "deleting partitions that do not answer: transactions that they coordinate may stay incomplete"
-            );
-            progress.closed.extend(table.partitions.iter().map(|partition| partition.group));
+        let mut open: Vec<_> = table.partitions.iter().collect();
+        open.retain(|partition| !progress.closed.contains(&partition.group));
+        if !open.is_empty() && progress.answered.elapsed() >= GIVE_UP_AFTER {
+            let cx = service.background_context(STATE_TIMEOUT);
+            let cluster = ClusterState::read(service, status, Vec::new, &cx).await;
+            let (id, table, partitions) = (table.id, &table.name, open.len());
+            if may_abandon(&cluster, id, &open) {
+                tracing::warn!(
+                    table,
+                    partitions,
+                    "deleting partitions that do not answer: if their nodes were removed, \
+                     transactions that they coordinate may stay incomplete"
+                );
+                progress.closed.extend(open.drain(..).map(|partition| partition.group));
+            } else {
+                tracing::warn!(
+                    table,
+                    partitions,
+                    "the deletion waits for partitions that do not answer, because a transaction \
+                     may depend on them: `stator status` shows old locks and missing leaders"
+                );
+                progress.answered = Instant::now();
+            }
         }
         tables().insert(table.id, Progress { asked: Instant::now(), ..progress });
-        left == 0 || gives_up
+        open.is_empty()
+    }
+}
+
+/// Whether the `open` partitions of a table may be removed without closing: no lock in another
+/// table waits for their decision, or their quorums are removed from the cluster.
+fn may_abandon(cluster: &ClusterState, table_id: u32, open: &[&PartitionRecord]) -> bool {
+    let is_lost = |partition: &&PartitionRecord| {
+        let left =
+            partition.replicas().filter(|it| cluster.state_of(it.node) != NodeState::Removed);
+        left.count() <= partition.fewest_voters() / 2
+    };
+    // Only a leader knows the locks of its partition.
+    let is_independent = |partition: PartitionState<'_>| {
+        partition.leader().is_some_and(|(_, it)| it.serves && !it.lock_homes.contains(&table_id))
+    };
+    open.iter().all(is_lost) || cluster.records.is_ok() && cluster.partitions().all(is_independent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::testing::{cluster, table};
+
+    #[test]
+    fn silent_partitions_are_kept_while_a_transaction_may_depend_on_them() {
+        let deleted = table("deleted", 9, 3);
+        let may = |cluster: &ClusterState| may_abandon(cluster, 9, &[&deleted.partitions[0]]);
+        let mut cluster = cluster(3, &[table("other", 1, 3)]);
+        cluster.replica(1, 0).serves = true;
+        assert!(!may(&cluster), "the locks of the other table are unknown");
+        cluster.replica(1, 1).serves = true;
+        cluster.replica(1, 1).lock_homes = vec![8];
+        assert!(may(&cluster));
+        cluster.replica(1, 1).lock_homes.push(9);
+        assert!(!may(&cluster));
+        cluster.set_state(3, NodeState::Removed);
+        assert!(!may(&cluster), "the other two nodes may return");
+        cluster.set_state(2, NodeState::Removed);
+        assert!(may(&cluster));
     }
 }

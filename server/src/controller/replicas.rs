@@ -135,7 +135,7 @@ impl Cluster for ReplicaTask {
         match self.catalog.written_format() {
             0 => false,
             format if format < WITH_TRANSACTIONS || !table.key_schema.behind.is_empty() => true,
-            _ => self.closing.close(&self.service, table).await,
+            _ => self.closing.close(&self.service, &self.status, table).await,
         }
     }
 

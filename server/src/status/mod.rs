@@ -143,6 +143,10 @@ impl StatusReader {
         // A host reports a new replica late, but a lost quorum is restored from the longest log.
         let logged = || self.resources.log.last_index(spec.group).unwrap_or(0);
         let last_index = state.as_ref().map_or_else(logged, |state| state.last_index);
+        // A replica that serves has loaded its locks, so ask in this order.
+        let serves = leads && replica.view.serves();
+        let owners = replica.locks.owners();
+        let lock_homes: BTreeSet<u32> = owners.iter().map(|it| it.0.attempt.table_id).collect();
         wire::GroupStatus {
             group: spec.group.0,
             replica_id: spec.replica,
@@ -158,7 +162,8 @@ impl StatusReader {
             generation: spec.generation,
             item_count: counters.item_count,
             size_bytes: counters.size_bytes,
-            serves: leads && replica.view.serves(),
+            serves: serves && replica.view.serves(),
+            lock_homes: lock_homes.into_iter().collect(),
             cannot_apply: self.resources.disk_space.reads_refusal().is_some(),
             slow_disk: self.disk_pace.is_slow(),
             log_sync_us: self.disk_pace.recent_us(),

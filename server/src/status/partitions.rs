@@ -75,7 +75,7 @@ impl PartitionState<'_> {
     }
 
     /// The leader. If two replicas report that they lead, the one with the older term is outdated.
-    pub(super) fn leader(&self) -> Option<(NodeId, &wire::GroupStatus)> {
+    pub(crate) fn leader(&self) -> Option<(NodeId, &wire::GroupStatus)> {
         let running = self.members.all().filter_map(|it| Some((it.node, self.running(it)?)));
         let leaders = running.filter(|(_, status)| status.role() == wire::ReplicaRole::Leader);
         leaders.max_by_key(|(_, status)| status.term)

@@ -61,7 +61,7 @@ impl World {
             let voters: Vec<Voter> =
                 self.voters(group).into_iter().map(|it| self.describe_voter(it, group)).collect();
             // A real node's list of partitions leaves out the tables that are being deleted. An
-            // open partition must keep its quorum here, because closing never gives up.
+            // open partition must keep its quorum here, because no operator ends its closing.
             let is_being_deleted = self.invariants.tables.may_be_deleted(group)
                 && (!self.plan.transactions || self.closed.contains(&group))
                 && voters.iter().any(|voter| voter.state == VoterState::Unreachable);
