@@ -60,7 +60,7 @@ impl Report<'_> {
     /// writes are unknown, or the run wrote no values.
     pub(super) fn written(&self) -> Option<Written> {
         let Run { tally, cost, .. } = &self.run;
-        let values = tally.values_written * self.settings.workload.records_per_write();
+        let values = tally.values_written * self.settings.workload.values_per_write();
         let given = values * u64::from(self.settings.value_bytes);
         let written = cost.written_bytes().filter(|_| given > 0)?;
         let per_byte = |bytes: u64| bytes as f64 / given as f64;

@@ -1,8 +1,8 @@
 //! Chooses the records of a transaction by their partitions.
 //!
 //! The benchmark computes a record's partition itself, so all targets get the same records. It
-//! relies on a table's partitions having equal ranges of hashes. DynamoDB's API cannot set or show
-//! their number: create the table with `--target grpc` first, or give its number as `--partitions`.
+//! relies on a table's partitions having equal ranges of hashes. DynamoDB's API does not show
+//! their number: for a table that exists, give it as `--partitions`.
 
 use stator_model::key::{hash64, partition_prefix};
 use stator_model::schema::KeySchema;

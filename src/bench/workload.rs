@@ -155,6 +155,11 @@ impl Workload {
         matches!(self, Self::Put | Self::Get | Self::GetEventual)
     }
 
+    /// The number of values that one operation sends, if it writes. A transfer only adds amounts.
+    pub(super) const fn values_per_write(self) -> u64 {
+        if matches!(self, Self::Transfer) { 0 } else { self.records_per_write() }
+    }
+
     /// The number of records that one operation writes, if it writes.
     pub(super) const fn records_per_write(self) -> u64 {
         match self {

@@ -54,7 +54,7 @@ impl Dynamodb {
     /// Creates the table, or uses an existing one.
     pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
         let target = Self::new(&settings.endpoints, settings)?;
-        target.create_table().await?;
+        target.create_table(settings.partitions).await?;
         Ok(target)
     }
 
@@ -72,7 +72,7 @@ impl Dynamodb {
         Ok(Self { shared, version })
     }
 
-    async fn create_table(&self) -> Result<(), Failure> {
+    async fn create_table(&self, partitions: Option<u32>) -> Result<(), Failure> {
         let mut caller = self.caller(0);
         let table = &self.shared.table_name;
         let mut key = vec![(PARTITION_KEY, "S", "HASH")];
@@ -84,12 +84,16 @@ impl Dynamodb {
         let schema =
             key.iter().map(|(name, _, role)| json!({"AttributeName": name, "KeyType": role}));
         let schema: Value = schema.collect();
-        let create = json!({
+        let mut create = json!({
             "TableName": table,
             "AttributeDefinitions": types.collect::<Value>(),
             "KeySchema": schema,
             "BillingMode": "PAY_PER_REQUEST",
         });
+        // This parameter is Stator's own.
+        if let Some(partitions) = partitions {
+            create["Partitions"] = partitions.into();
+        }
         match caller.call("CreateTable", &create).await {
             Err(error) if !error.kind.contains("ResourceInUse") => {
                 return Err(Failure::unavailable(error.text));
