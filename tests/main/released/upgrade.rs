@@ -24,7 +24,7 @@ use stator_test_support::process::{
 const ADDRESSES: [&str; 3] = ["127.0.0.1:7600", "127.0.0.1:7610", "127.0.0.1:7620"];
 const WRITERS: i64 = 4;
 /// The format that the current program writes.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 
 fn start(dir: &Path, index: usize, released: Option<&str>) -> Running {
     Running::start(serve(dir, index, released))
@@ -102,6 +102,13 @@ async fn use_features(client: &Client, name: &str) {
     }
 }
 
+/// Writes items of several partitions in a transaction, beside those of the writers.
+async fn transact(client: &Client) -> stator::Result<()> {
+    let put = |writer| client.put_item().table_name("load").item("writer", writer).item("n", 0);
+    let puts = (WRITERS..WRITERS + 10).map(put);
+    puts.fold(client.transact_write_items(), |all, put| all.put(put)).send().await.map(drop)
+}
+
 async fn check(client: &Client, writers: Vec<JoinHandle<Vec<i64>>>) {
     for (writer, acknowledged) in (0..).zip(join_all(writers).await) {
         let query = client.query().table_name("load").key_condition_expression("writer = :w");
@@ -171,9 +178,13 @@ async fn rolling_upgrade_and_downgrade_under_load() {
             });
             assert!(is_healthy, "{status}");
         }
+        if round == 1 {
+            transact(&client).await.expect_err("a node runs the released version");
+        }
     }
     // Now the members can change: the first node loses its disk.
     assert!(eventually(|| format() == FORMAT));
+    transact(&client).await.expect("committed");
     nodes.remove(0).kill();
     nodes.insert(0, Running::start(join(dir.path(), 0, ADDRESSES[1], None)));
     assert_gets_all_copies(&database);
