@@ -4,7 +4,7 @@ mod input;
 
 use serde_json::Value;
 use stator_client::api::{GetItem, TransactAction, TransactGetItems, TransactWriteItems};
-use stator_client::{CancellationCode, EncodedItem, Error, ErrorKind};
+use stator_client::{CancellationCode, CancellationReason, EncodedItem, Error, ErrorKind};
 use stator_proto::json::item_to_dynamodb_json;
 
 use self::input::{Input, Work};
@@ -135,6 +135,10 @@ fn cancellation(error: &Error, titles: &[String]) -> Failure {
         if let Some(Ok(item)) = reason.item.as_ref().map(to_json) {
             failure = failure.and(&format!("    The existing item: {item}"));
         }
+    }
+    let is_conflict = |it: &CancellationReason| it.code == CancellationCode::TransactionConflict;
+    if error.cancellation_reasons().iter().any(is_conflict) {
+        return failure.and("Another transaction has kept an item locked: run the command again.");
     }
     failure
 }

@@ -77,9 +77,10 @@ impl Input {
 impl Element {
     fn parse(json: Value) -> Result<Self, String> {
         let members = if let Value::Object(members) = json { members } else { Map::new() };
+        let names: Vec<_> = members.keys().cloned().collect();
         let mut members = members.into_iter().filter(|(_, value)| !value.is_null());
         let (Some((kind, Value::Object(fields))), None) = (members.next(), members.next()) else {
-            return Err(format!("expected an object with exactly one of {KINDS}"));
+            return Err(format!("expected an object with exactly one of {KINDS}; found {names:?}"));
         };
         if !["Put", "Update", "Delete", "ConditionCheck", "Get"].contains(&kind.as_str()) {
             return Err(format!("unknown action {kind:?}: expected {KINDS}"));
@@ -153,7 +154,12 @@ impl Members {
 
     fn item(&mut self, name: &str) -> Result<Option<Item>, String> {
         let json = self.0.remove(name).filter(|json| !json.is_null());
+        let has_types =
+            |json: &Value| json.as_object().is_some_and(|it| it.values().all(Value::is_object));
         json.as_ref().map(from_dynamodb_json).transpose().map_err(|why| {
+            if json.as_ref().is_some_and(has_types) {
+                return format!("{name}: {why}");
+            }
             format!(
                 "{name}: {why}. Values need their types, as in {{\"year\": {{\"N\": \"1971\"}}}}"
             )
