@@ -341,7 +341,7 @@ fn type_mismatch(attribute: &KeyAttribute, value: &AttributeValue) -> Error {
 }
 
 /// Creates the error for a key whose attributes differ from the key schema.
-fn key_mismatch() -> Error {
+pub(crate) fn key_mismatch() -> Error {
     Error::validation("The provided key element does not match the schema")
         .with_code(ErrorCode::KeyMismatch)
 }

@@ -57,8 +57,9 @@ const QUICK_BYTES_MAX: usize = 256 << 10;
 /// feeds.
 const MERGE_BYTES: usize = 32 << 10;
 
-/// An action of a transaction counts as this many bytes besides its item, so that a few are quick.
-const ACTION_BYTES: usize = 8 << 10;
+/// An action of a transaction counts as this many bytes besides its item, so that a step with 100
+/// actions runs on the host's thread.
+const ACTION_BYTES: usize = 3 << 10;
 
 /// The caller that waits for an answer.
 pub struct Token {
@@ -211,8 +212,11 @@ impl Component for HostLoop {
             }
             Event::Submit { request: PartitionRequest::Transaction(step), .. } => match &**step {
                 Step::Forget(..) => None,
+                Step::Finish(..) => Some(ACTION_BYTES),
+                // The first action counts like a single write.
                 step => {
-                    Some(step.actions().iter().map(action_bytes).sum::<usize>().max(ACTION_BYTES))
+                    let bytes: usize = step.actions().iter().map(action_bytes).sum();
+                    Some(bytes.saturating_sub(ACTION_BYTES))
                 }
             },
             Event::Submit { request, .. } => request.single_write_bytes(),

@@ -1,5 +1,6 @@
 //! Helpers for the tests of this crate.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use stator_replicas::comparison::Compared;
 use stator_replicas::{HostEvent, Replica};
 use stator_storage::item::Region;
 use stator_storage::partition::{Member, PartitionSpec};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::config::NodeConfig;
@@ -101,6 +104,22 @@ pub(crate) fn new_table(name: &str) -> CreateTable {
         stream: None,
         global_indexes: Vec::new(),
     }
+}
+
+/// Sends one request of DynamoDB's API, with this `connection` header. Returns all of the answer.
+pub(crate) async fn post(to: SocketAddr, target: &str, body: &str, connection: &str) -> String {
+    let request = format!(
+        "POST / HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\n\
+         x-amz-target: {target}\r\nconnection: {connection}\r\n\
+         content-length: {}\r\n\r\n{body}",
+        body.len(),
+    );
+    let mut stream = TcpStream::connect(to).await.expect("connected");
+    stream.write_all(request.as_bytes()).await.expect("written");
+    stream.shutdown().await.expect("closed for writing");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.expect("read");
+    answer
 }
 
 /// The sum of all series of a metric.

@@ -282,8 +282,8 @@ mod programs {
     #[rustfmt::skip]
     #[expect(clippy::print_stdout, reason = "the example prints")]
     pub(super) async fn sign_up(client: &stator::Client) -> stator_client::Result<()> {
-        let user = client.put_item().table_name("users").item("id", 2).item("email", "ada@example.com");
-        let claim = client.put_item().table_name("emails").item("email", "ada@example.com");
+        let user = client.put_item().table_name("users").item("id", 2).item("email", "bo@example.com");
+        let claim = client.put_item().table_name("emails").item("email", "bo@example.com");
         let claim = claim.condition_expression("attribute_not_exists(email)");
         match client.transact_write_items().put(user).put(claim).send().await {
             Ok(_) => println!("signed up"),

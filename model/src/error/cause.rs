@@ -28,6 +28,8 @@ pub enum Cause {
     IndexKeyType { attribute: String },
     /// An update changes a key attribute.
     KeyUpdated { attribute: String },
+    /// A statement that writes does not name a whole key.
+    PartialKey,
     /// The filter of a query uses a key attribute.
     FilterOnKey { attribute: String },
     /// A request has a projection, and also selects something else.

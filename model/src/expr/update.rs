@@ -122,6 +122,20 @@ impl Update {
         })
     }
 
+    /// The value of the action `SET name = :value`, if the update has it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn value_set_for(&self, name: &str) -> Option<&AttributeValue> {
+        self.actions.iter().find_map(|Action { path, change }| match change {
+            Change::Set(SetValue::Operand(Operand { paths, last: Source::Value(value) }))
+                if paths.is_empty() && path.levels() == 1 && **path.root() == *name =>
+            {
+                Some(&**value)
+            }
+            _ => None,
+        })
+    }
+
     /// Whether the update creates a missing item. Only updates with a `SET` or `ADD` action do.
     #[must_use]
     pub fn makes_item(&self) -> bool {

@@ -1,10 +1,10 @@
 //! The statements of a transaction. Each reads, writes or checks one item.
 
-use super::ast::{self, Select};
+use super::ast;
 use super::parser::{self, Parsed};
 use crate::api::validate::check_value;
-use crate::api::{GetItem, ReturnValues, TransactAction};
-use crate::error::{CancellationCode, CancellationReason, Error, Result};
+use crate::api::{GetItem, TransactAction};
+use crate::error::{CancellationCode, CancellationReason, Result};
 use crate::value::AttributeValue;
 
 /// A parsed statement of `ExecuteTransaction`.
@@ -39,26 +39,8 @@ impl TransactStatement {
     ///
     /// # Errors
     /// The errors of [`Statement::parse`](super::Statement::parse), except that `EXISTS` is valid.
-    /// `ValidationException` for `RETURNING`, and for a statement on an index.
     pub fn parse(text: &str, parameters: &[AttributeValue]) -> Result<Self> {
-        use ast::Statement as Ast;
-        let parsed = parser::parse(text, parameters)?;
-        let problem = match &parsed {
-            Parsed::Plain(Ast::Select(Select { index: Some(_), .. })) => {
-                "Reads on indices are not supported within transactions."
-            }
-            Parsed::Exists(Select { index: Some(_), .. }) => {
-                "Operations on indices are not supported in transactions"
-            }
-            Parsed::Plain(
-                Ast::Update(ast::Update { returning, .. })
-                | Ast::Delete(ast::Delete { returning, .. }),
-            ) if *returning != ReturnValues::None => {
-                "RETURNING clause is not supported in ExecuteTransaction."
-            }
-            _ => return Ok(Self(parsed)),
-        };
-        Err(Error::validation(problem))
+        parser::parse(text, parameters).map(Self)
     }
 
     /// Checks the parameters of a statement, whether it uses them or not.

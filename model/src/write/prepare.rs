@@ -126,17 +126,12 @@ impl TransactAction {
     /// an update without an expression: only its condition counts, not its [`Decision`].
     ///
     /// # Errors
-    /// The errors of the same write outside a transaction. A put is also too large if its item and
-    /// its entries in local indexes are too large together.
+    /// The errors of the same write outside a transaction.
     ///
     /// [`Decision`]: super::Decision
     pub fn prepare(&self, schema: &KeySchema) -> Result<PreparedWrite> {
         let write = match self {
-            Self::Put(it) => {
-                let write = it.prepare(schema)?;
-                check_size_with_local_indexes(&it.item, &write.key, schema)?;
-                write
-            }
+            Self::Put(it) => it.prepare(schema)?,
             Self::Update(it) => it.prepare(schema)?,
             Self::Delete(it) => it.prepare(schema)?,
             Self::Check(it) => PreparedWrite {
@@ -184,6 +179,25 @@ pub(crate) fn duplicate_keys() -> Error {
 }
 
 impl PreparedWrite {
+    /// Checks the size of a put in a transaction.
+    ///
+    /// # Errors
+    /// `ValidationException` if the item and its entries in local indexes are too large together.
+    #[doc(hidden)]
+    pub fn check_size_with_local_indexes(&self, schema: &KeySchema) -> Result<()> {
+        let (Action::Put(item), [_, ..]) = (&self.action, &schema.local_indexes[..]) else {
+            return Ok(());
+        };
+        let size = item.check()?.size;
+        let mut total = size;
+        for index in &schema.local_indexes {
+            if LocalIndexKey::of_item(index, &self.key, item)?.is_some() {
+                total += index.attributes_of(schema, item)?.as_ref().map_or(size, item_size);
+            }
+        }
+        if total > ITEM_BYTES_MAX { Err(too_large()) } else { Ok(()) }
+    }
+
     const fn unconditional(key: Key, action: Action) -> Self {
         Self {
             key,
@@ -208,21 +222,6 @@ pub(crate) fn canonical_item(item: &EncodedItem) -> Result<(EncodedItem, usize)>
         return Err(too_large());
     }
     Ok((item, size))
-}
-
-/// Refuses an item that exceeds the size limit together with its entries in local indexes.
-fn check_size_with_local_indexes(item: &EncodedItem, key: &Key, schema: &KeySchema) -> Result<()> {
-    if schema.local_indexes.is_empty() {
-        return Ok(());
-    }
-    let size = item.check()?.size;
-    let mut total = size;
-    for index in &schema.local_indexes {
-        if LocalIndexKey::of_item(index, key, item)?.is_some() {
-            total += index.attributes_of(schema, item)?.as_ref().map_or(size, item_size);
-        }
-    }
-    if total > ITEM_BYTES_MAX { Err(too_large()) } else { Ok(()) }
 }
 
 fn too_large() -> Error {

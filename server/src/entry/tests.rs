@@ -17,12 +17,11 @@ use stator_model::shape::{OPERATIONS, STREAMS_OPERATIONS, Shape};
 use stator_proto::lane::caller::Lane;
 use stator_proto::operation::encode_request;
 use stator_proto::peer::v1 as wire;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::*;
 use crate::node::{Node, Sockets};
-use crate::testing::new_table;
+use crate::testing::{new_table, post};
 
 const DENIED: &str = "denied";
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -106,19 +105,8 @@ impl Guarded {
     async fn http(&self, operation: &str, body: &str, is_plain: bool) -> String {
         let api =
             if STREAMS_OPERATIONS.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
-        let request = format!(
-            "POST / HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\n\
-             x-amz-target: {api}_20120810.{operation}\r\nconnection: {}\r\n\
-             content-length: {}\r\n\r\n{body}",
-            if is_plain { "keep-alive" } else { "close" },
-            body.len(),
-        );
-        let mut stream = TcpStream::connect(self.address).await.expect("connected");
-        stream.write_all(request.as_bytes()).await.expect("written");
-        stream.shutdown().await.expect("closed for writing");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.expect("read");
-        answer
+        let connection = if is_plain { "keep-alive" } else { "close" };
+        post(self.address, &format!("{api}_20120810.{operation}"), body, connection).await
     }
 
     /// Calls a gRPC method that must send no message, and returns the text of its status.

@@ -12,7 +12,7 @@ use stator_proto::peer::v1 as wire;
 
 use super::recent_writes::PendingWrite;
 use crate::catalog::table::Table;
-use crate::context::{CallContext, Freshness};
+use crate::context::CallContext;
 use crate::serve::Service;
 
 /// The longest time that a read waits for its index.
@@ -108,13 +108,7 @@ impl Service {
     ) -> Vec<u64> {
         let waits = groups.iter().map(|group| async move {
             let replica = self.replicas.get(GroupId(*group)).filter(|it| it.is_led_by(self.own))?;
-            // A transaction is answered before its locked items are written.
-            let (items, deadline_ns) = ([replica.spec.items()], u64::MAX);
-            let transactions = self.transactions().ok()?;
-            transactions
-                .before_read(&replica, &items, Freshness::Eventual, deadline_ns)
-                .await
-                .ok()?;
+            self.await_finishes(&replica).await;
             self.feeds.wait_for_index(&replica, index, self.clock.as_ref()).await.then_some(*group)
         });
         let waited = tokio::time::timeout(limit.min(WAIT_MAX), join_all(waits)).await;

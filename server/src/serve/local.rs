@@ -17,6 +17,7 @@ use stator_storage::engine::KeyRange;
 use stator_storage::key::{hash_range, item_key};
 use stator_storage::partition::evaluator::too_large_for_stream;
 use stator_storage::partition::read::ReadError;
+use stator_storage::partition::transactions::Step;
 use stator_storage::partition::{PartitionOutcome, PartitionRequest, WriteError, WriteOutcome};
 use tokio::sync::oneshot;
 
@@ -29,6 +30,9 @@ use crate::serve::Service;
 /// How long a read waits before it checks whether a full disk keeps the engine from applying
 /// entries. If so, the read fails.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// How long the finish of a committed transaction waits for other writes, to share their sync.
+const FINISH_LINGER: Duration = Duration::from_millis(1);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
@@ -66,8 +70,11 @@ impl Service {
         }
         self.fetch(replica, || request.keys(), cx).await;
         let deadline_ns = cx.deadline_ns;
+        let may_linger = !self.is_in_memory
+            && matches!(&request, PartitionRequest::Transaction(step)
+                if matches!(**step, Step::Finish(_, Some(_))));
         let event = |token| Event::Submit { group, request, deadline_ns, token };
-        let written = match self.ask_host(replica, cx, event).await {
+        let written = match self.ask_host(replica, cx, may_linger, event).await {
             HostReply::Answer(HostAnswer::Outcome(outcome)) => {
                 if group == CATALOG_GROUP {
                     // Wake the catalog's controller. It runs on the catalog's leader, which is this
@@ -153,7 +160,8 @@ impl Service {
     ) -> Result<(), Attempt<Infallible>> {
         self.metrics.read_index();
         let (group, deadline_ns) = (replica.spec.group, cx.deadline_ns);
-        let reply = self.ask_host(replica, cx, |token| Event::Read { group, deadline_ns, token });
+        let reply =
+            self.ask_host(replica, cx, false, |token| Event::Read { group, deadline_ns, token });
         let reply = tokio::select! {
             biased;
             reply = reply => reply,
@@ -202,16 +210,22 @@ impl Service {
         }
     }
 
-    /// Sends an event to the host of a replica, and waits for the answer.
+    /// Sends an event to the host of a replica, and waits for the answer. With `may_linger`, the
+    /// event waits briefly for the host's next turn, unless a request waits for a lock.
     async fn ask_host(
         &self,
         replica: &Replica,
         cx: &CallContext,
+        may_linger: bool,
         event: impl FnOnce(Token) -> HostEvent,
     ) -> HostReply {
         let (token, answer) = oneshot::channel();
         let claim = Claim::default();
         match replica.host.try_leave(event(Token { answer: token, claim: claim.clone() })) {
+            Ok(true) if may_linger && !replica.locks.is_awaited() => {
+                let _ring = RingOnDrop(&replica.host);
+                tokio::time::sleep(FINISH_LINGER).await;
+            }
             Ok(true) => self.run_host(replica).await,
             Ok(false) => {}
             Err(Refused::Full(_)) => {

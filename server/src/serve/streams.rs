@@ -5,6 +5,7 @@
 //! begin and end. Only leaders answer, so that a reader never waits for a replica that lags.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use stator_catalog::records::TableRecord;
 use stator_catalog::settings::{StreamRecord, begun_ms, label};
@@ -32,6 +33,9 @@ use crate::clock::cluster::APART_MAX_MS;
 use crate::context::{CallContext, Freshness};
 use crate::routing::{Located, PartitionCall};
 use crate::serve::Service;
+
+/// How long a read waits for the writes of transactions that may have been answered.
+const FINISH_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How far the requested start time of an iterator may be in the future, to tolerate a client's
 /// clock that is ahead.
@@ -261,6 +265,7 @@ impl Service {
         };
         let read = &read;
         let serve = |replica: Arc<Replica>, ()| async move {
+            drop(tokio::time::timeout(FINISH_TIMEOUT, self.await_finishes(&replica)).await);
             let read = || {
                 let (engine, spec) = (self.engine.clone(), replica.spec.clone());
                 let (stream, read) = (stream.clone(), read.clone());

@@ -1,9 +1,10 @@
 //! Converts the statements of a transaction to reads and actions.
 
 use super::{Substitutions, check_scalar, without_expression, writes};
-use crate::api::{ConditionCheck, DeleteItem, GetItem, UpdateItem};
-use crate::error::{Error, Result};
-use crate::partiql::ast::{Condition, Select, Statement};
+use crate::api::{ConditionCheck, DeleteItem, GetItem, ReturnValues, UpdateItem};
+use crate::error::{Cause, Error, Result};
+use crate::key::key_mismatch;
+use crate::partiql::ast::{Condition, Delete, Select, Statement, Update};
 use crate::partiql::parser::Parsed;
 use crate::partiql::{TransactPlan, TransactStatement, expressions};
 use crate::schema::KeySchema;
@@ -15,17 +16,43 @@ impl TransactStatement {
     ///
     /// # Errors
     /// - `ValidationException` with DynamoDB's text if the statement is invalid, for example
-    ///   because it does not name a whole key.
+    ///   because it has `RETURNING` or names an index.
     /// - `TransactionCanceledException` with one reason if its key or item does not fit the table.
     pub fn plan(&self, schema: &KeySchema, returns_old: bool) -> Result<TransactPlan> {
-        let plan = self.convert(schema, returns_old).map_err(without_expression)?;
+        self.refuse_unsupported()?;
+        let cancel = |error: Error| Error::transaction_canceled(vec![error.into()]);
+        let plan = self.convert(schema, returns_old).map_err(|error| match error.reason() {
+            Some(Cause::PartialKey) => cancel(key_mismatch()),
+            _ => without_expression(error),
+        })?;
         let (validated, prepared) = match &plan {
             TransactPlan::Read(get) => (get.validate_projection(), get.prepare(schema).map(drop)),
             TransactPlan::Write(it) => (it.validate().map(drop), it.prepare(schema).map(drop)),
         };
         validated.map_err(without_expression)?;
-        let cancel = |error| Error::transaction_canceled(vec![without_expression(error).into()]);
-        prepared.map(|()| plan).map_err(cancel)
+        prepared.map(|()| plan).map_err(|error| match error.reason() {
+            Some(Cause::KeyUpdated { .. }) => cancel(error),
+            _ => cancel(without_expression(error)),
+        })
+    }
+
+    /// Refuses `RETURNING` and indexes. DynamoDB does this only after it has found the table.
+    fn refuse_unsupported(&self) -> Result<()> {
+        Err(Error::validation(match &self.0 {
+            Parsed::Plain(Statement::Select(Select { index: Some(_), .. })) => {
+                "Reads on indices are not supported within transactions."
+            }
+            Parsed::Exists(Select { index: Some(_), .. }) => {
+                "Operations on indices are not supported in transactions"
+            }
+            Parsed::Plain(
+                Statement::Update(Update { returning, .. })
+                | Statement::Delete(Delete { returning, .. }),
+            ) if *returning != ReturnValues::None => {
+                "RETURNING clause is not supported in ExecuteTransaction."
+            }
+            _ => return Ok(()),
+        }))
     }
 
     /// Converts the statement without comparing the types of its keys with the schema.
@@ -72,15 +99,14 @@ fn get(select: &Select, schema: &KeySchema) -> Result<GetItem> {
     })
 }
 
-/// Converts `EXISTS(select)`. It is false for a missing item, whatever its condition is.
+/// Converts `EXISTS(select)`. Only its condition counts, which can also hold for a missing item.
 fn check(select: &Select, schema: &KeySchema) -> Result<ConditionCheck> {
-    let Some((key, mut rest)) = key_and_rest(select, schema).filter(|(_, rest)| !rest.is_empty())
+    let Some((key, rest)) = key_and_rest(select, schema).filter(|(_, rest)| !rest.is_empty())
     else {
         return Err(Error::validation(
             "EXISTS() must contain a single item read with additional condition",
         ));
     };
-    rest.insert(0, Condition::test("attribute_exists", &schema.partition.name));
     let mut with = Substitutions::default();
     let condition = with.condition(rest)?.unwrap_or_default();
     Ok(ConditionCheck {

@@ -3,7 +3,7 @@
 use super::{Plan, Substitutions, check_schema_type};
 use crate::api::{DeleteItem, PutItem, Request, UpdateItem};
 use crate::codec::EncodedItem;
-use crate::error::{Error, Result};
+use crate::error::{Cause, Error, Result};
 use crate::partiql::ast::{Condition, Delete, Insert, Update};
 use crate::partiql::expressions;
 use crate::partiql::selection::Selection;
@@ -106,7 +106,8 @@ pub(super) fn key_and_rest(
     if key.len() < schema.own_keys().count() {
         return Err(Error::validation(
             "Where clause does not contain a mandatory equality on all key attributes",
-        ));
+        )
+        .with_cause(Cause::PartialKey));
     }
     Ok((key, rest))
 }

@@ -171,7 +171,7 @@ proptest! {
         check_select(&Tree::And(albums.into(), either.into()))?;
     }
 
-    /// `EXISTS` is true exactly if its `SELECT` would return the item. Album 3 has no items.
+    /// `EXISTS` is true exactly if its condition holds. Album 3 has no items.
     #[test]
     fn exists_checks_the_item_of_its_key(album in 0..4, track in 0..4, tree in tree()) {
         // A condition in `OR` cannot be taken for a part of the key.
@@ -184,9 +184,9 @@ proptest! {
         let (check, table) = (action.prepare(&schema())?, table());
         let stored = table.0.get(check.key.bytes());
         prop_assert_eq!(stored.is_some(), album < 3);
-        let is_selected = stored.is_some_and(|item| tree.holds(&item.decode().expect("an item")));
+        let holds = tree.holds(&stored.map(|item| item.decode().expect("an item")).unwrap_or_default());
         let is_false = matches!(check.evaluate(&schema(), stored)?, Decision::ConditionFailed { .. });
-        prop_assert_eq!(is_false, !is_selected);
+        prop_assert_eq!(is_false, !holds);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Connects [`Transactions`] to this node: to its hosts, to the leaders on other nodes, and to its
-//! metrics. `wire` encodes the calls between nodes.
+//! metrics. `wire` encodes the calls between nodes, and `memory` admits the items that are read.
 
+mod memory;
 mod wire;
 
 use std::sync::Arc;
@@ -67,6 +68,15 @@ impl Service {
         Ok(())
     }
 
+    /// Waits briefly for all locked items of a replica, because a transaction is answered before
+    /// they are written.
+    pub(super) async fn await_finishes(&self, replica: &Replica) {
+        if let Ok(transactions) = self.transactions() {
+            let items = [replica.spec.items()];
+            drop(transactions.before_read(replica, &items, Freshness::Eventual, u64::MAX).await);
+        }
+    }
+
     /// Makes the leader of a partition serve a call. `None` if a table has changed or is deleted.
     pub(super) async fn call_leader(
         &self,
@@ -116,7 +126,7 @@ impl Service {
                 self.serve_call(&replica, call.clone(), cx.deadline_ns).await
             },
             request: || call,
-            answer: Ok,
+            answer: |reply| self.admit_reply(reply),
             if_outdated: || None,
         };
         self.router.route_any(cx, locate, call).await
@@ -194,13 +204,16 @@ impl TransactionService for Service {
             }
             match self.submit_here(replica, request, &self.context_until(deadline_ns)).await {
                 Attempt::Done(result) => {
-                    if let Ok(PartitionOutcome::Transaction(StepOutcome::Evaluated(part))) = &result
-                        && commits_locks
-                        && !part.has_failed()
+                    let mut outcome = result?;
+                    if let PartitionOutcome::Transaction(StepOutcome::Evaluated(part)) =
+                        &mut outcome
                     {
-                        self.faults.after_commit();
+                        if commits_locks && !part.has_failed() {
+                            self.faults.after_commit();
+                        }
+                        self.admit_items(std::slice::from_mut(&mut part.results))?;
                     }
-                    Ok(result?)
+                    Ok(outcome)
                 }
                 Attempt::NotHere(leader) => Err(Failure::NotHere(leader)),
                 Attempt::NoAnswer(_) | Attempt::StaleRoute => Err(Failure::NotHere(None)),

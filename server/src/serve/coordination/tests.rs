@@ -16,7 +16,7 @@ use stator_storage::partition::transactions::{Commit, Owner, Part, Running, Step
 use super::*;
 use crate::Node;
 use crate::config::NodeConfig;
-use crate::testing::{metric, new_table, start_cluster_with};
+use crate::testing::{metric, new_table, post, start_cluster_with};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -52,6 +52,12 @@ fn value(item: Option<&EncodedItem>) -> i64 {
 async fn call<O: Operation>(node: &Node, request: O) -> Result<O::Answer> {
     let answer = node.call(&request.into(), "test".into(), Some(PATIENCE)).await?;
     Ok(O::answer(answer).expect("its answer"))
+}
+
+/// Sends a request of DynamoDB's API, and returns all of the answer.
+async fn http(node: &Node, operation: &str, body: String) -> String {
+    let target = format!("DynamoDB_20120810.{operation}");
+    post(node.inner.config.listen, &target, &body, "close").await
 }
 
 async fn until(is_true: impl Fn() -> bool) {
@@ -189,8 +195,20 @@ async fn a_running_attempt_causes_conflicts_and_shows_in_the_status() {
     let delete = |table: &str| (table.to_owned(), vec![WriteRequest::Delete(key("a"))]);
     let request_items = [delete("home"), delete("other")].into();
     let batch = BatchWriteItem { request_items, return_item_collection_metrics: false };
-    let (write, transaction, batch) =
-        tokio::join!(call(node, add("other", "a", 1)), call(node, transaction), call(node, batch));
+    let statement = r#"{"Statement": "DELETE FROM other WHERE id = 'a'"}"#;
+    let with_token = r#"{"ClientRequestToken": "t", "TransactItems": [
+        {"Delete": {"TableName": "other", "Key": {"id": {"S": "a"}}}}]}"#;
+    let (write, transaction, batch, statements, twins) = tokio::join!(
+        call(node, add("other", "a", 1)),
+        call(node, transaction),
+        call(node, batch),
+        http(node, "BatchExecuteStatement", format!(r#"{{"Statements": [{statement}]}}"#)),
+        join_all([0, 1].map(|_| http(node, "TransactWriteItems", with_token.to_owned()))),
+    );
+    assert!(statements.contains(r#""Code":"TransactionConflict""#), "{statements}");
+    for text in ["TransactionInProgressException", "[TransactionConflict]"] {
+        assert!(twins.iter().any(|answer| answer.contains(text)), "{twins:?}");
+    }
     assert_eq!(write.expect_err("locked").kind(), ErrorKind::TransactionConflict);
     assert!(transaction.expect_err("locked").message().ends_with("[None, TransactionConflict]"));
     assert_eq!(batch.expect("partly done").unprocessed_items, [delete("other")].into());
@@ -199,6 +217,9 @@ async fn a_running_attempt_causes_conflicts_and_shows_in_the_status() {
     until(|| metric(node, "stator_old_locks") == 1).await;
     let counts = node.inner.status.report_here(&[]).await.transactions.expect("counted");
     assert!(counts.old_locks == 1 && counts.conflicts >= 2, "{counts:?}");
+    let mut groups = node.inner.status.report_here(&[]).await.groups;
+    groups.retain(|status| !status.lock_homes.is_empty());
+    assert!(groups.len() == 1 && groups[0].lock_homes == [home.spec.table_id], "{groups:?}");
     drop(running);
     cluster.stop().await;
 }
@@ -234,6 +255,40 @@ async fn a_stream_that_begins_after_the_prepare_does_not_stop_four_megabytes() {
     let engine = leader.inner.resources.engine.as_ref();
     let log = stator_storage::partition::ChangeLog::read(engine, other.spec.group).expect("read");
     assert_eq!(log.changes, 10);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn items_that_are_read_take_memory_until_they_are_answered() {
+    let cluster = Cluster::start().await;
+    let (node, _, place) = cluster.leader("other").await;
+    let mut item = key("a");
+    item.insert("w".to_owned(), "w".repeat(400_000).into());
+    let item = EncodedItem::encode(&item);
+    call(node, PutItem { table_name: "other".into(), item, ..PutItem::default() })
+        .await
+        .expect("put");
+    let too_many = node.inner.config.memory_plan().in_flight_requests / 400_000 + 1;
+
+    let mut answers = Vec::new();
+    for _ in 0..too_many {
+        let read = TransactGetItems::new(vec![get("other", "a")]);
+        answers.push(call(node, read).await.expect("an answer holds no reservation"));
+    }
+    let schema = new_table("other").key_schema;
+    let keys = [Key::of_key_attributes(&schema, &key("a")).expect("a key").bytes().clone()];
+    let read = Call::Prepare(None, Work::Reads(keys.into()));
+    for service in cluster.nodes.iter().map(|node| &node.inner.service) {
+        let (cx, mut replies) = (service.background_context(PATIENCE), Vec::new());
+        let refusal = loop {
+            match service.call_leader(&place, &read, &cx).await {
+                Ok(reply) => replies.push(reply),
+                Err(error) => break error,
+            }
+            assert!(replies.len() as u64 <= too_many, "the replies are not counted");
+        };
+        assert_eq!(refusal.kind(), ErrorKind::Throttling);
+    }
     cluster.stop().await;
 }
 

@@ -14,15 +14,15 @@ use stator_model::api::{
     TransactWriteItems, TransactWriteItemsAnswer,
 };
 use stator_model::capacity::Usage;
-use stator_model::error::{Applied, CancellationReason};
+use stator_model::error::{Applied, CancellationReason, ErrorCode};
 use stator_model::limits::TRANSACTION_BYTES_MAX;
 use stator_model::read::PreparedGet;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_replicas::transactions::{Results, Work};
 use stator_storage::partition::evaluator::too_much_read;
 use stator_storage::partition::transactions::{Effect, Token};
 
-use self::plan::Planned;
+use self::plan::{Planned, sets_empty_index_key};
 use self::run::Outcome;
 pub(super) use self::tokens::RecentTokens;
 use super::item::stored_size;
@@ -44,7 +44,9 @@ impl Service {
         let is_new = token.map(remember).transpose()?;
         let result = self.router.repeat(cx, || self.write_once(request, token, cx)).await;
         match (token, &result) {
-            (Some(token), Ok(_)) => self.recent_tokens.renew(token, self.clock.monotonic_ns()),
+            (Some(token), Ok(answer)) if !answer.is_replay => {
+                self.recent_tokens.renew(token, self.clock.monotonic_ns());
+            }
             (Some(token), Err(error)) if is_new == Some(true) && error.applied() == Applied::No => {
                 self.recent_tokens.forget(token);
             }
@@ -71,7 +73,17 @@ impl Service {
         let begin = |item: &Planned<()>| self.begin_write(&item.table, item.partition(), cx);
         let _pending: Vec<_> = items.iter().filter_map(begin).collect();
         let effects = match self.run(&items, work, token.cloned(), cx).await? {
-            Outcome::Evaluated(results) => effects_of(results)?,
+            Outcome::Evaluated(results) => {
+                for ((action, item), result) in request.actions.iter().zip(&items).zip(&results) {
+                    if let Err(error) = result
+                        && error.code() == Some(ErrorCode::IndexKeyMismatch)
+                        && sets_empty_index_key(action, &item.table)
+                    {
+                        return Err(error.clone());
+                    }
+                }
+                effects_of(results)?
+            }
             Outcome::Outdated => return Ok(None),
             Outcome::Replayed => {
                 self.meter_replay(&items, cx).await;
@@ -155,7 +167,8 @@ impl Service {
             if bytes > TRANSACTION_BYTES_MAX as u64 {
                 return Err(too_much_read());
             }
-            found.push(shown);
+            // The item holds a reservation, which a caller in this process must not keep.
+            found.push(shown.map(|it| EncodedItem::from_bytes(it.as_bytes().to_vec().into())));
         }
         Ok(Some(TransactGetItemsAnswer::new(found)))
     }

@@ -3,9 +3,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use stator_model::api::TransactAction;
 use stator_model::error::{CancellationReason, Cause};
 use stator_model::key::Key;
-use stator_model::{Error, ErrorKind, Result};
+use stator_model::write::Action;
+use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
 use crate::catalog::table::Table;
 use crate::context::CallContext;
@@ -68,6 +70,24 @@ impl Service {
         reasons[at] = error.into();
         Err(Error::transaction_canceled(reasons))
     }
+}
+
+/// Whether the request itself gives an index key an empty value. If its partition rejects that, the
+/// transaction is refused instead of cancelled.
+pub(super) fn sets_empty_index_key(action: &TransactAction, table: &Table) -> bool {
+    let Ok(write) = action.prepare(table.schema()) else { return false };
+    let global = table.record.settings.indexes.iter().flat_map(|record| record.index.keys());
+    let local = table.schema().local_indexes.iter().map(|index| &index.sort);
+    let mut values = global.chain(local).filter_map(|key| match &write.action {
+        Action::Put(item) => item.attribute(&key.name).ok()?,
+        Action::Update(Some(update)) => update.value_set_for(&key.name).cloned(),
+        _ => None,
+    });
+    values.any(|value| match value {
+        AttributeValue::S(text) => text.is_empty(),
+        AttributeValue::B(bytes) => bytes.is_empty(),
+        _ => false,
+    })
 }
 
 /// Whether an error of one request is the error of the whole transaction, instead of a reason.

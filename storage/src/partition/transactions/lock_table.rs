@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -40,6 +40,8 @@ pub enum LockState {
 pub struct LockTable {
     /// A [`LockState`], so that most reads need no mutex.
     state: AtomicU8,
+    /// The number of [`Waiting`] requests.
+    waiting: AtomicUsize,
     inner: Mutex<Inner>,
 }
 
@@ -144,6 +146,16 @@ impl Drop for Claim<'_> {
     }
 }
 
+/// Counts a request as waiting for a lock, until it is dropped.
+#[derive(Debug)]
+pub struct Waiting<'a>(&'a LockTable);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
 impl Inner {
     fn set_lock(&mut self, key: Bytes, lock: Option<Arc<Lock>>) {
         let bytes = |lock: &Lock| LOCK_BYTES + key.len() + lock.image_bytes();
@@ -217,6 +229,19 @@ impl LockTable {
         let claim = (key, begun_ms, inner.last_serial);
         inner.claims.insert(claim.clone());
         Claim(self, claim)
+    }
+
+    /// Reports that a request waits for a lock.
+    #[must_use]
+    pub fn wait(&self) -> Waiting<'_> {
+        self.waiting.fetch_add(1, Ordering::SeqCst);
+        Waiting(self)
+    }
+
+    /// Whether any request waits for a lock.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.waiting.load(Ordering::SeqCst) > 0
     }
 
     /// Removes the obstacles that are gone. Returns false if their term has ended, so that nothing

@@ -11,7 +11,7 @@ pub mod records;
 pub mod steps;
 pub mod tokens;
 
-pub use lock_table::{Claim, LockState, LockTable, NotBegun, Obstacles, Running};
+pub use lock_table::{Claim, LockState, LockTable, NotBegun, Obstacles, Running, Waiting};
 pub use records::{AttemptId, CommitRecord, Intent, Lock, Owner, Place};
 pub use steps::{Action, Commit, Effect, Fate, Part, Step, StepOutcome, Token};
 

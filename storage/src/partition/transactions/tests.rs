@@ -12,7 +12,7 @@ use crate::item::WALL_SHIFT;
 use crate::key::item_key;
 use crate::machine::{Draft, Evaluator};
 use crate::partition::testing::*;
-use crate::partition::{PartitionOutcome, PartitionRequest, checksum};
+use crate::partition::{AppliedRecord, PartitionOutcome, PartitionRequest, checksum};
 
 fn owner(serial: u64) -> Owner {
     let attempt = AttemptId { table_id: 99, hash: 5, term: 1, serial };
@@ -92,6 +92,37 @@ fn a_lock_hides_its_image_and_outlives_its_leader() {
         assert_eq!(leader.evaluator.lock_table().state(), LockState::Free);
         let next = leader.evaluated(Step::Prepare(Some(owner(3)), part([put("a", 1, 1)])));
         assert!(Some(next.time) > time, "finishing advances the commit time");
+    }
+}
+
+#[test]
+fn writes_without_conditions_are_the_same_whether_or_not_their_items_are_cached() {
+    let run = |write: &PreparedWrite, is_cached: bool, is_home: bool| {
+        let mut leader = Leader::on_memory();
+        leader.serve(PartitionRequest::Write(put("a", 1, 1)));
+        if !is_cached {
+            leader.lead_next_term();
+        }
+        let writes = Part { is_metered: true, ..part([blind(write.clone())]) };
+        let table = leader.evaluator.lock_table();
+        let running = table.begin(7, 0, None).unwrap();
+        let step = match is_home {
+            true => Step::Commit(commit(running.attempt(), writes)),
+            false => Step::Prepare(Some(owner(1)), writes),
+        };
+        let usage = leader.evaluated(step).results.remove(0).unwrap().usage;
+        leader.step(Step::Finish(owner(1).attempt, Some(1)));
+        let applied = AppliedRecord::read(leader.engine.as_ref(), spec().group).unwrap().unwrap();
+        (leader.value(1), usage, applied.counters)
+    };
+    for (write, value) in
+        [(put("a", 1, 222), Some(222)), (put("a", 1, 1), Some(1)), (delete("a", 1), None)]
+    {
+        for is_home in [false, true] {
+            let cached = run(&write, true, is_home);
+            assert_eq!(cached.0, value);
+            assert_eq!(cached, run(&write, false, is_home));
+        }
     }
 }
 

@@ -168,12 +168,19 @@ async fn indexes_show_committed_transactions_and_check_their_keys() {
         set("Cedar", "label", json!({"N": "1"})),
         changed(json!({"year": {"S": "late"}})),
         changed(json!({"label": {"N": "1"}})),
-        // The item itself is below the limit.
-        put_in("songs", song("Echo", 409_550)),
     ] {
         let failure = client.failure(WRITE, &transact([moved(), fault])).await;
         let codes = failure["Message"].as_str().unwrap_or_default();
         assert!(codes.ends_with("[None, ValidationError]"), "{failure}");
+    }
+    // The item itself is below the limit, and conditions are evaluated.
+    let large =
+        transact([check("a", "attribute_not_exists(id)"), put_in("songs", song("Echo", 409_550))]);
+    let too_large = ("ValidationError", "Item size has exceeded the maximum allowed size");
+    assert_eq!(client.failure(WRITE, &large).await, cancellation(&[FAILED, too_large]));
+    for empty in [changed(json!({"label": {"S": ""}})), set("Cedar", "label", json!({"S": ""}))] {
+        let refused = client.refused(WRITE, transact([moved(), empty])).await;
+        assert!(refused.contains("cannot contain an empty string value"), "{refused}");
     }
     let late = set("Acme", "year", json!({"N": "1999"}));
     client.write([delete("a"), late, set("Dune", "label", json!({"S": "Sea"}))]).await;

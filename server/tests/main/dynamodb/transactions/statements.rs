@@ -77,10 +77,6 @@ async fn the_first_invalid_statement_refuses_the_transaction() {
         ("UPDATE stock SET n = 1 WHERE id = 'b' RETURNING ALL NEW *", returning),
         ("DELETE FROM stock WHERE id = 'b' RETURNING ALL OLD *", returning),
         ("UPDATE stock SET m = {'': 1} WHERE id = 'b'", "Empty attribute name"),
-        (
-            "DELETE FROM stock WHERE n = 1",
-            "Where clause does not contain a mandatory equality on all key attributes",
-        ),
     ];
     // Each fault follows a missing table and precedes the next fault. Some are also reads.
     let cases =
@@ -125,6 +121,13 @@ async fn statements_have_their_own_reasons() {
         "EXISTS(SELECT * FROM stock WHERE id = 2 AND n = 1)",
         "INSERT INTO stock VALUE {'id': 3}",
     ]);
+    let key_updated = "One or more parameter values were invalid: Cannot update attribute id. \
+                       This attribute is part of the key";
+    let more_misfits = statements(&[
+        "DELETE FROM stock WHERE n = 1",
+        "UPDATE stock SET id = 'b' WHERE id = 'a'",
+        "DELETE FROM none WHERE id = 'a' RETURNING ALL OLD *",
+    ]);
     let reads = statements(&[
         "SELECT * FROM stock WHERE id = 1",
         SELECT,
@@ -140,12 +143,13 @@ async fn statements_have_their_own_reasons() {
         "INSERT INTO stock VALUE {'id': 'g'}",
     ]);
     let duplicate = ("DuplicateItem", "Duplicate primary key exists in table");
-    let mut failed = cancellation(&[duplicate, FAILED, FAILED, FAILED, FAILED, FAILED, NONE]);
+    let mut failed = cancellation(&[duplicate, FAILED, FAILED, FAILED, NONE, FAILED, NONE]);
     let cases = [
         (
             misfits,
             cancellation(&[NONE, NONE, no_table, MISFIT, MISFIT, ("ValidationError", mismatch)]),
         ),
+        (more_misfits, cancellation(&[MISFIT, ("ValidationError", key_updated), no_table])),
         (reads, cancellation(&[MISFIT, NONE, no_table])),
         (conditions.clone(), failed.clone()),
     ];

@@ -73,6 +73,17 @@ impl PartitionEvaluator {
         returns_item: bool,
     ) -> Result<Result<(Effect, Plan), RequestError>> {
         let key = item_key(self.spec.table_id, &write.key);
+        if let Err(error) = write.check_size_with_local_indexes(&self.spec.key_schema) {
+            return Ok(Err(error));
+        }
+        if let Some(new) = write.leaves()
+            && let Some(old) = self.cached_other_than(&key, new)
+        {
+            self.count_usage_of_sizes(&key, old.size, new)?;
+            let (intent, bytes) =
+                (Intent::Write(new.cloned()), self.written_bytes(&key, [None, new])?);
+            return Ok(Ok((Effect::default(), Plan { key, old, intent, bytes })));
+        }
         let found = self.find(&key)?;
         let version = match (&found.item, found.stamp) {
             (Some(_), Some(stamp)) => [0, stamp.time],
@@ -142,7 +153,7 @@ impl PartitionEvaluator {
         draft: &mut Draft,
     ) -> Result<()> {
         let images = [old.image.as_ref(), image.as_ref()];
-        let cause = if old.image != image {
+        let cause = if !old.equals(image.as_ref()) {
             Cause::Transaction {
                 has_room: self.image_bytes(&key, images)? <= self.image_budget_max,
             }

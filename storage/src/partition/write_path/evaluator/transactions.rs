@@ -186,7 +186,11 @@ impl PartitionEvaluator {
             // Another region may have replaced the item since the prepare.
             let write = match &lock.intent {
                 Intent::Write(image) if time.is_some() => {
-                    Some((self.find(&key)?.into_old_item(&key)?, image.clone()))
+                    let old = match self.cached_other_than(&key, image.as_ref()) {
+                        Some(old) => old,
+                        None => self.find(&key)?.into_old_item(&key)?,
+                    };
+                    Some((old, image.clone()))
                 }
                 _ => None,
             };

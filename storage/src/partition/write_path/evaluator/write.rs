@@ -18,7 +18,6 @@ use crate::key::{ITEM_PREFIX_BYTES, item_key};
 use crate::machine::Draft;
 use crate::partition::entry;
 use crate::partition::expiry::{self, QueuePosition};
-use crate::partition::known::CachedItem;
 use crate::partition::overlay::Image;
 
 /// Estimated bytes that an update adds to an entry besides its key, because its result is not known
@@ -51,6 +50,13 @@ pub(super) struct OldItem {
     pub(super) image: Option<EncodedItem>,
     /// The old item's position in the expiry queue, if it has one.
     pub(super) queued: Option<QueuePosition>,
+}
+
+impl OldItem {
+    /// Whether a write of `new` leaves the item as it is. An item that was not read differs.
+    pub(super) fn equals(&self, new: Option<&EncodedItem>) -> bool {
+        self.size.is_some() == new.is_some() && self.image.as_ref() == new
+    }
 }
 
 /// The newest version of an item, from an in-flight entry or from the engine.
@@ -128,18 +134,10 @@ impl PartitionEvaluator {
             return Ok((Err(WriteError::Moved { generation: self.spec.generation }), 0));
         }
         let key = item_key(self.spec.table_id, &write.key);
-        let keeps_old = self.state.images.is_some_and(|images| images.old);
-        let settings = &self.state.settings;
-        let is_indexed =
-            !self.spec.key_schema.local_indexes.is_empty() || !settings.indexes.is_empty();
-        let needs_old = keeps_old || is_indexed;
-        if !needs_old
-            && let Some(image) = write.leaves()
-            && let Some(old) = self.cached(&key)
-            && old.is_other_than(image)
+        if let Some(image) = write.leaves()
+            && let Some(old) = self.cached_other_than(&key, image)
         {
             self.count_usage_of_sizes(&key, old.size, image)?;
-            let old = OldItem { size: old.size, image: None, queued: old.queued };
             self.change(key, &old, image.cloned(), Cause::Request, draft)?;
             return Ok((Ok(WriteAnswer::default()), draft.index));
         }
@@ -240,12 +238,21 @@ impl PartitionEvaluator {
         Ok(bytes)
     }
 
-    /// The cached data about an item, unless the item is in the overlay.
-    fn cached(&self, key: &Bytes) -> Option<CachedItem> {
-        if self.overlay.get(key).is_some() {
+    /// The old item without its image, if the cache knows that it differs from `new`, and no stream
+    /// or index needs the image.
+    pub(super) fn cached_other_than(
+        &self,
+        key: &Bytes,
+        new: Option<&EncodedItem>,
+    ) -> Option<OldItem> {
+        let needs_image = self.state.images.is_some_and(|images| images.old)
+            || !self.spec.key_schema.local_indexes.is_empty()
+            || !self.state.settings.indexes.is_empty();
+        if needs_image || self.overlay.get(key).is_some() {
             return None;
         }
-        self.known.find(self.era, key)
+        let old = self.known.find(self.era, key).filter(|old| old.is_other_than(new))?;
+        Some(OldItem { size: old.size, image: None, queued: old.queued })
     }
 
     /// The newest image of an item.
