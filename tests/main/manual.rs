@@ -196,9 +196,9 @@ fn the_guide_to_transactions_works() {
     assert_eq!(database.run(&strs(&commands[2])).refused(1).trim_end(), guide.blocks("text")[0]);
     tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
         let client = stator::Client::connect(database.endpoints()).expect("an endpoint");
-        programs::sign_up(&client).await.expect("cancelled");
+        programs::sign_up(&client).await.expect("signed up");
     });
-    assert_eq!(database.run(&["scan", "users", "--count"]).json()["count"], 1);
+    assert_eq!(database.run(&["scan", "users", "--count"]).json()["count"], 2);
 }
 
 /// Returns the anchor of a heading.
