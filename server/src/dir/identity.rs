@@ -11,9 +11,11 @@ use super::DirError;
 use crate::config::{EngineKind, engine_name};
 
 /// The newest format of `node.toml` and its directory that this version reads. A directory gets it
-/// when the members of groups may change, because older programs would report the new records as
-/// damage (R36).
-pub const FORMAT: u64 = 2;
+/// when it may contain transactions, because older programs would report their records as damage.
+pub const FORMAT: u64 = 3;
+/// The format that a directory gets when the members of groups may change, for the same reason
+/// (R36).
+pub(crate) const MEMBER_CHANGES_FORMAT: u64 = 2;
 /// The format of a new directory.
 const FIRST_FORMAT: u64 = 1;
 /// The maximum size of `node.toml` and `members.toml`. A valid file has a few lines for each node.
@@ -168,7 +170,7 @@ pub(super) fn read(file: &Path) -> Result<Option<Identity>, DirError> {
             let format = u64::try_from(format).unwrap_or(u64::MAX);
             return Err(DirError::Newer { file: file.to_owned(), format });
         }
-        Some(1 | 2) => {}
+        Some(1..=3) => {}
         Some(other) => return Err(damaged(format!("unknown format {other}"))),
         None => return Err(damaged("the format is missing".into())),
     }

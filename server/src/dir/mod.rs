@@ -35,6 +35,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
+pub(crate) use self::identity::MEMBER_CHANGES_FORMAT;
 pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode};
 use self::lock::DirLock;
 pub(crate) use self::rebuild::ASIDE;
@@ -158,6 +159,14 @@ impl DataDir {
     /// A disk error. At the next start, either the whole change is there or nothing of it.
     pub(crate) fn remember(&self, change: impl FnOnce(&mut Identity)) -> Result<(), DirError> {
         self.replace(&mut self.stored(), change)
+    }
+
+    /// Makes programs that do not know `format` refuse this directory.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub(crate) fn require_format(&self, format: u64) -> Result<(), DirError> {
+        self.remember(|identity| identity.format = identity.format.max(format))
     }
 
     fn stored(&self) -> MutexGuard<'_, Identity> {

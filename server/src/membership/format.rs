@@ -32,7 +32,8 @@ use stator_proto::peer::v1 as wire;
 
 use super::Membership;
 use crate::context::CallContext;
-use crate::formats::FIRST;
+use crate::dir;
+use crate::formats::{FIRST, WITH_TRANSACTIONS};
 
 /// How often a node reads the cluster's format.
 const READ_EVERY: Duration = Duration::from_secs(3);
@@ -100,8 +101,14 @@ impl Membership {
         let format = number(cluster, "format_version");
         let format = format.ok_or_else(|| Error::internal("the catalog has no format version"))?;
         let written = number(cluster, "written_format").unwrap_or(format);
-        self.catalog.set_formats(written, format);
         let newest = self.config.newest_format;
+        // An older program reads the catalog only after it has replayed the log.
+        if let Some(dir) = self.dir.as_ref().filter(|_| format.min(newest) >= WITH_TRANSACTIONS)
+            && let Err(error) = dir.require_format(dir::FORMAT)
+        {
+            tracing::warn!(%error, "cannot store the format of the data directory");
+        }
+        self.catalog.set_formats(written, format);
         if format > newest {
             let why = format!(
                 "the cluster uses format {format}, and this program supports up to {newest}: start a newer version of Stator on this node"

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::Membership;
 use crate::context::CallContext;
-use crate::dir::{DirError, FORMAT, Lengths};
+use crate::dir::{DirError, Lengths, MEMBER_CHANGES_FORMAT};
 use crate::formats;
 use crate::peers::Peers;
 
@@ -82,7 +82,7 @@ impl Membership {
         dir.remember(|identity| {
             identity.lengths = lengths.or(identity.lengths);
             if self.catalog.required_format() >= formats::WITH_MEMBER_CHANGES {
-                identity.format = FORMAT;
+                identity.format = identity.format.max(MEMBER_CHANGES_FORMAT);
             }
             for member in &mut identity.catalog {
                 member.incarnation =

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use self::plan::{CatalogQuorum, Restoration, plan};
 use super::NodeRecovery;
-use crate::dir::FORMAT;
+use crate::dir::MEMBER_CHANGES_FORMAT;
 use crate::dir::members::KnownNode;
 use crate::errors::unavailable;
 use crate::formats::WITH_MEMBER_CHANGES;
@@ -150,7 +150,7 @@ impl NodeRecovery {
     /// quorum may not have raised it (R36).
     pub(crate) fn raise_format(&self) -> Result<(), String> {
         let Some(dir) = &self.dir else { return Ok(()) };
-        dir.remember(|identity| identity.format = FORMAT).map_err(|error| error.to_string())
+        dir.require_format(MEMBER_CHANGES_FORMAT).map_err(|error| error.to_string())
     }
 }
 

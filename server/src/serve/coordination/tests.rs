@@ -78,6 +78,9 @@ impl Cluster {
         }
         until(|| nodes.iter().all(|it| it.inner.catalog.written_format() == WITH_TRANSACTIONS))
             .await;
+        for dir in nodes.iter().map(|node| node.inner.membership.dir.as_ref().expect("on disk")) {
+            assert_eq!(dir.identity().format, 3, "older programs must refuse the directory");
+        }
         Self { nodes, _directory: directory }
     }
 

@@ -249,7 +249,7 @@ async fn all_directories_get_the_new_format_before_a_shared_group_skips() {
     let _nodes = tokio::join!(serve(cluster.config(1)), serve(cluster.config(2)));
     let has_new_format = backups.each_ref().map(|backup| {
         let identity = std::fs::read_to_string(backup.path().join("node.toml"));
-        identity.expect("readable").contains("format = 2")
+        !identity.expect("readable").contains("format = 1")
     });
     assert_eq!(has_new_format, [true; 3]);
 }
