@@ -209,7 +209,7 @@ impl Search<'_> {
             if prefix.first == self.operations.len() {
                 return Ok(());
             }
-            if !visited.insert(prefix.positions.clone()) {
+            if !visited.insert(prefix.is_done.clone()) {
                 continue;
             }
             for creation in self.ready(&prefix) {

@@ -10,7 +10,7 @@ const NEVER: u64 = u64::MAX;
 
 type Call<'a> = (u64, u64, &'a [(usize, Access)]);
 
-fn history(versions: [&[u64]; 2], calls: &[Call<'_>]) -> History {
+fn history<const N: usize>(versions: [&[u64]; N], calls: &[Call<'_>]) -> History {
     let mut history = History::default();
     for ids in versions {
         let item = history.add_item();
@@ -51,6 +51,14 @@ fn single_reads_of_different_items_follow_real_time() {
     };
     assert_eq!(second_read_at(2).check(), Ok(()));
     assert_rejected(&second_read_at(4), "no order");
+}
+
+#[test]
+fn a_wrong_order_of_creations_does_not_hide_the_right_one() {
+    let (x, y, z) = ([(X, Put { id: 1 })], [(Y, Put { id: 2 })], [(2, Put { id: 3 })]);
+    let between = [(X, Read(Some(1))), (Y, Read(None))];
+    let calls: [Call<'_>; 4] = [(0, 9, &x), (1, 9, &y), (2, 9, &between), (10, 11, &z)];
+    assert_eq!(history([&[1], &[2], &[3]], &calls).check(), Ok(()));
 }
 
 #[test]
