@@ -216,7 +216,7 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
         return Ok(false);
     }
     let Removal { gone, is_confirmed } = remove_replicas(cluster, &table.partitions).await?;
-    if table.partitions.iter().all(|partition| has_lost_its_quorum(partition, &gone)) {
+    if table.partitions.iter().all(|it| it.has_lost_its_quorum(|node| gone.contains(&node))) {
         if !is_confirmed {
             cluster.outlast_leases().await;
             cluster.records().note_dropped(table).await?;
@@ -224,13 +224,6 @@ async fn delete(cluster: &impl Cluster, table: &TableRecord) -> Result<bool> {
         cluster.records().free_name(table).await?;
     }
     Ok(false)
-}
-
-/// Whether too few replicas are left for a quorum. The group may be one change ahead of its record,
-/// so learners count, too.
-fn has_lost_its_quorum(partition: &PartitionRecord, gone: &BTreeSet<NodeId>) -> bool {
-    let left = partition.replicas().filter(|member| !gone.contains(&member.node)).count();
-    left <= partition.fewest_voters() / 2
 }
 
 /// Removes the remaining replicas of a dropped table, and then its record.

@@ -144,6 +144,12 @@ impl PartitionRecord {
         self.shrinks_to.map_or(usize::MAX, usize::from).min(self.members.len())
     }
 
+    /// Whether too few replicas are left for a quorum. The group may be one change ahead of this
+    /// record, so learners count, too.
+    pub fn has_lost_its_quorum(&self, is_gone: impl Fn(NodeId) -> bool) -> bool {
+        self.replicas().filter(|member| !is_gone(member.node)).count() <= self.fewest_voters() / 2
+    }
+
     /// Whether the replica that entry `added_at` added on `node` has left the group. An outdated
     /// record never gives a false yes.
     pub fn has_removed(&self, node: NodeId, added_at: u64) -> bool {

@@ -190,12 +190,13 @@ fn a_stuck_table_does_not_block_others() {
     assert_eq!(done(&cluster.forgotten), set(&[]), "a node has not removed its replica");
 }
 
+fn lost(partition: &PartitionRecord, gone: &[u64]) -> bool {
+    partition.has_lost_its_quorum(|node| gone.contains(&node.0))
+}
+
 #[test]
 fn a_name_is_kept_while_the_old_table_could_take_a_write() {
     let mut partition = partition(1);
-    let lost = |partition: &PartitionRecord, gone: &[u64]| {
-        has_lost_its_quorum(partition, &gone.iter().copied().map(NodeId).collect())
-    };
     assert!(!lost(&partition, &[]));
     assert!(!lost(&partition, &[1]));
     assert!(lost(&partition, &[1, 3]));
@@ -206,14 +207,13 @@ fn a_name_is_kept_while_the_old_table_could_take_a_write() {
 
 #[test]
 fn a_name_is_kept_while_the_next_configuration_could_take_a_write() {
-    let gone = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect();
     let learners = vec![Member { replica: ReplicaId(4), node: NodeId(4) }];
     let replacing = PartitionRecord { learners, ..partition(1) };
-    assert!(!has_lost_its_quorum(&replacing, &gone(&[1, 3])), "nodes 2 and 4 may be voters");
-    assert!(has_lost_its_quorum(&replacing, &gone(&[1, 3, 4])));
+    assert!(!lost(&replacing, &[1, 3]), "nodes 2 and 4 may be voters");
+    assert!(lost(&replacing, &[1, 3, 4]));
     let shrinking = PartitionRecord { shrinks_to: Some(1), ..partition(1) };
-    assert!(!has_lost_its_quorum(&shrinking, &gone(&[1, 3])), "node 2 may be the only voter");
-    assert!(has_lost_its_quorum(&shrinking, &gone(&[1, 2, 3])));
+    assert!(!lost(&shrinking, &[1, 3]), "node 2 may be the only voter");
+    assert!(lost(&shrinking, &[1, 2, 3]));
 }
 
 #[test]

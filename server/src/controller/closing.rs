@@ -41,6 +41,14 @@ struct Progress {
     asked: Instant,
 }
 
+impl Progress {
+    /// The indexes of the partitions that have not closed.
+    fn open(&self, table: &TableRecord) -> Vec<usize> {
+        let is_open = |at: &usize| !self.closed.contains(&table.partitions[*at].group);
+        (0..table.partitions.len()).filter(is_open).collect()
+    }
+}
+
 /// The tables that are being closed, by id.
 #[derive(Default)]
 pub(crate) struct Closing(Mutex<BTreeMap<u32, Progress>>);
@@ -61,9 +69,7 @@ impl Closing {
 
         let routes = &Arc::new(Table { record: table.clone() });
         let cx = &service.background_context(CALL_TIMEOUT);
-        let mut open: Vec<usize> = (0..table.partitions.len()).collect();
-        open.retain(|at| !progress.closed.contains(&table.partitions[*at].group));
-        let mut answers = futures::stream::iter(open)
+        let mut answers = futures::stream::iter(progress.open(table))
             .map(|at| async move { (at, service.close_partition(routes, at, cx).await) })
             .buffer_unordered(PARTITIONS_AT_ONCE);
         while let Some((at, answer)) = answers.next().await {
@@ -72,8 +78,8 @@ impl Closing {
             progress.closed.extend(is_closed.then_some(table.partitions[at].group));
         }
 
-        let mut open: Vec<_> = table.partitions.iter().collect();
-        open.retain(|partition| !progress.closed.contains(&partition.group));
+        let mut open: Vec<_> =
+            progress.open(table).into_iter().map(|at| &table.partitions[at]).collect();
         if !open.is_empty() && progress.answered.elapsed() >= GIVE_UP_AFTER {
             let cx = service.background_context(STATE_TIMEOUT);
             let cluster = ClusterState::read(service, status, Vec::new, &cx).await;
@@ -105,9 +111,7 @@ impl Closing {
 /// table waits for their decision, or their quorums are removed from the cluster.
 fn may_abandon(cluster: &ClusterState, table_id: u32, open: &[&PartitionRecord]) -> bool {
     let is_lost = |partition: &&PartitionRecord| {
-        let left =
-            partition.replicas().filter(|it| cluster.state_of(it.node) != NodeState::Removed);
-        left.count() <= partition.fewest_voters() / 2
+        partition.has_lost_its_quorum(|node| cluster.state_of(node) == NodeState::Removed)
     };
     // Only a leader knows the locks of its partition.
     let is_independent = |partition: PartitionState<'_>| {
