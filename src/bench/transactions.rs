@@ -4,6 +4,8 @@
 //! relies on a table's partitions having equal ranges of hashes. DynamoDB's API does not show
 //! their number: for a table that exists, give it as `--partitions`.
 
+use std::collections::BTreeMap;
+
 use stator_model::key::{hash64, partition_prefix};
 use stator_model::schema::KeySchema;
 
@@ -24,11 +26,29 @@ pub(super) struct Partitions {
     count: u32,
     records: u64,
     schema: KeySchema,
+    /// The records that wait for a second one in their partition.
+    unpaired: BTreeMap<u128, u64>,
 }
 
 impl Partitions {
     pub(super) fn new(count: u32, records: u64) -> Self {
-        Self { count, records, schema: key_schema(Layout::Single) }
+        Self { count, records, schema: key_schema(Layout::Single), unpaired: BTreeMap::new() }
+    }
+
+    /// Draws records until two are in one partition. That takes two draws on average, because the
+    /// others are kept for later.
+    pub(super) fn pair(&mut self, mut draw: impl FnMut() -> u64) -> [u64; 2] {
+        loop {
+            let record = draw();
+            let partition = self.of(record);
+            match self.unpaired.remove(&partition) {
+                Some(first) if first != record => return [first, record],
+                Some(first) => {
+                    return [first, self.next_record(&[first], first, Spread::SamePartition)];
+                }
+                None => self.unpaired.insert(partition, record),
+            };
+        }
     }
 
     /// Returns the first record from `start` on that is not `chosen` and fits `spread`. In a tiny

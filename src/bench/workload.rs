@@ -291,7 +291,11 @@ impl Generator {
 
     fn transaction(&mut self) -> Operation {
         let spread = match self.workload {
-            Workload::TransactLocal => Spread::SamePartition,
+            Workload::TransactLocal => {
+                let draw = || self.chooser.next(&mut self.rng, self.frontier.settled());
+                let records = self.partitions.pair(draw).map(|record| (record, self.value()));
+                return Operation::PutAll { records: records.into() };
+            }
             Workload::Transfer => Spread::OtherPartition,
             _ => Spread::Anywhere,
         };

@@ -17,6 +17,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 /// The most tokens in one of the two generations. Together they take at most 7 MB.
 const GENERATION_MAX: usize = 100_000;
 
+/// The most bytes of the length before an encoded action.
+const LENGTH_BYTES_MAX: usize = 5;
+
 /// Returns the token of a request. Homes store the fingerprint, so its definition must not change.
 ///
 /// # Errors
@@ -31,12 +34,19 @@ pub(super) fn token_of(
         ReturnConsumedCapacity::Indexes => 2,
         _ => 0,
     };
-    let mut bytes = vec![capacity, request.return_item_collection_metrics.into()];
-    for mut action in request.actions.iter().cloned() {
+    let canonical = |mut action: TransactAction| {
         if let TransactAction::Put(put) = &mut action {
             put.item = std::mem::take(&mut put.item).canonicalize()?.0;
         }
-        bytes.extend(v1::TransactAction::from(action).encode_length_delimited_to_vec());
+        Ok(v1::TransactAction::from(action))
+    };
+    let actions: Vec<_> = request.actions.iter().cloned().map(canonical).collect::<Result<_>>()?;
+    let sizes = actions.iter().map(|action| LENGTH_BYTES_MAX + action.encoded_len());
+    let mut bytes = Vec::with_capacity(2 + sizes.sum::<usize>());
+    bytes.extend([capacity, request.return_item_collection_metrics.into()]);
+    for action in actions {
+        // A vector grows, so this cannot fail.
+        let _ = action.encode_length_delimited(&mut bytes);
     }
     Ok(Some(Token { text: text.clone().into(), fingerprint: xxh3_128(&bytes) }))
 }
