@@ -16,6 +16,7 @@
 mod attempts;
 mod forward;
 mod leaders;
+mod recent_transactions;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -31,6 +32,7 @@ pub(crate) use self::attempts::Backoff;
 use self::attempts::{Attempts, Candidate};
 pub(crate) use self::forward::Forwarded;
 use self::leaders::KnownLeaders;
+use self::recent_transactions::RecentTransactions;
 use crate::catalog::table::Table;
 use crate::catalog::table_cache::TableCache;
 use crate::clock::Clock;
@@ -82,13 +84,20 @@ pub(crate) struct Located<P> {
     pub(crate) table: Arc<Table>,
     /// The index of the partition in the table.
     pub(crate) index: usize,
-    pub(crate) prepared: P,
+    /// The hash of the partition key, if the request has only one.
+    hash: Option<u64>,
+    prepared: P,
 }
 
 impl<P> Located<P> {
     /// The partition that contains a hash.
     pub(crate) fn by_hash(table: Arc<Table>, hash: u64, prepared: P) -> Self {
-        Self { index: table.index_of(hash), table, prepared }
+        Self { index: table.index_of(hash), table, hash: Some(hash), prepared }
+    }
+
+    /// The partition at an index.
+    pub(crate) const fn at(table: Arc<Table>, index: usize, prepared: P) -> Self {
+        Self { table, index, hash: None, prepared }
     }
 }
 
@@ -198,10 +207,11 @@ pub(crate) struct Router {
     pub(crate) state: RoutingState,
 }
 
-/// The state that a router keeps between requests: known leaders and the next relay node.
+/// The state that a router keeps between requests.
 #[derive(Default)]
 pub(crate) struct RoutingState {
     leaders: KnownLeaders,
+    transactions: RecentTransactions,
     /// A round-robin counter that picks the relay node when this node cannot reach a leader.
     next_relay: AtomicUsize,
 }
@@ -255,13 +265,14 @@ impl Router {
         S: Future<Output = Attempt<T>>,
     {
         async move {
-            let (mut attempts, mut prefers_leader) = (Attempts::new(cx), call.prefers_leader);
+            let mut attempts = Attempts::new(cx);
+            let mut may_prefer = call.freshness == Freshness::Eventual && cx.target.is_none();
             loop {
-                let Located { table, index, prepared } = locate().await?;
+                let Located { table, index, hash, prepared } = locate().await?;
                 let partition = &table.partitions()[index];
-                let preferred = std::mem::take(&mut prefers_leader)
-                    .then(|| self.other_leader(partition))
-                    .flatten();
+                let prefers_leader = std::mem::take(&mut may_prefer)
+                    && (call.prefers_leader || self.was_just_written(partition.group, hash));
+                let preferred = prefers_leader.then(|| self.other_leader(partition)).flatten();
                 let destination = match preferred {
                     Some(node) => Destination::Other(Candidate { node, is_guess: false }),
                     None => self.choose(&mut attempts, partition, call.freshness),
@@ -316,6 +327,18 @@ impl Router {
                 return Ok(result);
             }
         }
+    }
+
+    /// Sends the next reads of an item to its leader, because a transaction has just written it.
+    pub(crate) fn record_transaction(&self, table: &Table, hash: u64) {
+        if self.peers.is_some() {
+            let group = table.partitions()[table.index_of(hash)].group;
+            self.state.transactions.record(group, hash, self.clock.monotonic_ns());
+        }
+    }
+
+    fn was_just_written(&self, group: GroupId, hash: Option<u64>) -> bool {
+        self.state.transactions.contains(group, hash, || self.clock.monotonic_ns())
     }
 
     /// The leader of a partition, if it is known here.

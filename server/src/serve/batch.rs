@@ -23,7 +23,7 @@ struct Share<T> {
 
 impl<T> Share<T> {
     fn located<P>(&self, prepared: P) -> Located<P> {
-        Located { table: self.table.clone(), index: self.index, prepared }
+        Located::at(self.table.clone(), self.index, prepared)
     }
 }
 

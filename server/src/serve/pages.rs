@@ -218,8 +218,7 @@ impl Service {
         let hidden = from.hidden.clone().or_else(|| table.hidden(self.time.agreed_ms()));
         let prepared = Arc::new(prepared.without(hidden));
         let room = usize::try_from(cx.page_room()).unwrap_or(PAGE_BYTES_MAX);
-        let locate =
-            || ready(Ok(Located { table: table.clone(), index, prepared: prepared.clone() }));
+        let locate = || ready(Ok(Located::at(table.clone(), index, prepared.clone())));
         let serve = |replica: Arc<Replica>, prepared: Arc<PreparedScan>| async move {
             let is_metered = cx.is_metered();
             let items = Items::Hashes(prepared.start.hash, prepared.last_hash);

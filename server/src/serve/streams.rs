@@ -261,7 +261,7 @@ impl Service {
                 Some(ErrorCode::TableNotFound) => no_stream(&stream.to_string()),
                 _ => error,
             })?;
-            Ok(Located { table, index, prepared: () })
+            Ok(Located::at(table, index, ()))
         };
         let read = &read;
         let serve = |replica: Arc<Replica>, ()| async move {

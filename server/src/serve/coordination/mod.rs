@@ -105,8 +105,7 @@ impl Service {
         index: usize,
         cx: &CallContext,
     ) -> Option<bool> {
-        let locate =
-            || std::future::ready(Ok(Located { table: table.clone(), index, prepared: () }));
+        let locate = || std::future::ready(Ok(Located::at(table.clone(), index, ())));
         match self.route_call(locate, &Call::Close, cx).await {
             Ok(Some(Reply::Closed(is_closed))) => Some(is_closed),
             _ => None,

@@ -72,7 +72,9 @@ impl Service {
         };
         let begin = |item: &Planned<()>| self.begin_write(&item.table, item.partition(), cx);
         let _pending: Vec<_> = items.iter().filter_map(begin).collect();
-        let effects = match self.run(&items, work, token.cloned(), cx).await? {
+        let outcome = self.run(&items, work, token.cloned(), cx).await?;
+        items.iter().for_each(|item| self.router.record_transaction(&item.table, item.key.hash()));
+        let effects = match outcome {
             Outcome::Evaluated(results) => {
                 for ((action, item), result) in request.actions.iter().zip(&items).zip(&results) {
                     if let Err(error) = result

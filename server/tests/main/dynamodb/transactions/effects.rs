@@ -66,6 +66,32 @@ async fn all_actions_take_effect_and_reach_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_reads_through_the_same_node_show_a_transaction() {
+    let (_cluster, mut client) = start(3).await;
+    let (ids, mut stale) = (["a", "b", "c", "d", "e", "f"], Vec::new());
+    for n in 0..120 {
+        client.write(ids.map(|id| put(item(id, n)))).await;
+        let id = ids[n as usize / 4 % ids.len()];
+        let query = json!({
+            "KeyConditionExpression": "id = :id", "ExpressionAttributeValues": {":id": {"S": id}},
+        });
+        let table = |more| with(json!({"TableName": "stock"}), more);
+        let (operation, request) = match n % 4 {
+            0 => ("GetItem", table(json!({"Key": key(id)}))),
+            1 => ("Query", table(query)),
+            2 => ("Scan", table(json!({}))),
+            _ => ("BatchGetItem", json!({"RequestItems": {"stock": {"Keys": [key(id)]}}})),
+        };
+        let answer = client.ok(operation, request).await.to_string();
+        if !answer.contains(&item(id, n).to_string()) {
+            stale.push((operation, n));
+        }
+    }
+    // On a busy machine, a read can give up on the leader.
+    assert!(stale.len() <= 2, "{stale:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_applies_its_request_once_through_any_node() {
     let (cluster, mut client) = start(3).await;
     let request = |actions: &[Value], more| {
