@@ -205,7 +205,8 @@ impl Cluster<'_> {
         if ended.code == Some(0) { Ok(()) } else { Err(format!("stator {arguments:?}: {ended:?}")) }
     }
 
-    /// Waits until every partition has a complete replica on each running node, and no other.
+    /// Waits until every partition has a complete replica on each running node, and no other, and
+    /// survives the loss of one.
     async fn wait_until_healed(&self) -> Result<(), String> {
         let transport = GrpcTransport::builder().endpoints(self.endpoints()).build();
         let transport = transport.expect("endpoints");
@@ -213,7 +214,8 @@ impl Cluster<'_> {
         let is_healed = |cluster: &DescribeClusterResponse| {
             let copies =
                 cluster.copies.iter().flat_map(|all| all.catalog.iter().chain(&all.tables));
-            copies.filter(|table| table.copies as usize == NODES).count() == 2
+            // While the voters change, three copies may still need the first node.
+            copies.filter(|it| it.copies as usize == NODES && it.losses_survived == 1).count() == 2
                 && cluster.partitions.iter().all(|partition| {
                     partition.replicas.iter().map(|it| it.node_id).collect::<BTreeSet<_>>()
                         == running

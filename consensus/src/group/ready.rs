@@ -88,7 +88,11 @@ impl<E: Evaluator, T> Group<E, T> {
         if let Some(state) = ready.hs() {
             let before = self.node.store().hard_state();
             changes_vote = state.term != before.term || state.vote != before.vote;
-            is_written |= changes_vote;
+            // A replica that forgot the end of a joint configuration would wait for the old voters,
+            // which may be lost by then (R25).
+            let changes_members =
+                (before.commit + 1..=state.commit).contains(&self.configuration().index);
+            is_written |= changes_vote || changes_members;
             self.write_hard_state(cx, state.clone(), is_written);
         }
         let number = ready.number();

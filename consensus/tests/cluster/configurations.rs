@@ -128,3 +128,20 @@ fn a_candidate_that_learns_of_its_retirement_is_not_elected() {
         assert_eq!((status.term, status.leads), (term + 1, !learns));
     }
 }
+
+#[test]
+fn a_restarted_replica_remembers_the_end_of_a_joint_configuration() {
+    let (mut world, term, last) = isolated_follower();
+    world.has_forged_messages = true;
+    let joint = with_voters(&configuration(&world), &[2, 3], last + 1);
+    let after = joint.after_joint(last + 2);
+    append(&mut world, (term, last), &[joint.encode(), after.encode()], 1);
+    // The commit of the second entry arrives without new entries.
+    append(&mut world, (term, last + 2), &[], 0);
+    world.run(50 * MS);
+    world.crash(3);
+    world.boot(3);
+    world.node(3).applier_busy = true;
+    world.run(MS);
+    assert_eq!(configuration(&world), after);
+}

@@ -1,9 +1,11 @@
 //! Counts the healthy replicas ("copies") of each table, and finds out why copies are missing.
 
+use std::cmp::Reverse;
+
 use stator_catalog::indexes::{entries_of, kind_of};
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::TableRecord;
-use stator_consensus::Member;
+use stator_consensus::{Configuration, Member};
 use stator_model::schema::TableStatus;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
@@ -102,7 +104,20 @@ fn count_partition(partition: &PartitionState<'_>, table: &mut v1::TableCopies) 
     if let Some(obstacle) = (copies < wanted).then(|| partition.obstacle(wanted)).flatten() {
         insert_sorted(&mut table.obstacles, obstacle.into());
     }
-    PartitionCopies { copies, wanted, losses_survived: old_spare.min(new_spare) }
+    let losses_survived = old_spare.min(new_spare).min(spare_known_to_survivors(partition));
+    PartitionCopies { copies, wanted, losses_survived }
+}
+
+/// The most losses that the members allow, as the voters would know them without the best informed
+/// ones. After a growth, they may still wait for the few old voters.
+fn spare_known_to_survivors(partition: &PartitionState<'_>) -> usize {
+    let statuses = partition.members.voters().filter_map(|voter| partition.status_of(voter));
+    let mut known: Vec<_> =
+        statuses.filter_map(|status| Configuration::decode(&status.configuration)).collect();
+    known.sort_by_key(|configuration| Reverse(configuration.index));
+    let spare = |it: &Configuration| it.with_role(Role::is_old_voter).count().saturating_sub(1) / 2;
+    let too_many = known.iter().enumerate().position(|(losses, it)| losses > spare(it));
+    too_many.map_or(usize::MAX, |losses| losses - 1)
 }
 
 /// If a voter is not a copy, returns the list in `table` for the cause.

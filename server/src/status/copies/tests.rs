@@ -139,3 +139,22 @@ fn nodes_that_were_lost_with_a_quorum_do_not_lower_the_copies_wanted() {
         assert_eq!(counted.obstacles().eq([Obstacle::NoTarget]), wanted > 1);
     }
 }
+
+#[test]
+fn a_grown_partition_survives_a_loss_once_a_second_voter_knows_of_the_growth() {
+    let mut cluster = cluster(3, &[table("music", 1, 1)]);
+    cluster.change(1, SetLearners, &[2, 3]);
+    cluster.change(1, SetVoters, &[1, 2, 3]);
+    let joint = Configuration::decode(&cluster.replica(1, 1).configuration).expect("members");
+    let after = joint.after_joint(joint.index + 1);
+    for (known, survived) in [
+        ([&joint, &joint, &joint], 0),
+        ([&after, &joint, &joint], 0),
+        ([&after, &joint, &after], 1),
+    ] {
+        for (node, configuration) in (1..).zip(known) {
+            cluster.replica(node, 1).configuration = configuration.encode();
+        }
+        assert_eq!(numbers(&first(&cluster)), [3, 3, survived]);
+    }
+}
