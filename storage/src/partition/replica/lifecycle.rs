@@ -110,7 +110,7 @@ pub struct Deletion {
     /// All ranges to delete, in order. `left` has the parts that are not deleted yet.
     ranges: Vec<KeyRange>,
     left: VecDeque<KeyRange>,
-    /// The step counter in the applied record after the last step; `None` before the first one.
+    /// The step counter in the applied record after the last step; `None` if the next step starts over.
     steps: Option<u64>,
 }
 
@@ -180,7 +180,8 @@ impl Deletion {
         // Clear the counter first, so that the next step starts over if this write fails.
         self.steps = None;
         engine.write(&batch)?;
-        self.steps = Some(stored + 1);
+        // The last step deletes the counter, so a later one could not tell what the engine has lost.
+        self.steps = (!is_over).then_some(stored + 1);
         Ok(is_over)
     }
 }

@@ -143,6 +143,24 @@ fn a_deletion_is_complete_although_the_engine_lost_a_step() {
 }
 
 #[test]
+fn a_deletion_is_complete_although_the_engine_lost_a_repeated_last_step() {
+    let engine = Arc::<MemoryEngine>::default();
+    create_replica(&engine, &spec());
+    let count = fill(&engine, 7);
+    let mut deletion = deletion(&engine, &spec());
+    deletion.mark(engine.as_ref()).unwrap();
+    engine.flush().unwrap();
+    // The last step is repeated if the flush after it fails.
+    assert!(deletion.step(engine.as_ref(), 2 * count).unwrap());
+    assert!(deletion.step(engine.as_ref(), 2 * count).unwrap());
+    engine.fail_next_write(Error::Engine("test".into()), 1);
+    engine.write(&Batch::default()).unwrap_err();
+    engine.reopen().unwrap();
+    while !deletion.step(engine.as_ref(), 6).unwrap() {}
+    assert_eq!(everything(engine.as_ref()), []);
+}
+
+#[test]
 fn the_data_of_other_owners_is_not_deleted() {
     let engine = Arc::<MemoryEngine>::default();
     let group = |id| GroupId(id);
