@@ -107,19 +107,23 @@ impl Lifecycle {
     }
 
     /// Creates the replicas of these tables that were assigned to this node while it was down.
+    /// A table that is being deleted needs them too, because it takes a quorum to close (R54).
     pub async fn create_missed_replicas(&self, tables: &[impl Borrow<TableRecord>]) {
         let replicas = &self.node.replicas;
         for table in tables {
             let table: &TableRecord = table.borrow();
-            if table.status == TableStatus::Deleting {
-                continue;
-            }
             for partition in &table.partitions {
                 let group = partition.group;
                 if replicas.get(group).is_some() || replicas.has_failed(group) {
                     continue;
                 }
                 let Ok(replica) = self.new_replica(table, partition) else { continue };
+                if table.status == TableStatus::Deleting
+                    && replicas.was_removed(group)
+                    && replica.spec.added_at() <= replicas.added_at(group)
+                {
+                    continue;
+                }
                 // Only the groups of a `CREATING` table count as new, which lets their first-ranked
                 // replica campaign at once.
                 let is_new_group = table.status == TableStatus::Creating;

@@ -146,22 +146,8 @@ pub(super) async fn wait_for(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
-async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
-    let table = TableRecord {
-        name: "music".to_owned(),
-        id: 7,
-        status: TableStatus::Creating,
-        key_schema: KeySchema::new(
-            KeyAttribute { name: "id".to_owned(), key_type: KeyType::S },
-            None,
-        ),
-        created_ms: 0,
-        deletion_protection: false,
-        partitions: Vec::new(),
-        settings: SettingsRecord::default(),
-        options: None,
-        copies: None,
-    };
+/// A table whose only partition is [`GROUP`], with one replica on node 1.
+fn music(status: TableStatus) -> TableRecord {
     let partition = PartitionRecord {
         group: GROUP,
         generation: 1,
@@ -172,7 +158,26 @@ async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
         version: 0,
         shrinks_to: None,
     };
-    lifecycle.create_replica(&table, &partition, true).await
+    TableRecord {
+        name: "music".to_owned(),
+        id: 7,
+        status,
+        key_schema: KeySchema::new(
+            KeyAttribute { name: "id".to_owned(), key_type: KeyType::S },
+            None,
+        ),
+        created_ms: 0,
+        deletion_protection: false,
+        partitions: vec![partition],
+        settings: SettingsRecord::default(),
+        options: None,
+        copies: None,
+    }
+}
+
+async fn ensure(lifecycle: &Lifecycle) -> Result<(), String> {
+    let table = music(TableStatus::Creating);
+    lifecycle.create_replica(&table, &table.partitions[0], true).await
 }
 
 /// Returns the group id of partition `number` of the test table `films`.
@@ -298,6 +303,17 @@ async fn a_replica_removed_before_its_creation_is_never_created() {
     let lifecycle = TestNode::start();
     lifecycle.remove_replicas(vec![founder(GROUP)]).await.expect("nothing to remove");
     ensure(&lifecycle).await.expect_err("an order that came late");
+}
+
+#[tokio::test]
+async fn a_missed_replica_of_a_closing_table_is_created_but_only_once() {
+    let node = TestNode::start();
+    let tables = [music(TableStatus::Deleting)];
+    node.create_missed_replicas(&tables).await;
+    assert!(node.node.replicas.get(GROUP).is_some(), "its partition needs a quorum to close");
+    node.remove_replicas(vec![founder(GROUP)]).await.expect("removes");
+    node.create_missed_replicas(&tables).await;
+    assert!(node.node.replicas.get(GROUP).is_none());
 }
 
 #[tokio::test]

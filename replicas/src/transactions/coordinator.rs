@@ -187,17 +187,24 @@ impl Transactions {
     /// Returns whether all partitions have confirmed that they hold no lock of the attempt.
     async fn release(
         &self,
-        places: Vec<Place>,
+        mut places: Vec<Place>,
         attempt: AttemptId,
         time: Option<u64>,
         deadline_ns: u64,
     ) -> bool {
-        let calls =
-            places.iter().map(|to| self.service.call(to, Call::Finish(attempt, time), deadline_ns));
-        join_all(calls)
-            .await
-            .iter()
-            .all(|it| matches!(it, Ok(Reply::Finished) | Err(Failure::Gone)))
+        // A commit record has a place for each item. A busy partition may refuse some of its calls
+        // every time, so those are repeated while any other succeeds.
+        loop {
+            let finish = |to| self.service.call(to, Call::Finish(attempt, time), deadline_ns);
+            let mut replies = join_all(places.iter().map(finish)).await.into_iter();
+            let asked = places.len();
+            places.retain(|_| {
+                !matches!(replies.next(), Some(Ok(Reply::Finished) | Err(Failure::Gone)))
+            });
+            if places.is_empty() || places.len() == asked || self.now_ns() >= deadline_ns {
+                return places.is_empty();
+            }
+        }
     }
 
     async fn send_prepare(

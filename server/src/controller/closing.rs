@@ -83,8 +83,9 @@ impl Closing {
         if !open.is_empty() && progress.answered.elapsed() >= GIVE_UP_AFTER {
             let cx = service.background_context(STATE_TIMEOUT);
             let cluster = ClusterState::read(service, status, Vec::new, &cx).await;
-            let (id, table, partitions) = (table.id, &table.name, open.len());
-            if may_abandon(&cluster, id, &open) {
+            let is_abandoned = may_abandon(&cluster, table, &open);
+            let (table, partitions) = (&table.name, open.len());
+            if is_abandoned {
                 tracing::warn!(
                     table,
                     partitions,
@@ -109,13 +110,17 @@ impl Closing {
 
 /// Whether the `open` partitions of a table may be removed without closing: no lock in another
 /// table waits for their decision, or their quorums are removed from the cluster.
-fn may_abandon(cluster: &ClusterState, table_id: u32, open: &[&PartitionRecord]) -> bool {
+fn may_abandon(cluster: &ClusterState, table: &TableRecord, open: &[&PartitionRecord]) -> bool {
+    // The record counts learners, because they may have become voters. The replicas know better.
+    let lost = cluster.partitions_of(table).filter(PartitionState::has_lost_its_quorum);
+    let lost: BTreeSet<_> = lost.map(|partition| partition.group).collect();
     let is_lost = |partition: &&PartitionRecord| {
-        partition.has_lost_its_quorum(|node| cluster.state_of(node) == NodeState::Removed)
+        lost.contains(&partition.group.0)
+            || partition.has_lost_its_quorum(|node| cluster.state_of(node) == NodeState::Removed)
     };
     // Only a leader knows the locks of its partition.
     let is_independent = |partition: PartitionState<'_>| {
-        partition.leader().is_some_and(|(_, it)| it.serves && !it.lock_homes.contains(&table_id))
+        partition.leader().is_some_and(|(_, it)| it.serves && !it.lock_homes.contains(&table.id))
     };
     open.iter().all(is_lost) || cluster.records.is_ok() && cluster.partitions().all(is_independent)
 }
@@ -128,7 +133,8 @@ mod tests {
     #[test]
     fn silent_partitions_are_kept_while_a_transaction_may_depend_on_them() {
         let deleted = table("deleted", 9, 3);
-        let may = |cluster: &ClusterState| may_abandon(cluster, 9, &[&deleted.partitions[0]]);
+        let may =
+            |cluster: &ClusterState| may_abandon(cluster, &deleted, &[&deleted.partitions[0]]);
         let mut cluster = cluster(3, &[table("other", 1, 3)]);
         cluster.replica(1, 0).serves = true;
         assert!(!may(&cluster), "the locks of the other table are unknown");
@@ -141,5 +147,21 @@ mod tests {
         assert!(!may(&cluster), "the other two nodes may return");
         cluster.set_state(2, NodeState::Removed);
         assert!(may(&cluster));
+    }
+
+    #[test]
+    fn a_learner_does_not_keep_a_partition_whose_voters_are_removed() {
+        let mut deleted = table("deleted", 9, 4);
+        let partition = &mut deleted.partitions[0];
+        partition.learners.extend(partition.members.pop());
+        let may =
+            |cluster: &ClusterState| may_abandon(cluster, &deleted, &[&deleted.partitions[0]]);
+        let mut cluster = cluster(4, &[table("other", 1, 3)]);
+        cluster.set_state(1, NodeState::Removed);
+        assert!(!may(&cluster));
+        cluster.set_state(2, NodeState::Removed);
+        assert!(may(&cluster));
+        cluster.silence(4);
+        assert!(!may(&cluster), "the learner may have become a voter");
     }
 }

@@ -1,7 +1,7 @@
 //! Combines the reports of all nodes about a partition: its members, its leader, and how far each
 //! replica lags.
 
-use stator_catalog::nodes::copies_wanted;
+use stator_catalog::nodes::{NodeState, copies_wanted};
 use stator_catalog::records::{PartitionRecord, TableRecord};
 use stator_consensus::{Configuration, Member, NodeId};
 use stator_proto::peer::v1 as wire;
@@ -31,7 +31,7 @@ impl ClusterState {
         self.tables().flat_map(|table| self.partitions_of(table))
     }
 
-    pub(super) fn partitions_of<'a>(
+    pub(crate) fn partitions_of<'a>(
         &'a self,
         table: &'a TableRecord,
     ) -> impl Iterator<Item = PartitionState<'a>> {
@@ -79,6 +79,15 @@ impl PartitionState<'_> {
         let running = self.members.all().filter_map(|it| Some((it.node, self.running(it)?)));
         let leaders = running.filter(|(_, status)| status.role() == wire::ReplicaRole::Leader);
         leaders.max_by_key(|(_, status)| status.term)
+    }
+
+    /// Whether the removed nodes have taken the quorum with them. False while a member that may
+    /// know newer members is silent.
+    pub(crate) fn has_lost_its_quorum(&self) -> bool {
+        let remains = |member: Member| self.cluster.state_of(member.node) != NodeState::Removed;
+        let mut remaining = self.members.all().filter(|member| remains(*member));
+        remaining.all(|member| self.cluster.answers(member.node))
+            && !self.members.has_quorum(remains)
     }
 
     /// The replicas that are to become voters.
