@@ -97,14 +97,15 @@ impl Transaction {
                     _ => return Err(error),
                 },
             }
-            if statement.is_read() != self.elements[0].statement.is_read() {
-                return Err(Error::validation(
-                    "ExecuteTransaction API does not support both read and write operations in the same request.",
-                ));
-            }
         }
         if let Some(error) = &self.parse_error {
             return Err(error.clone());
+        }
+        let is_read = |element: &Element| element.statement.is_read();
+        if self.elements.iter().any(is_read) && !self.elements.iter().all(is_read) {
+            return Err(Error::validation(
+                "ExecuteTransaction API does not support both read and write operations in the same request.",
+            ));
         }
         if reasons.iter().any(|reason| reason.code != CancellationCode::None) {
             return Err(Error::transaction_canceled(reasons));

@@ -88,6 +88,8 @@ async fn the_first_invalid_statement_refuses_the_transaction() {
 
     let exists = "EXISTS(SELECT * FROM stock WHERE id = 'b' AND n = 1)";
     let mixed = "ExecuteTransaction API does not support both read and write operations in the same request.";
+    let returning = "Validation failed in TransactStatements[2]: RETURNING clause is not supported in \
+                     ExecuteTransaction.";
     let empty = "1 validation error detected: Value '' at 'transactStatements.2.member.statement' failed to \
                  satisfy constraint: Member must have length greater than or equal to 1";
     let parameter = |value: Value| json!({"TransactStatements": [{"Statement": SELECT, "Parameters": [value]}]});
@@ -97,6 +99,7 @@ async fn the_first_invalid_statement_refuses_the_transaction() {
         (parameter(json!({"M": {"": {"N": "1"}}})), "Empty attribute name"),
         (statements(&[SELECT, exists]), mixed),
         (statements(&["DELETE FROM none WHERE id = 'a'", SELECT]), mixed),
+        (statements(&[SELECT, exists, &format!("{DELETE} RETURNING ALL OLD *")]), returning),
         (statements(&[SELECT, SELECT]), TWICE),
         (statements(&[DELETE, &exists.replace("'b'", "'a'")]), TWICE),
     ];
