@@ -58,8 +58,7 @@ impl World {
     pub(crate) fn check_leases(&mut self, stepped_node: usize) {
         for group in self.led_groups(stepped_node) {
             self.check("configurations", self.check_leader_votes(stepped_node, group));
-            let unknown = leases::LeaseState { node: 0, leads: None, leased: false, term: 0 };
-            let mut states = vec![unknown; self.nodes.len()];
+            let mut states = vec![leases::LeaseState::default(); self.nodes.len()];
             for (at, node) in self.nodes.iter().enumerate() {
                 states[at].node = at;
                 let Some(process) = &node.process else { continue };
@@ -73,6 +72,10 @@ impl World {
                 states[at].leased = process
                     .replica(group)
                     .is_some_and(|replica| replica.view.begin(now_ns).is_some());
+                if states[at].leased {
+                    states[at].applied_term =
+                        self.invariants.committed.term_of(group, status.applied);
+                }
             }
             for state in &states {
                 if let Some(term) = state.leads {
@@ -82,7 +85,7 @@ impl World {
                     self.check("leaders", result);
                 }
             }
-            self.check("leases", leases::check_exclusive(group, &states));
+            self.check("leases", leases::check(group, &states));
         }
     }
 

@@ -42,9 +42,14 @@ impl Committed {
         Ok(is_new)
     }
 
+    /// The term of an entry that some node has applied.
+    pub(crate) fn term_of(&self, group: GroupId, index: u64) -> Option<u64> {
+        Some(self.entries.get(&(group, index))?.0)
+    }
+
     /// The last entry that some node has applied: index and term.
     pub(crate) fn last(&self, group: GroupId) -> Option<(u64, u64)> {
         let index = *self.last.get(&group)?;
-        Some((index, self.entries.get(&(group, index))?.0))
+        Some((index, self.term_of(group, index)?))
     }
 }

@@ -19,6 +19,7 @@ use stator_storage::partition::{PartitionOutcome, PartitionRequest};
 
 use crate::node::endpoint::Endpoint;
 use crate::node::routing::ArrivedCall;
+use crate::world::World;
 use crate::world::tasks::WorldHandle;
 use crate::world::time::{Ns, SECOND};
 
@@ -140,8 +141,15 @@ impl TransactionService for Endpoint {
                 }
                 _ => {}
             }
+            let is_unlocked_read = matches!(call, Call::Prepare(None, _));
+            if is_unlocked_read {
+                self.world.delay(World::draw_read_delay).await;
+            }
             let left = deadline_ns.saturating_sub(self.now_ns());
             let reply = self.world.call_partition(to, call, left).await;
+            if is_unlocked_read {
+                self.world.delay(World::draw_read_delay).await;
+            }
             if let Some(home) = prepared.filter(|_| reply.is_ok()) {
                 self.world.delay(move |world| world.disturb_commit(node, &home)).await;
             }

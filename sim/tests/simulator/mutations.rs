@@ -98,6 +98,7 @@ mutations! {
     r3_a_lease_renewed_after_a_transfer_was_given_up => LeaseAfterTransfer,
     r4_outcome_before_its_inputs_are_applied => OutcomeBeforeApplied,
     r4_an_outcome_without_a_lease => OutcomeWithoutLease,
+    r5_a_lease_before_its_read_index_is_applied => LeaseBeforeApplied,
     r5_lease_timed_from_the_response => LeaseFromTheAnswer,
     r5_a_context_used_again => ContextReused,
     r5_lease_not_rechecked_after_a_read => NoSecondLook,
@@ -154,7 +155,6 @@ mutations! {
     an_answer_before_the_commit => AnswerAtOnce,
     uncertain_write_reported_as_failed => UncertainAsFailed,
     ;
-    r5_a_lease_before_its_read_index_is_applied => LeaseBeforeApplied,
     r39_a_write_that_ignores_a_lock => WriteIgnoresLock,
     r39_a_leader_without_its_locks => LocksNotLoaded,
     r44_versions_not_compared => VersionsUncompared,

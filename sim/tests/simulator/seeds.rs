@@ -1,17 +1,37 @@
 //! Runs many seeds. All must pass, and together they must reach the required coverage.
 
-use stator_sim::{Coverage, all_cores, run_many};
+use stator_sim::{Coverage, all_cores, has_transactions, run_many};
 
 /// How many seeds are run unless `STATOR_SIM_SEEDS` says otherwise.
 const SEEDS: u64 = 300;
 
 #[test]
 fn seeds_pass_and_reach_everything() {
+    let coverage = run_all(0..count());
+    assert_eq!(coverage.missing(), [""; 0], "never reached:\n{coverage}");
+    println!("coverage of {} seeds:\n{coverage}", count());
+}
+
+/// Together with the test above, this runs as many seeds with transactions.
+#[test]
+#[ignore = "takes minutes; CI runs it"]
+fn more_seeds_with_transactions_pass() {
+    let seeds = (0..).filter(|seed| has_transactions(*seed));
+    let seeds = seeds.take(usize::try_from(count()).expect("a small number"));
+    let coverage = run_all(seeds.filter(|seed| *seed >= count()));
+    assert!(coverage.count("transactions committed") > 0);
+}
+
+fn count() -> u64 {
     let count = std::env::var("STATOR_SIM_SEEDS").ok().and_then(|count| count.parse().ok());
-    let count = count.unwrap_or(SEEDS);
+    count.unwrap_or(SEEDS)
+}
+
+/// Checks that all seeds pass. Returns their coverage.
+fn run_all(seeds: impl Iterator<Item = u64> + Send) -> Coverage {
     let mut coverage = Coverage::default();
     let mut failures = Vec::new();
-    run_many(0..count, all_cores(), |outcome| {
+    run_many(seeds, all_cores(), |outcome| {
         let seed = outcome.seed;
         coverage.merge(&outcome.coverage);
         if let Some(failure) = outcome.failure {
@@ -23,8 +43,7 @@ fn seeds_pass_and_reach_everything() {
         true
     });
     assert!(failures.is_empty(), "{}", failures.concat());
-    assert_eq!(coverage.missing(), [""; 0], "never reached in {count} seeds:\n{coverage}");
-    println!("coverage of {count} seeds:\n{coverage}");
+    coverage
 }
 
 fn has_minimum_coverage(coverage: &Coverage) -> bool {

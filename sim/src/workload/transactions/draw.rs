@@ -50,14 +50,18 @@ pub(crate) struct TransactionWorkload {
     last_id: u64,
     /// Until when the clients hardly pause.
     burst_until: Ns,
+    /// The two items that hold the baton in turn.
+    pub(super) holders: Vec<Target>,
+    /// Whether the baton is being passed.
+    pub(super) is_passing: bool,
 }
 
 impl TransactionWorkload {
     pub(crate) fn targets(&self) -> impl Iterator<Item = &Target> {
-        self.accounts.iter().chain(self.cells.values().flatten())
+        self.accounts.iter().chain(self.cells.values().flatten()).chain(&self.holders)
     }
 
-    const fn next_id(&mut self) -> u64 {
+    pub(super) const fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         WRITE_ID_BASE + self.last_id
     }
@@ -74,6 +78,7 @@ impl World {
         };
         let (accounts, cells) = (targets("account", accounts), targets("cell", cells));
         self.transaction_workload.accounts = accounts;
+        self.transaction_workload.holders = self.baton_holders();
         self.transaction_workload.cells.insert(TABLE_ID, cells);
     }
 
@@ -87,7 +92,7 @@ impl World {
         }
     }
 
-    fn target(&mut self, table_id: u32, table_name: &str, name: &str) -> Target {
+    pub(super) fn target(&mut self, table_id: u32, table_name: &str, name: &str) -> Target {
         let item = ItemName::new(name);
         let place = Place { table_id, table_name: Arc::from(table_name), hash: item.key.hash() };
         let number = self.invariants.transactions.track(item_key(table_id, &item.key));

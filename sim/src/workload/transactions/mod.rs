@@ -5,9 +5,11 @@
 //! checked and deleted.
 //!
 //! - `draw`: the items, and the next request.
+//! - `baton`: two items of which one exists at a time.
 //! - `requests`: turns actions into calls, and into accesses for the history.
 //! - `writes`, `reads`: send a request, and record its result.
 
+mod baton;
 mod draw;
 mod reads;
 mod requests;
@@ -50,7 +52,8 @@ impl World {
         world.clone().start(async move {
             world.delay(|_| SECOND).await;
             let client = Client(world);
-            futures::future::join_all((0..CLIENTS).map(|_| client.run())).await;
+            let clients = futures::future::join_all((0..CLIENTS).map(|_| client.run()));
+            futures::future::join(clients, client.run_relay()).await;
             client.run_alone().await;
         });
     }
