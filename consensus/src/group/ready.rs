@@ -90,8 +90,9 @@ impl<E: Evaluator, T> Group<E, T> {
             changes_vote = state.term != before.term || state.vote != before.vote;
             // A replica that forgot the end of a joint configuration would wait for the old voters,
             // which may be lost by then (R25).
-            let changes_members =
-                (before.commit + 1..=state.commit).contains(&self.configuration().index);
+            let changes_members = (before.commit + 1..=state.commit)
+                .contains(&self.configuration().index)
+                && !planted(Mutation::OutdatedConfiguration);
             is_written |= changes_vote || changes_members;
             self.write_hard_state(cx, state.clone(), is_written);
         }

@@ -121,3 +121,12 @@ fn a_group_without_its_own_replica_is_refused() {
     assert!(start_error(0, &[0, 1]).expect("refused").contains("above zero"));
     assert!(start_error(1, &[1]).is_none());
 }
+
+/// A crash can keep the entries of a turn, and lose its hard state.
+#[test]
+fn a_configuration_entry_proves_that_the_previous_one_is_committed() {
+    let fresh = Recovered::fresh();
+    let (first, terms) = (fresh.mark.0 + 1, vec![fresh.term; 3]);
+    let recovered = Recovered { terms, configuration_entries: vec![first, first + 2], ..fresh };
+    assert_eq!(recovered.hard_state().commit, first);
+}
