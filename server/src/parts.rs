@@ -32,6 +32,8 @@ use crate::verify::Verify;
 /// other parts that it needs.
 pub(crate) struct NodeParts {
     pub(crate) config: Arc<NodeConfig>,
+    #[cfg(feature = "server")]
+    pub(crate) verifier: Arc<crate::signature::Verifier>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) catalog: Arc<Catalog>,

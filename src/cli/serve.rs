@@ -8,6 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use stator_server::config::ServeArgs;
 use stator_server::{Node, Sockets, telemetry};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::aws;
 use super::cluster::check_data_dir;
@@ -92,13 +93,14 @@ pub(super) fn raise_open_files() {
 
 /// Runs a node until it is asked to stop.
 pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
-    let config = serve.settings.load(variables()).map_err(Failure::usage)?;
+    let config = serve.settings.clone().load(variables()).map_err(Failure::usage)?;
     telemetry::install(config.log_format, &config.log_filter).map_err(Failure::usage)?;
     if !serve.parent_pipe {
         check_data_dir(&config.data_dir)?;
     }
     raise_open_files();
     let mut stop = Stop::listen(serve.parent_pipe).map_err(Failure::refused)?;
+    let hangups = signal(SignalKind::hangup()).map_err(Failure::refused)?;
 
     let has_keys = !config.access_keys.is_empty();
     let sockets = Sockets::bind(&config).await.map_err(Failure::refused)?;
@@ -137,6 +139,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         why = node.failed() => Err(Failure::refused(format_args!("the node has failed: {why}"))),
         source = stop.requested() => Ok(source),
         never = report_ready(&node, &line, serve.json, &mut was_ready) => match never {},
+        never = reload_on_hangup(&node, &serve.settings, hangups) => match never {},
     };
     match &ended {
         Ok(source) => tracing::info!("stopping: requested by {source}"),
@@ -159,6 +162,22 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         return Ok(());
     }
     ended.map(drop)
+}
+
+/// Reads the access keys again at each SIGHUP.
+async fn reload_on_hangup(node: &Node, settings: &ServeArgs, mut hangups: Signal) -> Infallible {
+    while hangups.recv().await.is_some() {
+        let settings = settings.clone();
+        let read = tokio::task::spawn_blocking(move || settings.load(variables()));
+        let Ok(config) = read.await else { continue };
+        match node.reload(config) {
+            Ok(()) => {
+                tracing::info!("SIGHUP: reloaded the access keys; other settings need a restart")
+            }
+            Err(error) => tracing::error!(%error, "SIGHUP: the access keys stay as they were"),
+        }
+    }
+    std::future::pending().await
 }
 
 /// Returns the environment variables, skipping any whose name or value is not UTF-8.

@@ -11,6 +11,7 @@ mod formats;
 mod imports;
 pub(crate) mod messages;
 mod node;
+mod protection;
 mod transact;
 
 /// Starts a node with the table `music`.

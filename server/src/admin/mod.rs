@@ -7,7 +7,8 @@
 //! ```
 //!
 //! It is a separate port, so that it responds when the client port is saturated, and can be exposed
-//! to a different network.
+//! to a different network. On loopback, `/metrics` refuses other host names than `localhost`: the
+//! metrics name tables, and a web page could point its own name at 127.0.0.1.
 //!
 //! # Bounds
 //! A connection serves one request and is closed after at most ten seconds. At most 32 are open at
@@ -16,12 +17,14 @@
 
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
@@ -51,6 +54,7 @@ struct Admin {
     metrics: Arc<Metrics>,
     /// Held while metrics are gathered.
     gathering: Arc<Mutex<()>>,
+    is_on_loopback: bool,
 }
 
 /// How long requests in flight may take after shutdown begins.
@@ -66,7 +70,8 @@ pub async fn run(
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
-    let admin = Arc::new(Admin { source, metrics, gathering: Arc::default() });
+    let is_on_loopback = listener.local_addr()?.ip().is_loopback();
+    let admin = Arc::new(Admin { source, metrics, gathering: Arc::default(), is_on_loopback });
     let (stopping, mut stopped) = tokio::sync::watch::channel(());
     let served = axum::serve(BoundedListener::new(listener), router(admin)).with_graceful_shutdown(
         async move {
@@ -110,7 +115,20 @@ async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
     (status, [(header::CONTENT_TYPE, "application/json")], body + "\n").into_response()
 }
 
-async fn metrics(State(admin): State<Arc<Admin>>) -> Response {
+/// Whether a `Host` header has a name that no web page can point at this machine.
+fn is_safe_host(host: &HeaderValue) -> bool {
+    Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
+        let name = authority.host();
+        name.eq_ignore_ascii_case("localhost")
+            || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+    })
+}
+
+async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
+    if admin.is_on_loopback && !headers.get_all(header::HOST).iter().all(is_safe_host) {
+        let why = "on loopback, the header Host must be localhost or an IP address\n";
+        return (StatusCode::FORBIDDEN, why).into_response();
+    }
     // The blocking task owns the guard, so the lock stays held even if the client disconnects.
     let guard = Arc::clone(&admin.gathering).lock_owned().await;
     let gathered = run_blocking(move || {

@@ -73,7 +73,8 @@ async fn exchange(address: SocketAddr, request: &str) -> String {
 }
 
 async fn get(address: SocketAddr, path: &str) -> (u16, String) {
-    let answer = exchange(address, &format!("GET {path} HTTP/1.1\r\nhost: a\r\n\r\n")).await;
+    let answer =
+        exchange(address, &format!("GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n")).await;
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
     assert!(head.to_ascii_lowercase().contains("connection: close"), "{head}");
     (head.split(' ').nth(1).expect("status").parse().expect("status"), body.to_owned())
@@ -105,7 +106,7 @@ async fn metrics_are_gathered_when_asked_for_and_not_twice_at_once() {
     }
     assert_eq!(node.gathered.load(Ordering::SeqCst), 8);
     assert!(!node.overlapped.load(Ordering::SeqCst));
-    let head = exchange(address, "GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    let head = exchange(address, "GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     assert!(head.contains("content-type: application/openmetrics-text; version=1.0.0"), "{head}");
 }
 
@@ -147,4 +148,21 @@ async fn open_connections_do_not_block_shutdown() {
     let ended = tokio::time::timeout(LIFE_MAX / 2, task).await.expect("in good time");
     ended.expect("no panic").expect("no error");
     assert!(TcpStream::connect(address).await.is_err());
+}
+
+#[tokio::test]
+async fn a_web_page_cannot_read_the_metrics_under_its_own_name() {
+    let TestServer { address, .. } = serve().await;
+    for (path, host, status) in [
+        ("/metrics", "LocalHost:7401", 200),
+        ("/metrics", "[::1]:7401", 200),
+        ("/metrics", "page.example:7401", 403),
+        ("/metrics", "localhost.page.example", 403),
+        ("/metrics", "127.0.0.1.page.example", 403),
+        ("/readyz", "balancer.example", 200),
+    ] {
+        let answer =
+            exchange(address, &format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n")).await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{host}: {answer}");
+    }
 }

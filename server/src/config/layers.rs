@@ -58,9 +58,16 @@ pub struct PartialConfig {
     ///
     /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. Without
     /// keys, the API accepts all credentials. Keys do not protect the port of --listen against gRPC
-    /// clients such as `stator` itself.
+    /// clients such as `stator` itself. SIGHUP makes the node read the file again.
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILE", value_parser = parse::<PathBuf>))]
     pub access_keys: Option<PathBuf>,
+
+    /// With access keys, refuse requests whose signature leaves out their body [default: false]
+    ///
+    /// Some clients send them over TLS, so a proxy may pass them on.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = parse::<bool>))]
+    pub require_signed_bodies: Option<bool>,
 
     /// Allow web pages of these origins to use DynamoDB's API, as in http://localhost:3000, or '*'
     /// for all
@@ -258,7 +265,7 @@ macro_rules! settings {
 settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
-    max_in_flight_requests accept_data_loss
+    max_in_flight_requests accept_data_loss require_signed_bodies
     table_partitions query_threads
 }
 
@@ -351,6 +358,9 @@ impl PartialConfig {
                 .map(access_keys)
                 .transpose()?
                 .unwrap_or_default(),
+            require_signed_bodies: self
+                .require_signed_bodies
+                .unwrap_or(defaults.require_signed_bodies),
             cors: self.cors.unwrap_or_default(),
             data_dir: self.data_dir.unwrap_or(defaults.data_dir),
             advertise: self.advertise,

@@ -72,6 +72,8 @@ pub struct NodeConfig {
     pub http_listen: Option<SocketAddr>,
     /// The keys that sign requests of DynamoDB's API. Without any, all credentials are accepted.
     pub access_keys: AccessKeys,
+    /// Whether to refuse requests whose signature does not cover their body.
+    pub require_signed_bodies: bool,
     /// The origins of web pages that may use DynamoDB's API, as in `http://localhost:3000`.
     pub cors: Vec<String>,
     /// The nodes that create a cluster together, `host:port`, this one included; empty for a single
@@ -152,6 +154,7 @@ impl Default for NodeConfig {
             admin_listen: Some(loopback(7401)),
             http_listen: None,
             access_keys: AccessKeys::default(),
+            require_signed_bodies: false,
             cors: Vec::new(),
             initial_nodes: Vec::new(),
             join: Vec::new(),

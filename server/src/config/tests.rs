@@ -42,6 +42,7 @@ fn a_file_sets_everything() {
         data_dir = "/var/lib/stator"
         listen = "0.0.0.0:7500"
         advertise = "db1.example:7500"
+        require_signed_bodies = true
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
         cors = ["http://localhost:3000"]
@@ -101,6 +102,7 @@ fn a_file_sets_everything() {
         change_log_budget: ByteSize::mib(1024),
         reads: ReadMode::ReadIndex,
         insecure: true,
+        require_signed_bodies: true,
         rebuild_engine: true,
         accept_data_loss: Some("c0de".into()),
         log_format: LogFormat::Json,

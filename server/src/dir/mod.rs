@@ -29,6 +29,7 @@
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -94,6 +95,7 @@ impl DataDir {
         for name in SUBDIRECTORIES {
             make(&path.join(name))?;
         }
+        warn_if_readable(path);
         lock.write_pid();
         Ok(Self { path: path.to_owned(), identity: Mutex::new(identity), _lock: lock })
     }
@@ -195,15 +197,29 @@ impl fmt::Debug for DataDir {
     }
 }
 
-/// Creates a directory and its parents, and syncs each entry before anything relies on it.
+/// Warns if other users can read the items in a data directory.
+fn warn_if_readable(path: &Path) {
+    let may_enter = |dir: &Path| dir.metadata().is_ok_and(|it| it.mode() & 0o011 != 0);
+    if may_enter(path) && SUBDIRECTORIES.iter().any(|name| may_enter(&path.join(name))) {
+        let dir = path.display();
+        tracing::warn!(%dir, "other users of this machine can read the data: give the directory the mode 700");
+    }
+}
+
+/// Creates a directory that only its owner can use.
 fn make(path: &Path) -> Result<(), DirError> {
+    make_with_mode(path, 0o700)
+}
+
+/// Creates a directory and its parents, and syncs each entry before anything relies on it.
+fn make_with_mode(path: &Path, mode: u32) -> Result<(), DirError> {
     if path.is_dir() {
         return Ok(());
     }
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        make(parent)?;
+        make_with_mode(parent, 0o777)?;
     }
-    match fs::create_dir(path) {
+    match fs::DirBuilder::new().mode(mode).create(path) {
         // Another process has created it in the meantime.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {

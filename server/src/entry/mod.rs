@@ -221,6 +221,11 @@ impl Entry {
         &self.node.config
     }
 
+    #[cfg(feature = "server")]
+    pub(crate) fn verifier(&self) -> &Arc<crate::signature::Verifier> {
+        &self.node.verifier
+    }
+
     pub(crate) fn clock(&self) -> &dyn Clock {
         &*self.node.clock
     }

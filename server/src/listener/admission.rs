@@ -114,6 +114,18 @@ pub(super) struct ClientAdmission {
     pub(super) entry: Arc<Entry>,
 }
 
+#[cfg(feature = "server")]
+impl ClientAdmission {
+    /// Admits a request of DynamoDB's API. If it needs a key, its connection keeps waiting.
+    pub(super) fn admit_http(&self, call: &mut Request<Body>) -> Result<(), Status> {
+        if !self.entry.verifier().has_keys() {
+            return self.admit(call);
+        }
+        count(call, connection_of(call)?.budget.clone());
+        Ok(())
+    }
+}
+
 impl Admission for ClientAdmission {
     fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
         let conn = connection_of(call)?;

@@ -2,7 +2,8 @@
 //! [`crate::dynamodb`] translates requests and answers.
 //!
 //! HTTP requests pass the same admission control as gRPC calls: the limits on client connections,
-//! on bytes being received, and on unread answers.
+//! on bytes being received, and on unread answers. With access keys, a connection counts as a
+//! client's only after a valid signature, so that strangers cannot use up the limit.
 //!
 //! - `connection` serves HTTP/1.1: the usual requests of SDKs by `plain`, and all others by hyper
 //!   and this module. Requests of HTTP/2 come from tonic, which serves gRPC on the same
@@ -41,14 +42,14 @@ use self::call::{Answer, Exchange, json_type};
 pub(super) use self::connection::serve;
 use self::cors::Page;
 use super::HttpOptions;
-use super::admission::{Admission as _, ClientAdmission};
+use super::admission::ClientAdmission;
 use super::answers::{self, Outgoing};
 use super::date::add_simulated_date;
 use crate::dynamodb::Refusal;
 use crate::entry::Entry;
 use crate::request_head::RequestHead;
 use crate::runtime::run_blocking;
-use crate::signature::{self, Opened};
+use crate::signature::Opened;
 
 const REQUEST_ID: &str = "x-amzn-requestid";
 const CRC32: &str = "x-amz-crc32";
@@ -85,7 +86,7 @@ async fn respond(
     }
     let id = entry.request_ids().make_long();
     let page = Page::take(request.headers_mut(), &entry.config().cors);
-    let admitted = clients.admit(&mut request);
+    let admitted = clients.admit_http(&mut request);
     let (parts, body) = request.into_parts();
     let head = RequestHead::of(&parts);
     let conn = parts.extensions.get();
@@ -167,13 +168,13 @@ async fn open(
     head: &RequestHead<'_>,
     body: &Bytes,
 ) -> Result<Opened, Refusal> {
-    let (keys, now_ms) = (&entry.config().access_keys, entry.clock().wall_ms());
-    if body.len() <= QUICK_MAX || keys.is_empty() {
-        return Ok(signature::open(keys, head, body, now_ms)?);
+    let (verifier, now_ms) = (entry.verifier(), entry.clock().wall_ms());
+    if body.len() <= QUICK_MAX || !verifier.has_keys() {
+        return Ok(verifier.open(head, body, now_ms)?);
     }
     let _permit = HASHING.acquire().await;
-    let (keys, parts, body) = (keys.clone(), parts.clone(), body.clone());
-    let open = move || signature::open(&keys, &RequestHead::of(&parts), &body, now_ms);
+    let (verifier, parts, body) = (verifier.clone(), parts.clone(), body.clone());
+    let open = move || verifier.open(&RequestHead::of(&parts), &body, now_ms);
     let opened = run_blocking(open).await;
     Ok(opened.map_err(|_| Error::internal("The signature was not verified"))??)
 }

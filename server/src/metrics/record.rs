@@ -49,6 +49,18 @@ impl Metrics {
         self.http_fallbacks.inc();
     }
 
+    /// Counts a signed request whose body is not signed.
+    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no HTTP"))]
+    pub(crate) fn unsigned_body(&self) {
+        self.unsigned_bodies.inc();
+    }
+
+    /// Counts settings that were read again and refused.
+    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no keys"))]
+    pub(crate) fn reload_failed(&self) {
+        self.failed_reloads.inc();
+    }
+
     /// Counts a read of an item that starts on a thread for the disk.
     pub(crate) fn disk_read_started(&self) {
         self.disk_reads.inc();

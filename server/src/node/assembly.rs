@@ -335,6 +335,8 @@ pub(super) fn assemble_node(
         dir: dir.clone(),
     });
     let inner = Arc::new(NodeParts {
+        #[cfg(feature = "server")]
+        verifier: Arc::new(crate::signature::Verifier::new(&config, metrics.clone())),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(own.0, config.slow_request),
         admission,

@@ -151,6 +151,20 @@ impl Node {
         self.http
     }
 
+    /// Takes over the access keys of settings that were read again. Other settings do not change.
+    ///
+    /// # Errors
+    /// The settings could not be read, or would turn access keys on or off. The node keeps its
+    /// keys, and counts the failure.
+    #[cfg(feature = "server")]
+    pub fn reload(
+        &self,
+        config: std::result::Result<crate::config::NodeConfig, crate::config::ConfigError>,
+    ) -> std::result::Result<(), crate::config::ConfigError> {
+        let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
+        reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
+    }
+
     /// The path of the old engine, if the engine is being rebuilt from other nodes.
     #[must_use]
     pub fn former_engine(&self) -> Option<&std::path::Path> {

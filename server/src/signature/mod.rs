@@ -21,6 +21,7 @@ mod chunks;
 mod fuzz;
 #[cfg(test)]
 mod tests;
+mod verifier;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use self::authorization::Authorization;
 use self::canonical::Host;
 use self::chunks::Chain;
 pub use self::fuzz::fuzz_signature;
+pub(crate) use self::verifier::Verifier;
 use crate::config::AccessKeys;
 use crate::request_head::RequestHead;
 
@@ -131,7 +133,7 @@ pub(crate) struct Opened {
 /// # Errors
 /// The signature is missing, incomplete, expired or wrong, the access key is unknown, or the chunks
 /// are malformed.
-pub(crate) fn open(
+fn open(
     keys: &AccessKeys,
     head: &RequestHead<'_>,
     body: &[u8],

@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -23,7 +24,7 @@ impl Skipped {
         if !is_resumed && path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) {
             return Err(refused(&"the file exists already. Give the name of a new file"));
         }
-        let file = OpenOptions::new().append(true).create(true).open(&path);
+        let file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path);
         let file = file.map_err(|why| refused(&why))?;
         Ok(Self { path, file })
     }

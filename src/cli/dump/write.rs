@@ -2,6 +2,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt as _;
@@ -207,7 +208,7 @@ impl Lines {
         };
         let opened = match before {
             Some(before) => reopen(path, before.bytes),
-            None => OpenOptions::new().write(true).create_new(true).open(path),
+            None => OpenOptions::new().write(true).create_new(true).mode(0o600).open(path),
         };
         let file = opened.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Failure::usage(format!(

@@ -8,6 +8,7 @@ use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
 use stator_proto::operation::Effect;
 
 use super::coding::Coding;
+use crate::admission::Limit;
 use crate::context::Caller;
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
 use crate::entry::Entry;
@@ -63,8 +64,12 @@ pub(super) struct Decoded {
 }
 
 impl Exchange<'_> {
-    /// Reads a body that is not compressed. `key` is the access key that has signed it.
+    /// Reads a body that is not compressed. `key` is the access key that has signed it, which
+    /// makes the connection a client's.
     pub(super) fn decode(&self, key: Option<Arc<str>>, body: &[u8]) -> Result<Decoded, Refusal> {
+        if key.is_some() && self.conn.is_some_and(|conn| !conn.admit_as_client()) {
+            return Err(Limit::Connection.refuse(self.entry.metrics()).into());
+        }
         let call = Call::read(self.head.text("x-amz-target"), body)?;
         Ok(Decoded { call, key, body_bytes: body.len() })
     }

@@ -29,7 +29,6 @@ use crate::listener::connections::ConnectionState;
 use crate::listener::date::DateCache;
 use crate::listener::incoming::Connection;
 use crate::request_head::RequestHead;
-use crate::signature;
 
 const HEADERS_MAX: usize = 32;
 /// The size of the buffer for requests, and so the limit of a head. A longer request counts against
@@ -137,6 +136,7 @@ struct Served<'a> {
 impl Served<'_> {
     async fn requests(&mut self, input: &mut Vec<u8>) -> io::Result<Stop> {
         let mut idle = pin!(sleep(IDLE_AFTER));
+        let has_keys = self.entry.verifier().has_keys();
         // Both belong to the request that is arriving.
         let (mut deadline, mut reserved) = (None, None);
         loop {
@@ -149,7 +149,9 @@ impl Served<'_> {
             let needed = match parse(input, &mut space) {
                 Parsed::Other => return Ok(Stop::NotPlain),
                 Parsed::Partial => BUFFER_BYTES,
-                Parsed::Plain(_) if !self.conn.admit_as_client() => return Ok(Stop::NotPlain),
+                Parsed::Plain(_) if !has_keys && !self.conn.admit_as_client() => {
+                    return Ok(Stop::NotPlain);
+                }
                 Parsed::Plain(plain) if plain.body.end > input.len() => plain.body.end,
                 Parsed::Plain(plain) => {
                     (deadline, reserved) = (None, None);
@@ -217,7 +219,7 @@ impl Served<'_> {
         let (id, now_ms) = (entry.request_ids().make_long(), entry.clock().wall_ms());
         let conn = Some(&self.conn);
         let exchange = Exchange { entry, conn, head, id: &id, json: Some(plain.json) };
-        let opened = signature::open(&entry.config().access_keys, head, body, now_ms);
+        let opened = entry.verifier().open(head, body, now_ms);
         let decoded = opened
             .map_err(Refusal::from)
             .and_then(|it| exchange.decode(it.key, it.joined.as_deref().unwrap_or(body)));

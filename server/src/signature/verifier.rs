@@ -1,0 +1,81 @@
+//! The keys that a running node accepts, and what it does about unsigned bodies.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use super::{Denial, Form, Opened, open};
+use crate::config::{AccessKeys, ConfigError, NodeConfig};
+use crate::metrics::Metrics;
+use crate::request_head::RequestHead;
+
+/// Verifies the requests of one node.
+pub(crate) struct Verifier {
+    /// `None` on a node that accepts all credentials. That never changes while the node runs.
+    keys: Option<RwLock<Arc<AccessKeys>>>,
+    requires_signed_bodies: bool,
+    has_warned: AtomicBool,
+    metrics: Arc<Metrics>,
+}
+
+impl Verifier {
+    pub(crate) fn new(config: &NodeConfig, metrics: Arc<Metrics>) -> Self {
+        let keys = Some(&config.access_keys).filter(|keys| !keys.is_empty());
+        Self {
+            keys: keys.map(|keys| RwLock::new(Arc::new(keys.clone()))),
+            requires_signed_bodies: config.require_signed_bodies,
+            has_warned: AtomicBool::new(false),
+            metrics,
+        }
+    }
+
+    pub(crate) const fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    /// Verifies a request with the current keys.
+    ///
+    /// # Errors
+    /// Those of [`open`], or the body is not signed although the node requires that.
+    pub(crate) fn open(
+        &self,
+        head: &RequestHead<'_>,
+        body: &[u8],
+        now_ms: u64,
+    ) -> Result<Opened, Denial> {
+        let Some(keys) = &self.keys else {
+            return open(&AccessKeys::default(), head, body, now_ms);
+        };
+        let keys = keys.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let opened = open(&keys, head, body, now_ms)?;
+        if matches!(Form::of(head), Form::Unsigned | Form::UnsignedChunks) {
+            self.metrics.unsigned_body();
+            if self.requires_signed_bodies {
+                let message = "The signature must cover the body of the request.";
+                return Err(Denial::invalid(message.to_owned()));
+            }
+            if !self.has_warned.swap(true, Relaxed) {
+                tracing::warn!(
+                    key = opened.key.as_deref(),
+                    "a client does not sign the bodies of its requests: whoever sees one can send \
+                     it again with another body. --require-signed-bodies refuses such requests"
+                );
+            }
+        }
+        Ok(opened)
+    }
+
+    /// Replaces the keys.
+    ///
+    /// # Errors
+    /// The node would change between needing keys and accepting all credentials.
+    pub(crate) fn replace_keys(&self, new: AccessKeys) -> Result<(), ConfigError> {
+        if self.has_keys() == new.is_empty() {
+            return Err(ConfigError::text("restart the node to turn access keys on or off"));
+        }
+        if let Some(keys) = &self.keys {
+            new.warn_of_unusual_values();
+            *keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new);
+        }
+        Ok(())
+    }
+}
