@@ -8,8 +8,8 @@
 //! | layer | modules |
 //! |---|---|
 //! | start and stop | [`node`] |
-//! | protocols | `listener`, `dynamodb`, `signature`, `request_head`, [`admin`] |
-//! | the entry of requests | `entry`, `parts` |
+//! | protocols | `listener`, `dynamodb`, [`admin`] |
+//! | the entry of requests | `entry`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
 //! | tables and the cluster | `tables`, `regions`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
