@@ -172,7 +172,7 @@ async fn reload_on_hangup(node: &Node, settings: &ServeArgs, mut hangups: Signal
         let Ok(config) = read.await else { continue };
         match node.reload(config) {
             Ok(()) => {
-                tracing::info!("SIGHUP: reloaded the access keys; other settings need a restart")
+                tracing::info!("SIGHUP: reloaded the access keys; other settings need a restart");
             }
             Err(error) => tracing::error!(%error, "SIGHUP: the access keys stay as they were"),
         }
