@@ -153,7 +153,7 @@ fn a_deletion_is_complete_although_the_engine_lost_a_repeated_last_step() {
     // The last step is repeated if the flush after it fails.
     assert!(deletion.step(engine.as_ref(), 2 * count).unwrap());
     assert!(deletion.step(engine.as_ref(), 2 * count).unwrap());
-    engine.fail_next_write(Error::Engine("test".into()), 1);
+    engine.fail_next_write(Error::Engine("test".into()), 2);
     engine.write(&Batch::default()).unwrap_err();
     engine.reopen().unwrap();
     while !deletion.step(engine.as_ref(), 6).unwrap() {}
