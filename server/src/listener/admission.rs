@@ -116,7 +116,8 @@ pub(super) struct ClientAdmission {
 
 #[cfg(feature = "server")]
 impl ClientAdmission {
-    /// Admits a request of DynamoDB's API. If it needs a key, its connection keeps waiting.
+    /// Admits a request of DynamoDB's API. With access keys, the connection gets its permit later,
+    /// when the signature is verified.
     pub(super) fn admit_http(&self, call: &mut Request<Body>) -> Result<(), Status> {
         if !self.entry.verifier().has_keys() {
             return self.admit(call);

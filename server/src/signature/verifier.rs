@@ -56,8 +56,8 @@ impl Verifier {
             if !self.has_warned.swap(true, Relaxed) {
                 tracing::warn!(
                     key = opened.key.as_deref(),
-                    "a client does not sign the bodies of its requests: whoever sees one can send \
-                     it again with another body. --require-signed-bodies refuses such requests"
+                    "a client does not sign the bodies of its requests: an attacker can replay them \
+                     with a different body. Set --require-signed-bodies to reject such requests"
                 );
             }
         }
