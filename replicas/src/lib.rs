@@ -60,6 +60,7 @@ pub mod clock;
 pub mod comparison;
 pub mod component;
 pub mod damage;
+mod deferred;
 pub mod disk_space;
 pub mod feeds;
 pub mod flusher;

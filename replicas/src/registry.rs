@@ -40,6 +40,8 @@ pub struct Replica {
     pub feeds: FeedSignals,
     /// The locks of transactions, while the replica leads.
     pub locks: Arc<LockTable>,
+    /// The finishes of transactions that wait for another write.
+    pub deferred: crate::deferred::Deferred,
 }
 
 impl Replica {

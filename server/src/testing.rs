@@ -86,6 +86,7 @@ pub(crate) fn replace_host(
         data,
         host,
         compared,
+        deferred: Default::default(),
         feeds: Default::default(),
         locks: Arc::default(),
     };

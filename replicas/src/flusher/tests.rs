@@ -62,6 +62,7 @@ impl Fixture {
                 data: data.clone(),
                 host: host.clone(),
                 compared: Compared::default(),
+                deferred: Default::default(),
                 feeds: Default::default(),
                 locks: Arc::default(),
             }));

@@ -93,6 +93,7 @@ impl Lifecycle {
             data: applier.data_generation(),
             host: self.host.clone(),
             compared: Compared::default(),
+            deferred: Default::default(),
             feeds: Default::default(),
             locks: evaluator.lock_table(),
         }));

@@ -163,8 +163,8 @@ impl Transactions {
         let deposed = || Failure::NotHere(replica.view.leader());
         let mut obstacles = obstacles.ok_or_else(deposed)?;
         self.service.record(TransactionEvent::Waited);
-        // Wake the host: a finish may be queued in its mailbox.
         let _waiting = replica.locks.wait();
+        replica.release_deferred();
         replica.host.ring();
         let mut ask_ns = self.after(ASK_AFTER).min(until_ns);
         loop {

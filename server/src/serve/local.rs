@@ -31,8 +31,8 @@ use crate::serve::Service;
 /// entries. If so, the read fails.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How long the finish of a committed transaction waits for other writes, to share their sync.
-const FINISH_LINGER: Duration = Duration::from_millis(1);
+/// How long the finish of a committed transaction waits for another write of its partition.
+const FINISH_LINGER: Duration = Duration::from_millis(25);
 
 impl Service {
     /// Submits a write to a replica on this node, which evaluates and replicates it, and waits for
@@ -211,7 +211,7 @@ impl Service {
     }
 
     /// Sends an event to the host of a replica, and waits for the answer. With `may_linger`, the
-    /// event waits briefly for the host's next turn, unless a request waits for a lock.
+    /// event waits briefly for the replica's next one, unless a request waits for a lock.
     async fn ask_host(
         &self,
         replica: &Replica,
@@ -219,19 +219,30 @@ impl Service {
         may_linger: bool,
         event: impl FnOnce(Token) -> HostEvent,
     ) -> HostReply {
-        let (token, answer) = oneshot::channel();
+        let (token, mut answer) = oneshot::channel();
         let claim = Claim::default();
-        match replica.host.try_leave(event(Token { answer: token, claim: claim.clone() })) {
-            Ok(true) if may_linger && !replica.locks.is_awaited() => {
-                let _ring = RingOnDrop(&replica.host);
-                tokio::time::sleep(FINISH_LINGER).await;
+        let event = event(Token { answer: token, claim: claim.clone() });
+        if may_linger {
+            replica.defer(event);
+            let mut release = ReleaseOnDrop(Some(replica));
+            if !replica.locks.is_awaited()
+                && let Ok(answer) = tokio::time::timeout(FINISH_LINGER, &mut answer).await
+            {
+                release.0 = None;
+                let dropped = |_| HostReply::Dropped { has_begun: !claim.take() };
+                return answer.map_or_else(dropped, HostReply::Answer);
             }
-            Ok(true) => self.run_host(replica).await,
-            Ok(false) => {}
-            Err(Refused::Full(_)) => {
-                return HostReply::NotSent(Limit::HostQueue.refuse(&self.metrics));
+        } else {
+            replica.release_deferred();
+            match replica.host.try_leave(event) {
+                Ok(true) => self.run_host(replica).await,
+                Ok(false) => {}
+                Err(Refused::Full(_)) => {
+                    replica.host.ring();
+                    return HostReply::NotSent(Limit::HostQueue.refuse(&self.metrics));
+                }
+                Err(Refused::Closed(_)) => return HostReply::NotSent(not_here(None)),
             }
-            Err(Refused::Closed(_)) => return HostReply::NotSent(not_here(None)),
         }
         let left = cx.left(self.clock.monotonic_ns());
         match tokio::time::timeout(left, answer).await {
@@ -249,6 +260,17 @@ struct RingOnDrop<'a>(&'a HostMailbox);
 impl Drop for RingOnDrop<'_> {
     fn drop(&mut self) {
         self.0.ring();
+    }
+}
+
+/// Gives the deferred events of a replica to its host when it is dropped.
+struct ReleaseOnDrop<'a>(Option<&'a Replica>);
+
+impl Drop for ReleaseOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(replica) = self.0.filter(|replica| replica.release_deferred()) {
+            replica.host.ring();
+        }
     }
 }
 

@@ -24,6 +24,7 @@ fn share(fixture: &Fixture) -> Arc<PartitionSpec> {
         data: applier.data_generation(),
         host: mailbox(1).0,
         compared: Compared::default(),
+        deferred: Default::default(),
         feeds: Default::default(),
         locks: Arc::default(),
     }));

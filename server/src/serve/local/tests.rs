@@ -35,6 +35,7 @@ fn silenced(node: &NodeParts) -> (Replica, Inbox<HostEvent>) {
             data,
             host,
             compared,
+            deferred: Default::default(),
             feeds: Default::default(),
             locks: Arc::default(),
         },
@@ -49,6 +50,37 @@ async fn read(node: &NodeParts, replica: &Replica, time: Duration) -> Result<u32
         Attempt::Done(result) => result,
         _ => panic!("the read should not be redirected"),
     }
+}
+
+#[tokio::test]
+async fn a_finish_waits_for_the_next_event_of_its_replica_and_is_never_left_behind() {
+    let node = node().await;
+    let (replica, inbox) = silenced(&node.inner);
+    let (service, cx) = (&node.inner.service, node.inner.service.background_context(LONG));
+    let ask = |may_linger, deadline_ns| {
+        let event = move |token| Event::Read { group: CATALOG_GROUP, deadline_ns, token };
+        Box::pin(service.ask_host(&replica, &cx, may_linger, event))
+    };
+    let arrived = || {
+        let number =
+            |event| if let Event::Read { deadline_ns, .. } = event { deadline_ns } else { 0 };
+        inbox.take_if(|_| true).into_iter().map(number).collect::<Vec<_>>()
+    };
+    let (mut finish, mut write, mut cancelled) = (ask(true, 1), ask(false, 2), ask(true, 3));
+    assert!(futures::poll!(&mut finish).is_pending());
+    assert_eq!(arrived(), [0; 0]);
+    assert!(futures::poll!(&mut write).is_pending());
+    assert_eq!(arrived(), [1, 2]);
+
+    assert!(futures::poll!(&mut cancelled).is_pending());
+    drop(cancelled);
+    assert_eq!(arrived(), [3]);
+
+    let mut alone = ask(true, 4);
+    assert!(futures::poll!(&mut alone).is_pending());
+    tokio::time::sleep(2 * FINISH_LINGER).await;
+    assert!(futures::poll!(&mut alone).is_pending());
+    assert_eq!(arrived(), [4]);
 }
 
 /// A timeout that no passing test reaches.
@@ -159,6 +191,7 @@ fn applied_by(node: &NodeParts) -> (Replica, PartitionApplier) {
             data,
             host,
             compared: Compared::default(),
+            deferred: Default::default(),
             feeds: Default::default(),
             locks: Arc::default(),
         },
