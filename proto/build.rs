@@ -37,6 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     carry_items_as_bytes(&mut files);
     let grpc = env::var_os("CARGO_FEATURE_GRPC").is_some();
     let generator = tonic_prost_build::configure().build_client(grpc).build_server(grpc);
+    // That message has a secret.
+    let generator = generator.skip_debug([".stator.v1.KeyResponse"]);
     generator.bytes(".").btree_map(".").compile_fds(files)?;
     Ok(())
 }

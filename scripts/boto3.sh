@@ -2,7 +2,7 @@
 # Tests a node with boto3, DynamoDB's SDK for Python: scripts/boto3.sh
 #
 # Installs boto3 into target/boto3 the first time, starts a node on a free port with its data in a temporary directory, and runs
-# scripts/boto3_test.py. STATOR=PROGRAM uses a program that is built already. Needs python3 with the module venv.
+# scripts/boto3_test.py and scripts/sdks/tls_test.py. STATOR=PROGRAM uses a program that is built already. Needs python3 with the module venv.
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/.."
@@ -18,4 +18,5 @@ if [ -z "${STATOR-}" ]; then
   cargo build --bin stator
   STATOR=$PWD/target/debug/stator
 fi
+"$python" scripts/sdks/tls_test.py "$STATOR"
 exec "$python" scripts/boto3_test.py "$STATOR"

@@ -54,7 +54,7 @@ fuzz() { # a target; its log goes to a file of its name
   case $target in
     conditions | updates | projections | key_conditions) words=(-dict=dictionaries/expressions) ;;
     json | files | dynamodb) words=(-dict=dictionaries/json) ;;
-    partiql) words=(-dict=dictionaries/partiql) ;;
+    partiql | policies) words=("-dict=dictionaries/$target") ;;
   esac
   if [ "$planted" ]; then
     export STATOR_FUZZ_PLANTED=1

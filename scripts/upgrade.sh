@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Moves a cluster from released versions to the checked-out one, node by node and under load, and some nodes back: scripts/upgrade.sh [COMMIT...]
+# Moves a cluster from released versions to the checked-out one, node by node and under load, some nodes back, and two regions on to TLS: scripts/upgrade.sh [COMMIT...]
 #
 # Checks each commit in tests/released unless commits are given. Builds each in a worktree below target/, which takes some minutes the first time.
 # Checks every acknowledged write, and that no node reports an error. Without network namespaces, it needs ports 7600 to 7620.
@@ -7,7 +7,7 @@
 set -euo pipefail
 if [[ ${1-} == --help ]]; then exec sed -n '2,/^set/s/^# \{0,1\}//p' "$0"; fi
 cd "$(dirname "$0")/.."
-tests=(cargo test --workspace --test main -- --ignored --nocapture released::upgrade)
+tests=(cargo test --workspace --test main -- --include-ignored --nocapture released::upgrade released::switch)
 if [ -n "${STATOR_RELEASED-}" ]; then exec "${tests[@]}"; fi
 if (($# == 0)); then set -- tests/released/*; fi
 failed=0

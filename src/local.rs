@@ -95,6 +95,21 @@ impl LocalOptions {
         self
     }
 
+    /// Sets whether tables are limited to their provisioned throughput. The default is false.
+    #[must_use]
+    pub const fn enforce_throughput(mut self, is_enforced: bool) -> Self {
+        self.config.enforces_throughput = is_enforced;
+        self
+    }
+
+    /// Refuses requests over the network beyond this many per second with `ThrottlingException`.
+    /// The default is 0, which means no limit.
+    #[must_use]
+    pub const fn rate(mut self, per_second: u32) -> Self {
+        self.config.anonymous_rate = per_second;
+        self
+    }
+
     /// Starts the server, and waits until it is ready.
     ///
     /// # Errors

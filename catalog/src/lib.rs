@@ -5,6 +5,7 @@
 //!
 //! - [`records`]: the records, and the items that store them. [`settings`], [`indexes`],
 //!   [`regions`]: parts of a table's record. [`nodes`]: the records of nodes.
+//! - [`security`]: the records of access keys and of revoked certificates.
 //! - [`requests`]: the conditional writes that change records. [`client`]: sends them.
 //! - [`mirror`]: a copy of the table records in memory, which is updated record by record.
 //! - [`placement`]: chooses the nodes for the replicas of a new table.
@@ -23,4 +24,5 @@ pub mod reconcile;
 pub mod records;
 pub mod regions;
 pub mod requests;
+pub mod security;
 pub mod settings;

@@ -1,12 +1,14 @@
 //! Parses the endpoints of nodes.
 
 use std::env;
+use std::path::Path;
 
 use crate::grpc::GrpcTransport;
-use crate::{Client, Error, ModelError, Result};
+use crate::{AccessKey, Client, Error, ModelError, Result};
 
 /// The environment variable that [`Client::from_env`] reads.
 const VARIABLE: &str = "STATOR_ENDPOINTS";
+const HTTPS: &str = "https://";
 
 impl Client {
     /// Creates a client of the cluster whose nodes have these endpoints. It connects on first use,
@@ -28,7 +30,9 @@ impl Client {
     }
 
     /// Creates a client of the cluster whose endpoints are in the environment variable
-    /// `STATOR_ENDPOINTS`, which the command `stator` reads, too.
+    /// `STATOR_ENDPOINTS`. For a secure cluster, `STATOR_CERTS_DIR` names the folder with `ca.crt`,
+    /// and `STATOR_KEY_FILE` or `STATOR_PROFILE` the [`AccessKey`]. The command `stator` reads the
+    /// same variables.
     ///
     /// ```no_run
     /// use stator_client::Client;
@@ -39,7 +43,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `ValidationException` if the variable is not set, or has no valid endpoint.
+    /// `ValidationException` if the variable is not set or has no valid endpoint, or if a file
+    /// cannot be read.
     pub fn from_env() -> Result<Self> {
         Self::from_variable(env::var(VARIABLE))
     }
@@ -52,12 +57,25 @@ impl Client {
             Error::from(ModelError::validation(what))
         };
         let endpoints = value.map_err(|error| refused(&error))?;
-        Self::connect(endpoints).map_err(|error| refused(&error.message()))
+        let builder = GrpcTransport::builder().endpoint(endpoints);
+        let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
+        let file = variable("STATOR_KEY_FILE");
+        let builder = match (variable("STATOR_PROFILE"), file.as_deref().map(Path::new)) {
+            (Some(name), file) => {
+                builder.access_key(AccessKey::from_profile(&name.to_string_lossy(), file)?)
+            }
+            (None, Some(file)) => builder.access_key(AccessKey::from_file(file)?),
+            (None, None) => builder,
+        };
+        let builder =
+            variable("STATOR_CERTS_DIR").into_iter().fold(builder, |it, dir| it.certs_dir(dir));
+        let access = builder.access()?;
+        builder.build_with(access).map(Self::new).map_err(|error| refused(&error.message()))
     }
 }
 
-/// Node endpoints, given as one string or several. Each string is `http://HOST:PORT`, `HOST:PORT`,
-/// or a comma-separated list of these.
+/// Node endpoints, given as one string or several. Each string is `http://HOST:PORT`,
+/// `https://HOST:PORT`, `HOST:PORT`, or a comma-separated list of these.
 ///
 /// ```
 /// use stator_client::Client;
@@ -121,14 +139,24 @@ impl<T: AsRef<str>> IntoEndpoints for &Vec<T> {
 }
 
 /// Splits a comma-separated list of endpoints, and normalizes each to `http://HOST:PORT`. Routes
-/// use this form, so a node has the same name in both places.
+/// use this form also with TLS (S10), so a node has the same name in both places.
 pub(crate) fn parse_endpoints(endpoints: &str) -> impl Iterator<Item = String> {
     let is_given = |endpoint: &&str| !endpoint.trim().is_empty();
     endpoints.split(',').filter(is_given).map(with_scheme)
 }
 
+/// Whether a comma-separated list has an endpoint that asks for TLS.
+pub(crate) fn has_https(endpoints: &str) -> bool {
+    endpoints.split(',').any(|endpoint| endpoint.trim().starts_with(HTTPS))
+}
+
 fn with_scheme(endpoint: &str) -> String {
     let endpoint = endpoint.trim();
+    if let Some(address) = endpoint.strip_prefix(HTTPS) {
+        let address = address.strip_suffix('/').unwrap_or(address);
+        let has_port = address.contains(':') && !address.ends_with(']');
+        return format!("http://{address}{}", if has_port { "" } else { ":443" });
+    }
     // Add no scheme to a host without a port, so that validation refuses it. With `http://` it
     // would mean port 80, which nodes do not use.
     let scheme = if endpoint.contains("://") || !endpoint.contains(':') { "" } else { "http://" };
@@ -145,6 +173,8 @@ mod tests {
         let parse_endpoints = |text| parse_endpoints(text).collect::<Vec<_>>();
         assert_eq!(parse_endpoints("a:1"), ["http://a:1"]);
         assert_eq!(parse_endpoints(" a:1, http://b:2/ ,,"), ["http://a:1", "http://b:2"]);
+        let secure = parse_endpoints("https://a:1/,https://b,https://[::1]");
+        assert_eq!(secure, ["http://a:1", "http://b:443", "http://[::1]:443"]);
         assert!(parse_endpoints(" , ").is_empty());
     }
 

@@ -102,7 +102,19 @@ impl Error {
         self.kind() == ErrorKind::Validation
     }
 
-    /// Whether the database is overloaded at the moment.
+    /// Whether the node does not accept the client's access key or certificate, or requires TLS.
+    #[must_use]
+    pub fn is_unrecognized_client(&self) -> bool {
+        self.kind() == ErrorKind::UnrecognizedClient
+    }
+
+    /// Whether the client's access key lacks the permission.
+    #[must_use]
+    pub fn is_access_denied(&self) -> bool {
+        self.kind() == ErrorKind::AccessDenied
+    }
+
+    /// Whether the database is overloaded at the moment, or the client is over a limit.
     #[must_use]
     pub fn is_throttled(&self) -> bool {
         matches!(

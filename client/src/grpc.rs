@@ -22,6 +22,7 @@ mod cluster;
 mod nodes;
 mod regions;
 mod routes;
+mod security;
 mod send;
 
 #[cfg(test)]
@@ -180,7 +181,7 @@ impl Shared {
                 Ok(Ok(response)) => return self.received(response, &preference, &node),
                 Ok(Err(Unreachable { reason, is_silent })) => {
                     node.report_failure();
-                    reasons.push(format!("{}: {reason}", node.endpoint()));
+                    reasons.push(format!("{}: {reason}", node.url()));
                     // The node may have left the cluster.
                     let is_routed =
                         preference.endpoints().iter().any(|it| **it == *node.endpoint());
@@ -193,7 +194,7 @@ impl Shared {
                 }
                 Err(_) => {
                     node.report_failure();
-                    return Err(no_answer(effect, node.endpoint()));
+                    return Err(no_answer(effect, node.url()));
                 }
             }
         }
@@ -309,6 +310,19 @@ impl Shared {
     where
         F: Future<Output = Result<Result<tonic::Response<T>, tonic::Status>, Unreachable>>,
     {
+        self.call_nodes(Effect::Read, node_timeout, call).await
+    }
+
+    /// Like `call_any_node`, but does not repeat a write that may have been applied.
+    async fn call_nodes<T, F>(
+        &self,
+        effect: Effect,
+        node_timeout: Duration,
+        call: impl Fn(Arc<Node>) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<Result<tonic::Response<T>, tonic::Status>, Unreachable>>,
+    {
         let mut reasons = Vec::new();
         let mut answered = None;
         for node in self.nodes.candidates(&[]) {
@@ -317,10 +331,10 @@ impl Shared {
                 Ok(Ok(Ok(response))) => return Ok(response.into_inner()),
                 Ok(Ok(Err(status))) if never_served(&status) => {
                     node.report_failure();
-                    reasons.push(format!("{}: {}", node.endpoint(), status.message()));
+                    reasons.push(format!("{}: {}", node.url(), status.message()));
                 }
                 Ok(Ok(Err(status))) => {
-                    let error = from_status(&status, Effect::Read).error;
+                    let error = from_status(&status, effect).error;
                     // During an upgrade, another node may know the method.
                     if ![ErrorKind::Unavailable, ErrorKind::UnknownOperation]
                         .contains(&error.kind())
@@ -331,12 +345,17 @@ impl Shared {
                 }
                 Ok(Err(Unreachable { reason, .. })) => {
                     node.report_failure();
-                    reasons.push(format!("{}: {reason}", node.endpoint()));
+                    reasons.push(format!("{}: {reason}", node.url()));
                 }
                 Err(_) => {
                     node.report_failure();
-                    answered = Some(no_answer(Effect::Read, node.endpoint()));
+                    answered = Some(no_answer(effect, node.url()));
                 }
+            }
+            if effect == Effect::Write
+                && answered.as_ref().is_some_and(|it| it.applied() != Applied::No)
+            {
+                break;
             }
         }
         Err(answered.unwrap_or_else(|| no_node_reached(&reasons)))

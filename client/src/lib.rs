@@ -55,9 +55,12 @@
 //!   such as a page token.
 //!
 //! # Limits
-//! - Connections are not encrypted.
+//! - `https://` endpoints and certificates need the feature `tls`. The client reads its
+//!   certificates and its [`AccessKey`] once.
 //! - If the process is suspended during a request, that time counts against the request's timeout.
 
+#[cfg(feature = "grpc")]
+mod access_key;
 pub mod client;
 pub mod consumer;
 #[cfg(feature = "grpc")]
@@ -74,6 +77,8 @@ pub mod serde_item;
 pub mod transport;
 pub mod watch;
 
+#[cfg(feature = "grpc")]
+pub use access_key::AccessKey;
 #[doc(inline)]
 pub use client::{Client, ClientBuilder};
 #[cfg(feature = "grpc")]

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub mod net;
+pub mod socket;
 
 use self::net::{SimulatedListener, SimulatedSocket};
 

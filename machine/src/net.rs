@@ -167,6 +167,12 @@ impl TcpStream {
     }
 }
 
+impl From<RealStream> for TcpStream {
+    fn from(stream: RealStream) -> Self {
+        Self(Stream::Real(stream))
+    }
+}
+
 /// The read half of a `TcpStream`.
 pub struct OwnedReadHalf(Reader);
 
@@ -183,9 +189,9 @@ enum Writer {
     Simulated(WriteHalf<Box<dyn SimulatedSocket>>),
 }
 
-/// Implements `AsyncRead` by delegating to the real or simulated socket.
-macro_rules! read {
-    ($type:ty, $inner:ident) => {
+/// Implements `AsyncRead` by delegating to the variants of an enum.
+macro_rules! delegate_read {
+    ($type:ty, $inner:ident: $($variant:ident),+) => {
         impl AsyncRead for $type {
             fn poll_read(
                 mut self: Pin<&mut Self>,
@@ -193,17 +199,16 @@ macro_rules! read {
                 buf: &mut ReadBuf<'_>,
             ) -> Poll<io::Result<()>> {
                 match &mut self.0 {
-                    $inner::Real(it) => Pin::new(it).poll_read(cx, buf),
-                    $inner::Simulated(it) => Pin::new(it).poll_read(cx, buf),
+                    $($inner::$variant(it) => Pin::new(it).poll_read(cx, buf),)+
                 }
             }
         }
     };
 }
 
-/// Implements `AsyncWrite` by delegating to the real or simulated socket.
-macro_rules! write {
-    ($type:ty, $inner:ident) => {
+/// Implements `AsyncWrite` by delegating to the variants of an enum.
+macro_rules! delegate_write {
+    ($type:ty, $inner:ident: $($variant:ident),+) => {
         impl AsyncWrite for $type {
             fn poll_write(
                 mut self: Pin<&mut Self>,
@@ -211,15 +216,13 @@ macro_rules! write {
                 bytes: &[u8],
             ) -> Poll<io::Result<usize>> {
                 match &mut self.0 {
-                    $inner::Real(it) => Pin::new(it).poll_write(cx, bytes),
-                    $inner::Simulated(it) => Pin::new(it).poll_write(cx, bytes),
+                    $($inner::$variant(it) => Pin::new(it).poll_write(cx, bytes),)+
                 }
             }
 
             fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
                 match &mut self.0 {
-                    $inner::Real(it) => Pin::new(it).poll_flush(cx),
-                    $inner::Simulated(it) => Pin::new(it).poll_flush(cx),
+                    $($inner::$variant(it) => Pin::new(it).poll_flush(cx),)+
                 }
             }
 
@@ -228,8 +231,7 @@ macro_rules! write {
                 cx: &mut Context<'_>,
             ) -> Poll<io::Result<()>> {
                 match &mut self.0 {
-                    $inner::Real(it) => Pin::new(it).poll_shutdown(cx),
-                    $inner::Simulated(it) => Pin::new(it).poll_shutdown(cx),
+                    $($inner::$variant(it) => Pin::new(it).poll_shutdown(cx),)+
                 }
             }
 
@@ -239,25 +241,25 @@ macro_rules! write {
                 bufs: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
                 match &mut self.0 {
-                    $inner::Real(it) => Pin::new(it).poll_write_vectored(cx, bufs),
-                    $inner::Simulated(it) => Pin::new(it).poll_write_vectored(cx, bufs),
+                    $($inner::$variant(it) => Pin::new(it).poll_write_vectored(cx, bufs),)+
                 }
             }
 
             fn is_write_vectored(&self) -> bool {
                 match &self.0 {
-                    $inner::Real(it) => it.is_write_vectored(),
-                    $inner::Simulated(it) => it.is_write_vectored(),
+                    $($inner::$variant(it) => it.is_write_vectored(),)+
                 }
             }
         }
     };
 }
 
-read!(TcpStream, Stream);
-write!(TcpStream, Stream);
-read!(OwnedReadHalf, Reader);
-write!(OwnedWriteHalf, Writer);
+pub(crate) use {delegate_read, delegate_write};
+
+delegate_read!(TcpStream, Stream: Real, Simulated);
+delegate_write!(TcpStream, Stream: Real, Simulated);
+delegate_read!(OwnedReadHalf, Reader: Real, Simulated);
+delegate_write!(OwnedWriteHalf, Writer: Real, Simulated);
 
 /// A socket that accepts connections.
 pub struct TcpListener(Listener);

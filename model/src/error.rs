@@ -65,6 +65,10 @@ pub enum ErrorKind {
     TransactionInProgress,
     /// The token of a transaction was used for another request.
     IdempotentParameterMismatch,
+    /// The caller has no valid access key or certificate.
+    UnrecognizedClient,
+    /// The caller's policy does not allow the request.
+    AccessDenied,
     // Add new kinds at the end: programs can cast the variants to numbers, which must not change.
 }
 
@@ -93,6 +97,8 @@ impl ErrorKind {
             Self::Uncertain => "UncertainException",
             Self::UnknownOperation => "UnknownOperationException",
             Self::InternalServerError => "InternalServerError",
+            Self::UnrecognizedClient => "UnrecognizedClientException",
+            Self::AccessDenied => "AccessDeniedException",
         }
     }
 }

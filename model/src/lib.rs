@@ -35,6 +35,8 @@ pub mod legacy;
 pub mod limits;
 pub mod number;
 pub mod partiql;
+#[doc(hidden)]
+pub mod policy;
 pub mod read;
 pub mod schema;
 pub mod shape;

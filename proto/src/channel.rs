@@ -11,13 +11,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use hyper_util::rt::TokioIo;
-use stator_machine::net::SimulatedSocket;
+use stator_machine::socket::{Dialer, Socket};
 use stator_machine::{Machine, MachineFuture};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::{Request, Response, Uri};
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderValue, Request, Response, Uri};
 use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint, Error};
+
+use crate::access::{Access, Token};
 
 /// The number of cancelled requests after which a connection is replaced. `h2` charges up to 256
 /// bytes for each unread small frame, and closes the connection when the total exceeds half of the
@@ -45,6 +48,9 @@ struct Connection {
 #[derive(Debug)]
 struct Latest {
     endpoint: Endpoint,
+    dialer: Dialer,
+    /// The header with the access key.
+    authorization: Option<HeaderValue>,
     connection: Mutex<Connection>,
 }
 
@@ -54,24 +60,43 @@ impl Channel {
     /// # Errors
     /// The endpoint cannot be reached.
     pub async fn connect(endpoint: Endpoint) -> Result<Self, Error> {
+        Self::connect_with(endpoint, &Access::default()).await
+    }
+
+    /// Connects to an endpoint with the client's TLS and access key. Its scheme must be `http`.
+    ///
+    /// # Errors
+    /// The endpoint cannot be reached.
+    pub async fn connect_with(endpoint: Endpoint, access: &Access) -> Result<Self, Error> {
         let endpoint = with_limits(endpoint);
-        let channel = match stator_machine::simulated() {
+        let channel = match Connector::new(&access.dialer) {
             None => endpoint.connect().await?,
-            Some(machine) => endpoint.connect_with_connector(SimulatedConnector(machine)).await?,
+            Some(connector) => endpoint.connect_with_connector(connector).await?,
         };
-        Ok(Self::new(endpoint, channel))
+        Ok(Self::new(endpoint, access, channel))
     }
 
     /// Creates a channel that connects when the first request is sent.
     #[must_use]
     pub fn connect_lazy(endpoint: Endpoint) -> Self {
-        let endpoint = with_limits(endpoint);
-        let channel = connect_lazy(&endpoint);
-        Self::new(endpoint, channel)
+        Self::connect_lazy_with(endpoint, &Access::default())
     }
 
-    fn new(endpoint: Endpoint, channel: transport::Channel) -> Self {
-        let latest = Latest { endpoint, connection: Mutex::new(Connection::new(channel)) };
+    /// Like [`Channel::connect_with`], but connects when the first request is sent.
+    #[must_use]
+    pub fn connect_lazy_with(endpoint: Endpoint, access: &Access) -> Self {
+        let endpoint = with_limits(endpoint);
+        let channel = connect_lazy(&endpoint, &access.dialer);
+        Self::new(endpoint, access, channel)
+    }
+
+    fn new(endpoint: Endpoint, access: &Access, channel: transport::Channel) -> Self {
+        let latest = Latest {
+            endpoint,
+            dialer: access.dialer.clone(),
+            authorization: access.token.as_ref().and_then(Token::to_header),
+            connection: Mutex::new(Connection::new(channel)),
+        };
         Self { latest: Arc::new(latest), connection: None }
     }
 
@@ -98,19 +123,31 @@ fn with_limits(endpoint: Endpoint) -> Endpoint {
     }
 }
 
-fn connect_lazy(endpoint: &Endpoint) -> transport::Channel {
-    match stator_machine::simulated() {
+fn connect_lazy(endpoint: &Endpoint, dialer: &Dialer) -> transport::Channel {
+    match Connector::new(dialer) {
         None => endpoint.connect_lazy(),
-        Some(machine) => endpoint.connect_with_connector_lazy(SimulatedConnector(machine)),
+        Some(connector) => endpoint.connect_with_connector_lazy(connector),
     }
 }
 
-/// Connects through the network of a simulated machine.
+/// Opens the connections that tonic cannot open itself.
 #[derive(Clone)]
-struct SimulatedConnector(Arc<dyn Machine>);
+enum Connector {
+    Dialer(Dialer),
+    Simulated(Arc<dyn Machine>),
+}
 
-impl Service<Uri> for SimulatedConnector {
-    type Response = TokioIo<Box<dyn SimulatedSocket>>;
+impl Connector {
+    fn new(dialer: &Dialer) -> Option<Self> {
+        if dialer.is_bare() {
+            return stator_machine::simulated().map(Self::Simulated);
+        }
+        Some(Self::Dialer(dialer.clone()))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Socket>;
     type Error = io::Error;
     type Future = MachineFuture<io::Result<Self::Response>>;
 
@@ -120,8 +157,15 @@ impl Service<Uri> for SimulatedConnector {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-        let connecting = self.0.connect(address);
-        Box::pin(async move { connecting.await.map(TokioIo::new) })
+        match self.clone() {
+            Self::Dialer(dialer) => {
+                Box::pin(async move { dialer.connect(&address).await.map(TokioIo::new) })
+            }
+            Self::Simulated(machine) => {
+                let connecting = machine.connect(address);
+                Box::pin(async move { connecting.await.map(Socket::layered).map(TokioIo::new) })
+            }
+        }
     }
 }
 
@@ -139,7 +183,7 @@ impl Latest {
     fn connection(&self) -> Connection {
         let mut latest = self.connection.lock().unwrap_or_else(PoisonError::into_inner);
         if latest.needs_reconnect() {
-            *latest = Connection::new(connect_lazy(&self.endpoint));
+            *latest = Connection::new(connect_lazy(&self.endpoint, &self.dialer));
         }
         latest.clone()
     }
@@ -155,7 +199,10 @@ impl Service<Request<Body>> for Channel {
         self.connection().channel.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> PendingResponse {
+    fn call(&mut self, mut request: Request<Body>) -> PendingResponse {
+        if let Some(value) = &self.latest.authorization {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
         let connection = self.connection();
         let cancelled = Some(Arc::clone(&connection.cancelled));
         PendingResponse { response: connection.channel.call(request), cancelled }

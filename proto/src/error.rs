@@ -14,7 +14,7 @@ use stator_model::error::{
 
 use crate::v1::{self, ErrorDetail, RouteHint};
 
-const KINDS: [ErrorKind; 20] = [
+const KINDS: [ErrorKind; 22] = [
     ErrorKind::Validation,
     ErrorKind::ConditionalCheckFailed,
     ErrorKind::DuplicateItem,
@@ -35,6 +35,8 @@ const KINDS: [ErrorKind; 20] = [
     ErrorKind::TransactionConflict,
     ErrorKind::TransactionInProgress,
     ErrorKind::IdempotentParameterMismatch,
+    ErrorKind::UnrecognizedClient,
+    ErrorKind::AccessDenied,
 ];
 
 macro_rules! cancellation_codes {

@@ -1,4 +1,4 @@
-//! The protocol of lanes: plain TCP connections for small requests.
+//! The protocol of lanes: connections without HTTP/2, for small requests.
 //!
 //! HTTP/2 causes most of the cost of a small gRPC call, on both sides. So clients that support
 //! lanes open one in addition to the gRPC connection, on the same port, and use it for small
@@ -39,6 +39,9 @@ use crate::v1::ErrorDetail;
 
 /// The first bytes that each side sends.
 pub const HELLO: [u8; 8] = *b"STLANE1\n";
+/// Replaces [`HELLO`] for a client with TLS or an access key. One byte with the length of the key's
+/// token follows, and then the token. A node that refuses the client closes the connection.
+pub const KEY_HELLO: [u8; 8] = *b"STLANE2\n";
 /// The greeting on a lane between nodes. The connecting node sends it, followed by the ticket from
 /// [`PEER_LANE`](crate::metadata::PEER_LANE), and the other node echoes the greeting to accept.
 /// Length-prefixed message batches follow.

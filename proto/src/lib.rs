@@ -9,7 +9,8 @@
 //! - [`lane`]: the protocol for small requests without HTTP/2.
 //! - [`channel`]: the connections of gRPC clients.
 //! - [`error`] and [`status`]: converts errors. [`metadata`]: the names of metadata.
-//! - [`json`]: items as JSON.
+//! - [`json`]: items as JSON. [`policy`]: the permissions of access keys as JSON.
+//! - `access`: how a client connects, and with which key.
 //! - [`FILE_DESCRIPTOR_SET`]: for server reflection.
 //!
 //! Without the feature `grpc`, the crate contains only messages and conversions, and no gRPC client
@@ -22,6 +23,8 @@
 //! encodes items by hand, and tests compare it with the generated [`v1::Item`] and
 //! [`v1::AttributeValue`].
 
+#[cfg(feature = "grpc")]
+pub mod access;
 pub mod capacity;
 #[cfg(feature = "grpc")]
 pub mod channel;
@@ -32,6 +35,7 @@ pub mod lane;
 #[cfg(feature = "grpc")]
 pub mod metadata;
 pub mod operation;
+pub mod policy;
 #[cfg(feature = "grpc")]
 pub mod status;
 
@@ -52,5 +56,22 @@ pub mod peer {
     pub mod v1 {
         #![allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
         include!(concat!(env!("OUT_DIR"), "/stator.peer.v1.rs"));
+    }
+}
+
+impl v1::NodeSecurity {
+    /// Whether a certificate expires within two weeks of `now_ms`.
+    #[must_use]
+    pub const fn expires_soon(&self, now_ms: u64) -> bool {
+        self.first_expiry_ms.saturating_sub(now_ms) < 14 * 24 * 3600 * 1000
+    }
+}
+
+impl std::fmt::Debug for v1::KeyResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("KeyResponse")
+            .field("key", &self.key)
+            .field("unconfirmed_node_ids", &self.unconfirmed_node_ids)
+            .finish_non_exhaustive()
     }
 }

@@ -13,6 +13,8 @@
 //! | `UNAVAILABLE` | Unavailable |
 //! | `DEADLINE_EXCEEDED` | DeadlineExceeded |
 //! | `UNIMPLEMENTED` | UnknownOperation |
+//! | `UNAUTHENTICATED` | UnrecognizedClient |
+//! | `PERMISSION_DENIED` | AccessDenied |
 //! | `INTERNAL` | InternalServerError |
 //! | `UNKNOWN` | Uncertain, and **every** error of a request that may have been applied |
 //!
@@ -63,6 +65,8 @@ pub fn code(error: &Error) -> Code {
         ErrorKind::DeadlineExceeded => Code::DeadlineExceeded,
         ErrorKind::UnknownOperation => Code::Unimplemented,
         ErrorKind::InternalServerError => Code::Internal,
+        ErrorKind::UnrecognizedClient => Code::Unauthenticated,
+        ErrorKind::AccessDenied => Code::PermissionDenied,
         _ => Code::Unknown,
     }
 }

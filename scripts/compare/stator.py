@@ -49,9 +49,9 @@ def _nodes(
         yield Nodes(program, endpoints, ready.get("pids", [process.child.pid]))
 
 
-def cluster(program: Path, data: Path) -> contextlib.AbstractContextManager[Nodes]:
+def cluster(program: Path, data: Path, *flags: str) -> contextlib.AbstractContextManager[Nodes]:
     """Runs three nodes."""
-    return _nodes(program, ["cluster", "--dir", data, "--base-port", "0"], data, {})
+    return _nodes(program, ["cluster", "--dir", data, "--base-port", "0", *flags], data, {})
 
 
 def node(

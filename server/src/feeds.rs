@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use stator_catalog::indexes::{IndexOf, entries_of};
 use stator_model::api::{ItemVersion, MergeItems, MergeItemsAnswer};
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use stator_proto::v1;
 use stator_replicas::Replica;
 use stator_replicas::feeds::{FeedTransport, ReadDelivery, Target};
@@ -22,7 +22,7 @@ use crate::clock::Clock;
 use crate::context::Freshness;
 use crate::errors::unavailable;
 use crate::regions::Regions;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use crate::regions::links::RemoteNode;
 use crate::routing::Attempt;
 use crate::serve::Service;
@@ -83,7 +83,7 @@ impl FeedTransport for FeedRoutes {
         Box::pin(async move {
             let request = self.merge_request(from, to, target, merge);
             let MergeItemsAnswer { source, taken, conflicts } = match to {
-                Follower::Region(_) => self.merge_remote(target, request).await?,
+                Follower::Region(name) => self.merge_remote(name.as_str(), target, request).await?,
                 Follower::Index(_) => {
                     let cx = self.service.background_context(ANSWER_TIMEOUT);
                     self.service.merge_items(&request, &cx).await?
@@ -151,14 +151,20 @@ impl FeedRoutes {
     }
 }
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 impl FeedRoutes {
     async fn remote_targets(&self, spec: &PartitionSpec, region: &str) -> Result<Vec<Target>> {
         let region = self.regions.find_region(region).await?;
         let message = v1::DescribeRoutesRequest { table_name: spec.table_name.clone() };
         let links = &self.regions.links;
         let reply = links
-            .call(&region.endpoints, ANSWER_TIMEOUT, message, RemoteNode::describe_routes)
+            .call(
+                &region.name,
+                &region.endpoints,
+                ANSWER_TIMEOUT,
+                message,
+                RemoteNode::describe_routes,
+            )
             .await?;
         let routes: v1::DescribeRoutesResponse = reply.answer;
         let endpoint_of = |leader: Option<u64>| {
@@ -181,13 +187,15 @@ impl FeedRoutes {
 
     async fn merge_remote(
         &self,
+        region: &str,
         target: &mut Target,
         request: MergeItems,
     ) -> Result<MergeItemsAnswer> {
         let message = v1::MergeItemsRequest::from(request);
         let links = &self.regions.links;
-        let reply =
-            links.call(&target.endpoints, ANSWER_TIMEOUT, message, RemoteNode::merge_items).await?;
+        let reply = links
+            .call(region, &target.endpoints, ANSWER_TIMEOUT, message, RemoteNode::merge_items)
+            .await?;
         if target.endpoints.first() != Some(&reply.endpoint) {
             target.endpoints.retain(|endpoint| *endpoint != reply.endpoint);
             target.endpoints.insert(0, reply.endpoint);
@@ -197,13 +205,18 @@ impl FeedRoutes {
 }
 
 /// Without gRPC there are no other regions.
-#[cfg(not(feature = "grpc"))]
+#[cfg(not(feature = "server"))]
 impl FeedRoutes {
     async fn remote_targets(&self, _: &PartitionSpec, _: &str) -> Result<Vec<Target>> {
-        Err(Error::internal("this build does not support regions: enable the feature `grpc`"))
+        Err(Error::internal("this build does not support regions: enable the feature `server`"))
     }
 
-    async fn merge_remote(&self, _: &mut Target, _: MergeItems) -> Result<MergeItemsAnswer> {
-        Err(Error::internal("this build does not support regions: enable the feature `grpc`"))
+    async fn merge_remote(
+        &self,
+        _: &str,
+        _: &mut Target,
+        _: MergeItems,
+    ) -> Result<MergeItemsAnswer> {
+        Err(Error::internal("this build does not support regions: enable the feature `server`"))
     }
 }

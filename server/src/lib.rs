@@ -11,9 +11,10 @@
 //! | protocols | `listener`, `dynamodb`, [`admin`] |
 //! | the entry of requests | `entry`, `parts`, `signature`, `request_head` |
 //! | background tasks | `recovery`, `controller`, `upkeep`, `feeds` |
+//! | access | `access`, `limits` |
 //! | tables and the cluster | `tables`, `regions`, `membership`, `verify`, `status` |
 //! | items | `serve`, `routing`, `admission` |
-//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `disk_pace`, `context`, `wire` |
+//! | knowledge of the cluster | `snapshots`, `peers`, `catalog`, `liveness`, `disk_pace`, `security`, `audit`, `context`, `wire` |
 //! | the process | `runtime`, `state`, [`telemetry`], [`metrics`], `faults`, [`clock`], [`dir`], [`config`] |
 //! | definitions | `errors`, `formats`, `planted`, [`text`] |
 //!
@@ -23,17 +24,21 @@
 //!   come from [`stator_machine`], [`clock`], `runtime` and `node::loops`, and each `select!` polls
 //!   its branches in order.
 //! - Only `listener`, `peers::grpc`, `regions::links` and `snapshots::receive` use gRPC. Without
-//!   the feature `grpc`, a node is a cluster of its own.
+//!   the feature `server`, a node is a cluster of its own.
 //! - Only the three top layers know the whole node (`parts`). Other modules get the parts that they
 //!   need.
 #![cfg_attr(
-    not(feature = "grpc"),
+    not(feature = "server"),
     allow(dead_code, reason = "only listeners and other nodes use it")
 )]
 
 #[cfg(feature = "server")]
+mod access;
+#[cfg(feature = "server")]
 pub mod admin;
 mod admission;
+#[cfg(feature = "server")]
+mod audit;
 mod catalog;
 pub mod clock;
 pub mod config;
@@ -52,7 +57,9 @@ mod faults;
 mod faults;
 mod feeds;
 mod formats;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
+mod limits;
+#[cfg(feature = "server")]
 mod listener;
 mod liveness;
 mod membership;
@@ -63,15 +70,20 @@ mod peers;
 #[cfg_attr(not(feature = "faults"), allow(unreachable_pub, reason = "only test builds export it"))]
 mod planted;
 mod recovery;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 mod regions;
-#[cfg(not(feature = "grpc"))]
+#[cfg(not(feature = "server"))]
 #[path = "regions/no_grpc.rs"]
 mod regions;
 #[cfg(feature = "server")]
 mod request_head;
 mod routing;
 mod runtime;
+#[cfg(feature = "server")]
+mod security;
+#[cfg(not(feature = "server"))]
+#[path = "security/no_server.rs"]
+mod security;
 mod serve;
 #[cfg(feature = "server")]
 mod signature;
@@ -92,7 +104,7 @@ pub const MADE_FOR_TESTS: bool = cfg!(feature = "faults");
 
 #[cfg(feature = "server")]
 pub use dynamodb::fuzz_request;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub use listener::FuzzService;
 pub use node::{FileStorage, Node, ReplicaChecksum, Sockets, StartError, Storage};
 #[cfg(feature = "faults")]

@@ -34,6 +34,10 @@ pub(crate) struct NodeParts {
     pub(crate) config: Arc<NodeConfig>,
     #[cfg(feature = "server")]
     pub(crate) verifier: Arc<crate::signature::Verifier>,
+    #[cfg(feature = "server")]
+    pub(crate) access: Arc<crate::access::AccessControl>,
+    #[cfg(feature = "server")]
+    pub(crate) limits: Arc<crate::limits::Limits>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) time: Arc<ClusterClock>,
     pub(crate) catalog: Arc<Catalog>,
@@ -82,6 +86,10 @@ impl NodeParts {
             reasons.push("the node has not connected to the catalog yet".to_owned());
             reasons.extend(self.membership.missing_founders());
             reasons.extend(self.peers.iter().flat_map(|peers| peers.identity_errors()));
+        }
+        #[cfg(feature = "server")]
+        if self.state.has_joined() && self.access.lacks_keys() {
+            reasons.push("the node has not read the access keys yet".to_owned());
         }
         let leaderless = self.leaderless();
         if leaderless > 0 {

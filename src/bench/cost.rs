@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use stator_machine::socket::Dialer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
 use super::process::{self, ProcessUsage};
 use crate::cli::output::Failure;
@@ -31,6 +31,8 @@ pub(super) struct MeasuredProcesses {
     pub(super) pids: Vec<u32>,
     /// The admin ports of the nodes, if they have any.
     pub(super) admin: Vec<String>,
+    /// Connects to the admin ports.
+    pub(super) dialer: Dialer,
 }
 
 /// The bytes that all nodes have written, by kind.
@@ -70,7 +72,8 @@ impl ResourceUsage {
     /// # Errors
     /// If a process does not exist.
     pub(super) async fn until_now(measured: &MeasuredProcesses) -> Result<Self, Failure> {
-        let per_node = join_all(measured.admin.iter().map(|admin| parts(admin))).await;
+        let per_node =
+            join_all(measured.admin.iter().map(|admin| parts(admin, &measured.dialer))).await;
         let sum =
             per_node.into_iter().reduce(|sum, one| Some(sum?.with(one?, u64::saturating_add)));
         let sum = sum.flatten();
@@ -113,13 +116,14 @@ impl ResourceUsage {
 }
 
 /// Fetches a node's metrics from its admin port, and returns its counters of written bytes.
-async fn parts(admin: &str) -> Option<WrittenBytes> {
-    let address = admin.strip_prefix("http://").unwrap_or(admin);
+async fn parts(admin: &str, dialer: &Dialer) -> Option<WrittenBytes> {
+    let address = admin.split_once("://").map_or(admin, |(_, address)| address);
     let page = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
+        let mut stream = dialer.connect(address).await.ok()?;
         let request =
             format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.ok()?;
+        stream.flush().await.ok()?;
         let mut page = String::new();
         stream.take(PAGE_BYTES_MAX).read_to_string(&mut page).await.ok()?;
         Some(page)

@@ -11,7 +11,8 @@ use super::distribution::Distribution;
 use super::records::Layout;
 use super::workload::Workload;
 use crate::cli::cluster::Record;
-use crate::cli::endpoints::{CLUSTER_DIR, known};
+use crate::cli::credentials::Credentials;
+use crate::cli::endpoints::{CLUSTER_DIR, Destination};
 use crate::cli::number;
 use crate::cli::output::Failure;
 
@@ -135,6 +136,9 @@ pub(crate) struct Bench {
     /// Write the results with charts to this file, as one HTML page
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
+
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 /// The kind of database.
@@ -182,6 +186,8 @@ pub(super) struct Settings {
     #[serde(serialize_with = "distribution_name")]
     pub(super) distribution: Distribution,
     pub(super) endpoints: Vec<String>,
+    #[serde(skip)]
+    pub(super) credentials: Credentials,
     pub(super) clients: u32,
     pub(super) callers_per_channel: u32,
     pub(super) grpc_only: bool,
@@ -219,11 +225,20 @@ impl Bench {
     /// Fills in the defaults, and refuses options that contradict each other.
     pub(super) fn settings(self) -> Result<Settings, Failure> {
         let local = self.local_cluster()?;
+        let dir = self.cluster.as_deref().unwrap_or(Path::new(CLUSTER_DIR));
+        let given =
+            local.iter().fold(self.credentials.clone(), |it, local| it.or_of_cluster(dir, local));
+        let mut credentials = Credentials::default();
         let endpoints = match (self.target, &local) {
             (TargetKind::Grpc | TargetKind::Dynamodb, Some(local)) if self.endpoints.is_empty() => {
+                credentials = given;
                 local.endpoints.clone()
             }
-            (TargetKind::Grpc | TargetKind::Dynamodb, _) => known(&self.endpoints)?.0,
+            (TargetKind::Grpc | TargetKind::Dynamodb, _) => {
+                let destination = Destination::new(&self.endpoints, given)?;
+                credentials = destination.credentials;
+                destination.endpoints
+            }
             (TargetKind::Etcd, _) if self.endpoints.is_empty() => vec![ETCD_DEFAULT.to_owned()],
             (TargetKind::Etcd, _) => {
                 self.endpoints.iter().map(|given| with_scheme(given)).collect()
@@ -256,11 +271,14 @@ impl Bench {
         writable("--json", self.json.as_deref())?;
         writable("--report", self.report.as_deref())?;
         let partitions = self.partitions()?;
+        let admin = local.iter().flat_map(|local| local.admin.clone()).collect::<Vec<_>>();
+        let dialer = credentials.http_dialer(&admin, true)?;
         Ok(Settings {
             target: self.target,
             workload: self.workload,
             distribution: self.distribution.unwrap_or(self.workload.distribution()),
             endpoints,
+            credentials,
             clients: self.clients,
             callers_per_channel: self.callers_per_channel,
             grpc_only: self.grpc_only,
@@ -277,7 +295,8 @@ impl Bench {
             dir: self.dir,
             measured: MeasuredProcesses {
                 pids: if self.pids.is_empty() { running(&local) } else { self.pids },
-                admin: local.map(|local| local.admin).unwrap_or_default(),
+                admin,
+                dialer,
             },
             seed: self.seed,
             json: self.json,

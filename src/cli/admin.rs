@@ -1,4 +1,4 @@
-//! `stator admin`: consistency checks of replicas and indexes, and the cluster's number of copies.
+//! `stator admin`: consistency checks of replicas and indexes, and the cluster's settings.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use stator_proto::v1::{ReplicaSum, Verdict, VerifyPartitionResponse};
 use super::copies::ClusterSetting;
 use super::endpoints::{Connection, Endpoints};
 use super::output::{Failure, Format, Output, print};
+use super::throughput::Throughput;
 use super::verify_index::VerifyIndex;
 
 /// The Raft group id of the catalog. Clients cannot look it up by table name.
@@ -20,7 +21,7 @@ const CONCURRENCY: usize = 4;
 /// items.
 const PARTITION_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Check that replicas and indexes are correct, or set the number of copies
+/// Check that replicas and indexes are correct, or change the cluster's settings
 #[derive(Debug, clap::Args)]
 pub(crate) struct Admin {
     #[command(subcommand)]
@@ -32,6 +33,7 @@ enum Command {
     Verify(Verify),
     VerifyIndex(VerifyIndex),
     Copies(ClusterSetting),
+    Throughput(Throughput),
 }
 
 /// Compare the replicas of all partitions, item by item
@@ -54,6 +56,7 @@ pub(crate) async fn run(admin: Admin) -> Result<(), Failure> {
     match admin.command {
         Command::Verify(verify) => verify.run().await,
         Command::VerifyIndex(verify) => verify.run().await,
+        Command::Throughput(throughput) => throughput.run().await,
         Command::Copies(copies) => copies.run().await,
     }
 }

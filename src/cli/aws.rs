@@ -1,14 +1,22 @@
 //! The example AWS CLI command that is printed at startup.
 
+use std::path::Path;
+
+use stator_tls::files::AUTHORITY;
+
+use super::cluster::quoted;
+
 /// The command that lists the tables of a node with the AWS CLI, to be copied.
 ///
-/// The CLI wants credentials and a region. Without access keys, a node accepts any.
-pub(super) fn list_tables(endpoint: &str, has_keys: bool) -> String {
-    let credentials = match has_keys {
-        true => "",
-        false => "AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_DEFAULT_REGION=us-east-1 ",
+/// The CLI wants credentials and a region. Without access keys and certificates, a node accepts
+/// any.
+pub(super) fn list_tables(endpoint: &str, has_keys: bool, certs_dir: Option<&Path>) -> String {
+    let variables = match certs_dir {
+        Some(dir) => &format!("AWS_CA_BUNDLE={} ", quoted(&AUTHORITY.certificate(dir))),
+        None if has_keys => "",
+        None => "AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_DEFAULT_REGION=us-east-1 ",
     };
-    format!("{credentials}aws dynamodb list-tables --endpoint-url {endpoint}")
+    format!("{variables}aws dynamodb list-tables --endpoint-url {endpoint}")
 }
 
 /// Whether these environment variables configure access keys for a node.

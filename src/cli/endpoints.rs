@@ -3,10 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use stator_client::{Client, ErrorCode, ErrorKind, GrpcTransport, ModelError, RetryPolicy};
+use stator_client::{
+    Client, ErrorCode, ErrorKind, GrpcTransport, GrpcTransportBuilder, ModelError, RetryPolicy,
+};
 use stator_proto::v1::DescribeClusterResponse;
 
 use super::cluster::Record;
+use super::credentials::Credentials;
 use super::number;
 use super::output::Failure;
 
@@ -39,21 +42,46 @@ pub(crate) struct Endpoints {
         help_heading = "Connection"
     )]
     timeout: u16,
+
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
-/// Returns the endpoints to use, and their source for error messages. Prefers `given`, then the
-/// local cluster's endpoints, then the default.
-pub(crate) fn known(given: &[String]) -> Result<(Vec<String>, &'static str), Failure> {
-    let given = given.iter().map(|endpoint| endpoint.trim().to_owned());
-    let given: Vec<String> = given.filter(|endpoint| !endpoint.is_empty()).collect();
-    if !given.is_empty() {
-        return Ok((given, "--endpoints or STATOR_ENDPOINTS"));
+/// The nodes to connect to, and how.
+pub(crate) struct Destination {
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) credentials: Credentials,
+    /// Where the endpoints come from, for error messages.
+    source: &'static str,
+}
+
+impl Destination {
+    /// Prefers the endpoints in `given`, then those of the local cluster, then the default.
+    pub(crate) fn new(given: &[String], credentials: Credentials) -> Result<Self, Failure> {
+        let given = given.iter().map(|endpoint| endpoint.trim().to_owned());
+        let endpoints: Vec<String> = given.filter(|endpoint| !endpoint.is_empty()).collect();
+        if !endpoints.is_empty() {
+            return Ok(Self { endpoints, credentials, source: "--endpoints or STATOR_ENDPOINTS" });
+        }
+        let dir = Path::new(CLUSTER_DIR);
+        Ok(match Record::read(dir).map_err(Failure::refused)? {
+            Some(record) => Self {
+                source: "./stator-data/cluster.json",
+                ..Self::of_cluster(dir, &record, credentials)
+            },
+            None => Self {
+                endpoints: vec![ENDPOINT_DEFAULT.to_owned()],
+                credentials,
+                source: "the default",
+            },
+        })
     }
-    let record = Record::read(Path::new(CLUSTER_DIR)).map_err(Failure::refused)?;
-    Ok(match record {
-        Some(record) => (record.endpoints, "./stator-data/cluster.json"),
-        None => (vec![ENDPOINT_DEFAULT.to_owned()], "the default"),
-    })
+
+    /// The nodes of the local cluster in `dir`.
+    pub(crate) fn of_cluster(dir: &Path, record: &Record, credentials: Credentials) -> Self {
+        let credentials = credentials.or_of_cluster(dir, record);
+        Self { endpoints: record.endpoints.clone(), credentials, source: "cluster.json" }
+    }
 }
 
 /// A client, with context for error messages.
@@ -61,6 +89,9 @@ pub(crate) struct Connection {
     pub(crate) client: Client,
     /// The client's transport, for requests about the cluster.
     pub(crate) transport: GrpcTransport,
+    pub(crate) uses_tls: bool,
+    /// The settings of the transport, without its endpoints.
+    builder: GrpcTransportBuilder,
     pub(crate) endpoints: Vec<String>,
     source: &'static str,
     timeout: Duration,
@@ -76,24 +107,38 @@ impl Endpoints {
 
     /// Creates a client with the given retry policy.
     pub(crate) fn connect_with(&self, retry: RetryPolicy) -> Result<Connection, Failure> {
-        let (endpoints, source) = known(&self.endpoints)?;
-        Connection::new(endpoints, source, retry, Duration::from_secs(self.timeout.into()))
+        let destination = Destination::new(&self.endpoints, self.credentials.clone())?;
+        Connection::new(destination, retry, Duration::from_secs(self.timeout.into()))
     }
 }
 
 impl Connection {
-    /// Creates a client for `endpoints`. `source` says where they come from, for error messages.
+    /// Creates a client. It connects at its first request.
     pub(crate) fn new(
-        endpoints: Vec<String>,
-        source: &'static str,
+        to: Destination,
         retry: RetryPolicy,
         timeout: Duration,
     ) -> Result<Self, Failure> {
-        let transport = GrpcTransport::builder().endpoints(endpoints.clone()).build();
-        let transport = transport
-            .map_err(|error| Failure::usage(format!("{} (from {source})", error.message())))?;
+        let Destination { endpoints, credentials, source } = to;
+        let (builder, uses_tls) = (credentials.transport()?, credentials.uses_tls(&endpoints));
+        let transport = builder.clone().endpoints(endpoints.clone()).build().map_err(|error| {
+            let why = error.message();
+            Failure::usage(if why.contains("endpoint") {
+                format!("{why} (from {source})")
+            } else {
+                why.to_owned()
+            })
+        })?;
         let client = Client::builder(transport.clone()).retry(retry).timeout(timeout).build();
-        Ok(Self { client, transport, endpoints, source, timeout, table: None })
+        Ok(Self { client, transport, uses_tls, builder, endpoints, source, timeout, table: None })
+    }
+
+    /// Describes the cluster, as the node at one endpoint knows it.
+    pub(crate) async fn describe_cluster_at(
+        &self,
+        endpoint: &str,
+    ) -> Result<DescribeClusterResponse, ModelError> {
+        self.describe_cluster_by(&self.builder.clone().endpoint(endpoint).build()?).await
     }
 
     /// Describes the cluster, as one of its nodes knows it.
@@ -103,7 +148,7 @@ impl Connection {
 
     /// Describes the cluster through `transport`. The first attempt is short, so that a node that
     /// hangs costs little time. If the catalog is slow, the second one gets the whole timeout.
-    pub(crate) async fn describe_cluster_by(
+    async fn describe_cluster_by(
         &self,
         transport: &GrpcTransport,
     ) -> Result<DescribeClusterResponse, ModelError> {
@@ -163,6 +208,14 @@ impl Connection {
             return Failure::uncertain(format!("{error}\n{uncertain_advice}"));
         }
         let tried_endpoints = || format!("{} (from {})", self.endpoints.join(", "), self.source);
+        if error.is_unreachable() && error.message().contains("TLS handshake") {
+            let advice = "--certs-dir must have the ca.crt of this cluster, and a node's certificate must name its host.";
+            return Failure::unavailable(format!("{error}\n{advice}"));
+        }
+        if error.is_unrecognized_client() {
+            let advice = "Give a valid access key with --key-file or --profile, or a --certs-dir with an administrator's certificate.";
+            return Failure::refused(format!("{error}\n{advice}"));
+        }
         if error.is_unreachable() {
             return Failure::unavailable(format!(
                 "{error}\nTried {}. Is the database running? Start a node with `stator serve`, or several with `stator cluster`; or give \

@@ -69,7 +69,7 @@ fn too_large(flag: &str, why: &str) -> Failure {
 }
 
 /// Reads up to one byte more than `BYTES_MAX`.
-fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
+pub(super) fn read_all(from: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -13,10 +13,10 @@ use stator_server::config::LogFormat;
 use stator_server::telemetry;
 
 pub(super) use self::dynamodb_local::translate_arguments;
-use super::aws;
 use super::output::{Failure, print_status};
 use super::serve::{ReadyLine, STOP_TIMEOUT, raise_open_files};
 use super::stop::Stop;
+use super::{aws, number};
 
 /// Run a server for tests, in place of DynamoDB Local
 ///
@@ -47,6 +47,14 @@ pub(crate) struct Local {
     /// Allow web pages of these origins, as in http://localhost:3000, or '*' for all
     #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
+
+    /// Limit tables to their provisioned throughput, to test how a program handles throttling
+    #[arg(long)]
+    enforce_throughput: bool,
+
+    /// Refuse requests beyond this many per second with ThrottlingException
+    #[arg(long, value_name = "PER_SECOND", value_parser = number::from(1..=u32::MAX))]
+    rate: Option<u32>,
 
     /// Serve metrics on this port; 0 picks a free one
     #[arg(long, value_name = "PORT")]
@@ -79,6 +87,7 @@ pub(super) fn advice(error: &clap::Error) -> &'static str {
 impl Local {
     fn options(&self) -> LocalOptions {
         let mut options = LocalOptions::new().listen(SocketAddr::new(self.host, self.port));
+        options = options.enforce_throughput(self.enforce_throughput).rate(self.rate.unwrap_or(0));
         if let Some(port) = self.admin_port {
             options = options.admin_listen(SocketAddr::new(self.host, port));
         }
@@ -130,7 +139,7 @@ pub(crate) async fn run(local: Local) -> Result<(), Failure> {
         if let Some(admin) = admin {
             print_status(format_args!("admin port: {admin}"));
         }
-        let command = aws::list_tables(endpoint, false);
+        let command = aws::list_tables(endpoint, false, None);
         print_status(format_args!("To list tables with the AWS CLI, run: {command}\nready"));
     }
     let ended = tokio::select! {

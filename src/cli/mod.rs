@@ -4,10 +4,10 @@
 //! - [`serve`] runs a node, [`cluster`] runs several as processes of their own, [`local`] a server
 //!   for tests. [`stop`]: what stops them. [`aws`]: how to reach them with the AWS CLI.
 //! - [`table`], [`region`], [`item`], [`transact`], [`query`], [`changes`], [`dump`], [`status`],
-//!   [`node`], [`admin`]: the commands that use a database.
-//! - [`endpoints`]: how they reach it. [`values`], [`json_argument`]: items on the command line.
-//!   [`key_advice`]: errors about keys. [`number`]: numbers on the command line. [`copies`]: the
-//!   copies of tables.
+//!   [`node`], [`key`], [`cert`], [`admin`], [`throughput`]: the commands that use a database.
+//! - [`endpoints`], [`credentials`]: how they reach it. [`values`], [`json_argument`]: items on the
+//!   command line. [`key_advice`]: errors about the keys of items. [`number`]: numbers on the
+//!   command line. [`copies`]: the copies of tables.
 //! - [`output`]: everything that is printed, and how failures become exit codes.
 //!
 //! # Exit codes
@@ -23,13 +23,16 @@
 
 mod admin;
 mod aws;
+mod cert;
 mod changes;
 pub(crate) mod cluster;
 mod copies;
+pub(crate) mod credentials;
 mod dump;
 pub(crate) mod endpoints;
 mod item;
 mod json_argument;
+mod key;
 mod key_advice;
 mod local;
 mod node;
@@ -41,6 +44,7 @@ mod serve;
 mod status;
 pub(crate) mod stop;
 mod table;
+mod throughput;
 pub(crate) mod transact;
 mod values;
 mod verify_index;
@@ -104,6 +108,8 @@ enum Command {
     Load(dump::Load),
     Status(status::Status),
     Node(node::Node),
+    Key(key::Key),
+    Cert(cert::Cert),
     Admin(admin::Admin),
     Completions(Completions),
 }
@@ -181,6 +187,8 @@ fn run(command: Command) -> Result<(), Failure> {
             Command::Load(load) => dump::load(load).await,
             Command::Status(status) => status::run(status).await,
             Command::Node(node) => node::run(node).await,
+            Command::Key(key) => key::run(key).await,
+            Command::Cert(cert) => cert::run(cert).await,
             Command::Admin(admin) => admin::run(admin).await,
             Command::Completions(completions) => completions.run(),
         }

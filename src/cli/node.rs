@@ -152,7 +152,7 @@ pub(super) const fn liveness(liveness: Liveness) -> &'static str {
 }
 
 pub(super) fn address(endpoint: &str) -> &str {
-    endpoint.trim_start_matches("http://").trim_end_matches('/')
+    endpoint.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
 }
 
 /// Finds the node with an address or endpoint. A member comes before a removed node that had the

@@ -176,6 +176,12 @@ pub(crate) fn print(text: impl fmt::Display) -> Result<(), Failure> {
     })
 }
 
+/// Formats milliseconds since the Unix epoch, to the second and in UTC.
+pub(crate) fn time(ms: u64) -> String {
+    let at = jiff::Timestamp::from_second((ms / 1000).cast_signed());
+    at.unwrap_or(jiff::Timestamp::MAX).to_string()
+}
+
 /// Prints an item for people: one attribute per line, with its value as JSON.
 pub(crate) fn print_fields(fields: &Value) -> Result<(), Failure> {
     let Some(fields) = fields.as_object() else { return print(fields) };

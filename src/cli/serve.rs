@@ -103,6 +103,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let hangups = signal(SignalKind::hangup()).map_err(Failure::refused)?;
 
     let has_keys = !config.access_keys.is_empty();
+    let certs_dir = config.certs_dir.clone();
     let sockets = Sockets::bind(&config).await.map_err(Failure::refused)?;
     let report_removal = |removed: bool| {
         if removed && serve.parent_pipe {
@@ -116,7 +117,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     let node = started
         .inspect_err(|error| report_removal(error.was_removed()))
         .map_err(Failure::refused)?;
-    let line = ready_line(&node);
+    let line = ready_line(&node, certs_dir.is_some());
     if !serve.json {
         if let Some(former) = node.former_engine() {
             print_status(format_args!(
@@ -131,7 +132,7 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
         let endpoint = line.http.as_ref().unwrap_or(&line.endpoint);
         print_status(format_args!(
             "To list tables with the AWS CLI, run: {}",
-            aws::list_tables(endpoint, has_keys)
+            aws::list_tables(endpoint, has_keys, certs_dir.as_deref())
         ));
     }
     let mut was_ready = false;
@@ -164,13 +165,19 @@ pub(crate) async fn run(serve: Serve) -> Result<(), Failure> {
     ended.map(drop)
 }
 
-/// Reads the access keys again at each SIGHUP.
+/// Reads the certificates and the file of access keys again at each SIGHUP.
 async fn reload_on_hangup(node: &Node, settings: &ServeArgs, mut hangups: Signal) -> Infallible {
     while hangups.recv().await.is_some() {
+        // The node logs what has changed or failed.
+        let has_tls = tokio::task::block_in_place(|| node.reload_certificates()).is_some();
         let settings = settings.clone();
         let read = tokio::task::spawn_blocking(move || settings.load(variables()));
         let Ok(config) = read.await else { continue };
+        let is_only_tls = has_tls && config.as_ref().is_ok_and(|it| it.access_keys.is_empty());
         match node.reload(config) {
+            Ok(()) if is_only_tls => {
+                tracing::info!("SIGHUP: checked the certificates; other settings need a restart");
+            }
             Ok(()) => {
                 tracing::info!("SIGHUP: reloaded the access keys; other settings need a restart");
             }
@@ -186,8 +193,8 @@ pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-fn ready_line(node: &Node) -> ReadyLine {
-    let url = |address| format!("http://{address}");
+fn ready_line(node: &Node, has_tls: bool) -> ReadyLine {
+    let url = |address| format!("{}://{address}", if has_tls { "https" } else { "http" });
     ReadyLine {
         ready: true,
         node: node.id(),

@@ -4,11 +4,12 @@
 //! If the catalog has no leader, no request can be served. The exit code is 3 then, whatever else
 //! is printed.
 
+mod security;
+
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
 use serde_json::json;
-use stator_client::GrpcTransport;
 use stator_proto::v1::{
     DescribeClusterResponse, Liveness, NodeDescription, NodeState, PartitionDescription,
 };
@@ -49,6 +50,9 @@ impl EndpointAnswer {
     fn state(&self) -> String {
         match &self.answer {
             Ok(answer) => format!("node {}", answer.answering_node_id),
+            Err(error) if error.message().contains("TLS handshake") => {
+                format!("cannot be reached: {}", error.message())
+            }
             Err(error) if error.is_unreachable() => "cannot be reached".to_owned(),
             Err(error) => format!("is running, but does not know the cluster: {}", error.message()),
         }
@@ -137,10 +141,7 @@ fn founding(cluster: &DescribeClusterResponse) -> Option<String> {
 
 /// Requests the cluster's description from one endpoint.
 async fn poll_endpoint(connection: &Connection, endpoint: String) -> EndpointAnswer {
-    let answer = match GrpcTransport::builder().endpoint(&endpoint).build() {
-        Ok(transport) => connection.describe_cluster_by(&transport).await,
-        Err(error) => Err(error),
-    };
+    let answer = connection.describe_cluster_at(&endpoint).await;
     EndpointAnswer { endpoint, answer: answer.map_err(Into::into) }
 }
 
@@ -148,7 +149,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
     let nodes = cluster.nodes.iter().map(|node| {
         json!({
             "node": node.node_id,
-            "endpoint": node.endpoint,
+            "endpoint": security::url(node),
             "zone": (!node.zone.is_empty()).then_some(&node.zone),
             "version": node.version,
             "state": state(node.state()),
@@ -164,6 +165,8 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
             "transaction_aborts": node.transactions.map(|it| it.aborts),
             "log_sync_us": (node.log_sync_us > 0).then_some(node.log_sync_us),
             "clock_ahead_ms": node.clock_ahead_ms,
+            "security": node.security.as_ref().map(security::to_json),
+            "lost_audit_lines": node.lost_audit_lines,
         })
     });
     let counted = cluster.copies.as_ref();
@@ -179,6 +182,7 @@ fn json(cluster: &DescribeClusterResponse, polled: &[serde_json::Value]) -> Resu
         "upgrade_waits_for": cluster.upgrade.as_ref().map(|it| [&it.outdated_node_ids[..], &it.silent_node_ids].concat()),
         "copies_setting": counted.map(|counted| counted.copies_setting).filter(|copies| *copies > 0),
         "clocks_disagree": cluster.clocks_disagree,
+        "enforces_throughput": cluster.enforces_throughput,
         "catalog": counted.and_then(|counted| counted.catalog.as_ref()).map(copies::to_json),
         "tables": tables.map(|tables| tables.iter().map(copies::to_json).collect::<Vec<_>>()),
         "partition_count": cluster.partition_count,
@@ -358,7 +362,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     rows.extend(cluster.nodes.iter().map(|node| {
         [
             node.node_id.to_string(),
-            node.endpoint.clone(),
+            security::url(node),
             if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
             node.version.clone(),
             condition(node),
@@ -372,6 +376,7 @@ fn text(cluster: &DescribeClusterResponse) -> Result<(), Failure> {
     copies::full_disk_warning(cluster).into_iter().try_for_each(print)?;
     drains(cluster).try_for_each(print)?;
     clocks(cluster).into_iter().try_for_each(print)?;
+    security::lines(cluster, stator_machine::wall_ms()).into_iter().try_for_each(print)?;
     transactions(cluster).into_iter().try_for_each(print)?;
     cluster.partitions.iter().filter_map(difference).try_for_each(print)?;
     // Skip the partition summary: without a catalog leader, the answer lists no tables.

@@ -43,4 +43,6 @@ mod reference;
 mod regions;
 #[cfg(feature = "cli")]
 mod released;
+#[cfg(feature = "cli")]
+mod security;
 mod soak_growth;

@@ -1,14 +1,18 @@
 //! The settings of a [`GrpcTransport`].
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_machine::socket::Dialer;
 use stator_model::error::Result;
+use stator_proto::access::Access;
 
 use super::nodes::{Connections, Nodes};
 use super::routes::RouteCache;
 use super::{GrpcTransport, Shared};
-use crate::endpoints::parse_endpoints;
+use crate::AccessKey;
+use crate::endpoints::{has_https, parse_endpoints};
 
 impl GrpcTransport {
     /// Starts to build a transport, which needs at least one endpoint.
@@ -19,6 +23,9 @@ impl GrpcTransport {
             connect_timeout: Duration::from_secs(1),
             direct: true,
             lanes: true,
+            key: None,
+            certs_dir: None,
+            ca_file: None,
         }
     }
 }
@@ -32,12 +39,15 @@ pub struct GrpcTransportBuilder {
     connect_timeout: Duration,
     direct: bool,
     lanes: bool,
+    key: Option<AccessKey>,
+    certs_dir: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
 }
 
 impl GrpcTransportBuilder {
     /// Adds the endpoint of a node, such as `http://127.0.0.1:7400` or `127.0.0.1:7400`, or several
     /// with commas between them. The transport learns the other nodes of the cluster from the first
-    /// one that answers.
+    /// one that answers. If an endpoint has `https://`, all connections use TLS.
     pub fn endpoint(mut self, endpoint: impl Into<String>) -> Self {
         self.endpoints.push(endpoint.into());
         self
@@ -76,20 +86,68 @@ impl GrpcTransportBuilder {
         self
     }
 
+    /// Sets the access key. The transport sends it only with TLS, or to this machine.
+    pub fn access_key(mut self, key: AccessKey) -> Self {
+        self.key = Some(key);
+        self
+    }
+
+    /// Uses TLS, and trusts the authority `ca.crt` in a folder. Without an access key, the client
+    /// is the administrator of `admin.crt` and `admin.key`, if the folder has them.
+    pub fn certs_dir(mut self, dir: impl Into<PathBuf>) -> Self {
+        self.certs_dir = Some(dir.into());
+        self
+    }
+
+    /// Uses TLS, and trusts the authorities in a PEM file. By default, `https://` trusts those of
+    /// the operating system.
+    pub fn ca_file(mut self, file: impl Into<PathBuf>) -> Self {
+        self.ca_file = Some(file.into());
+        self
+    }
+
     /// Builds the transport. It connects on first use.
     ///
     /// # Errors
-    /// `ValidationException` if there is no endpoint, or one is invalid.
+    /// `ValidationException` if there is no endpoint or one is invalid, if a certificate cannot be
+    /// read, or if the access key would cross a network without TLS.
     pub fn build(self) -> Result<GrpcTransport> {
+        self.build_with(self.access()?)
+    }
+
+    pub(crate) fn build_with(&self, access: Access) -> Result<GrpcTransport> {
         let endpoints: Vec<_> =
             self.endpoints.iter().flat_map(|given| parse_endpoints(given)).collect();
         let connections = Connections {
             channels: self.channels_per_node,
             lanes: if self.lanes { self.channels_per_node } else { 0 },
             timeout: self.connect_timeout,
+            access,
         };
         let nodes = Nodes::new(&endpoints, connections)?;
         let routes = RouteCache::default();
         Ok(GrpcTransport { shared: Arc::new(Shared { nodes, routes, direct: self.direct }) })
+    }
+
+    /// Reads the certificates.
+    pub(crate) fn access(&self) -> Result<Access> {
+        let has_files = self.certs_dir.is_some() || self.ca_file.is_some();
+        let uses_tls = has_files || self.endpoints.iter().any(|given| has_https(given));
+        let dialer = if uses_tls { self.tls_dialer()? } else { Dialer::default() };
+        Ok(Access::new(dialer, self.key.clone().map(|key| key.0)))
+    }
+
+    #[cfg(feature = "tls")]
+    fn tls_dialer(&self) -> Result<Dialer> {
+        let dir = self.certs_dir.as_deref();
+        let tls = stator_tls::ClientTls::new(self.ca_file.as_deref(), dir, self.key.is_none());
+        tls.map(Dialer::new).map_err(|error| stator_model::Error::validation(error.to_string()))
+    }
+
+    #[cfg(not(feature = "tls"))]
+    fn tls_dialer(&self) -> Result<Dialer> {
+        let why =
+            "https:// and certificates need the feature \"tls\" of stator-client or stator-db";
+        Err(stator_model::Error::validation(why))
     }
 }

@@ -5,29 +5,34 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_model::error::Result;
+use stator_proto::operation::Effect;
 use stator_proto::v1;
 
 use super::GrpcTransport;
 use super::nodes::Node;
 
 /// The time that a node may take to store a setting.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a node may take to remove lost nodes.
 const LOST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Calls a method on any node. All methods in this file can be repeated, so the next node is tried
-/// after a timeout.
+/// Calls a method on any node. The next node is tried after a timeout, unless the effect is `Write`,
+/// which marks a call that cannot be repeated.
 macro_rules! call {
-    ($transport:ident.$method:ident($message:expr), $timeout:expr) => {{
+    ($transport:ident.$method:ident($message:expr), $timeout:expr) => {
+        call!($transport.$method($message), $timeout, Effect::Read)
+    };
+    ($transport:ident.$method:ident($message:expr), $timeout:expr, $effect:expr) => {{
         let message = $message;
         let call = |node: Arc<Node>| {
             let mut request = tonic::Request::new(Clone::clone(&message));
             request.set_timeout($timeout);
             async move { Ok(node.client().await?.$method(request).await) }
         };
-        $transport.shared.call_any_node($timeout, call).await
+        $transport.shared.call_nodes($effect, $timeout, call).await
     }};
 }
+pub(super) use call;
 
 impl GrpcTransport {
     /// Like [`describe_cluster`](Self::describe_cluster), but gives each node this long. A node

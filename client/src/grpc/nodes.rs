@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use stator_model::error::{Error, Result};
+use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::lane::caller::Lane;
 use stator_proto::metadata::MESSAGE_BYTES_MAX;
@@ -42,12 +43,13 @@ pub(super) struct Nodes {
 }
 
 /// Settings for the connections to each node.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Connections {
     pub(super) channels: usize,
     pub(super) lanes: usize,
     /// The timeout for connecting.
     pub(super) timeout: Duration,
+    pub(super) access: Access,
 }
 
 impl Nodes {
@@ -57,7 +59,7 @@ impl Nodes {
         }
         let seeds = endpoints
             .iter()
-            .map(|endpoint| Node::new(endpoint, connections).map(Arc::new))
+            .map(|endpoint| Node::new(endpoint, &connections).map(Arc::new))
             .collect::<Result<_>>()?;
         Ok(Self { seeds, discovered: Mutex::default(), turn: AtomicUsize::new(0), connections })
     }
@@ -98,7 +100,7 @@ impl Nodes {
         if let Some(node) = discovered.get(endpoint) {
             return Some(Arc::clone(node));
         }
-        let node = Node::new(endpoint, self.connections).ok()?;
+        let node = Node::new(endpoint, &self.connections).ok()?;
         let node = Arc::new(node);
         if discovered.len() >= NODES_MAX {
             discovered.clear();
@@ -138,8 +140,12 @@ impl Iterator for Candidates<'_> {
 /// A node and its connections, which are opened on demand.
 #[derive(Debug)]
 pub(super) struct Node {
+    /// The endpoint as routes have it.
     endpoint: String,
+    /// The endpoint for messages, which has `https://` with TLS.
+    url: String,
     address: Endpoint,
+    access: Access,
     /// The timeout for opening a lane.
     lane_timeout: Duration,
     channels: Vec<Mutex<Option<Channel>>>,
@@ -166,8 +172,8 @@ struct Health {
 }
 
 impl Node {
-    fn new(endpoint: &str, connections: Connections) -> Result<Self> {
-        let Connections { channels, lanes, timeout } = connections;
+    fn new(endpoint: &str, connections: &Connections) -> Result<Self> {
+        let Connections { channels, lanes, timeout, ref access } = *connections;
         let address = Endpoint::from_shared(endpoint.to_owned()).map_err(|error| {
             Error::validation(format!("invalid endpoint {endpoint:?}: {error}"))
         })?;
@@ -176,6 +182,12 @@ impl Node {
         {
             let text = format!("invalid endpoint {endpoint:?}: expected http://HOST:PORT");
             return Err(Error::validation(text));
+        }
+        let is_plain = access.dialer.is_bare();
+        if is_plain && access.token.is_some() && !address.uri().host().is_some_and(is_loopback) {
+            return Err(Error::validation(format!(
+                "the access key is not sent to {endpoint} without TLS: use https://, or give the cluster's certificates"
+            )));
         }
         let address = address
             .connect_timeout(timeout)
@@ -188,7 +200,9 @@ impl Node {
             .http2_max_header_list_size(HEADERS_BYTES_MAX);
         Ok(Self {
             endpoint: endpoint.to_owned(),
+            url: endpoint.replacen("http", if is_plain { "http" } else { "https" }, 1),
             address,
+            access: access.clone(),
             lane_timeout: 2 * timeout,
             channels: (0..channels).map(|_| Mutex::new(None)).collect(),
             lanes: (0..lanes).map(|_| Mutex::default()).collect(),
@@ -199,6 +213,10 @@ impl Node {
 
     pub(super) fn endpoint(&self) -> &str {
         &self.endpoint
+    }
+
+    pub(super) fn url(&self) -> &str {
+        &self.url
     }
 
     /// Returns the first lane with spare capacity, or else the last open one, so that calls share
@@ -271,7 +289,8 @@ impl Node {
 
     fn channel(&self, slot: &Mutex<Option<Channel>>) -> Channel {
         let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
-        slot.get_or_insert_with(|| Channel::connect_lazy(self.address.clone())).clone()
+        slot.get_or_insert_with(|| Channel::connect_lazy_with(self.address.clone(), &self.access))
+            .clone()
     }
 
     /// Records that the node answered.
@@ -299,6 +318,11 @@ impl Node {
     }
 }
 
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host == "localhost" || address.is_ok_and(|address| address.to_canonical().is_loopback())
+}
+
 /// A task that opens a lane. If the task fails or is cancelled, its destructor sets the time of the
 /// next attempt.
 struct OpenLaneTask {
@@ -309,10 +333,10 @@ struct OpenLaneTask {
 impl OpenLaneTask {
     async fn run(self) {
         let uri = self.node.address.uri();
-        let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80));
-        // IPv6 addresses have brackets in a URI, but not in a socket address.
-        let host = host.trim_matches(['[', ']']);
-        let opened = timeout(self.node.lane_timeout, Lane::open(host, port)).await;
+        let address =
+            format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(80));
+        let opened =
+            timeout(self.node.lane_timeout, Lane::open_with(&address, &self.node.access)).await;
         let mut slot = self.node.lock_lane(self.turn);
         match opened {
             Ok(Ok(lane)) => *slot = LaneSlot { lane: Some(Arc::new(lane)), ..LaneSlot::default() },

@@ -310,7 +310,8 @@ async fn unreachable_nodes_have_their_own_error() {
 #[test]
 fn endpoints_are_checked() {
     assert!(GrpcTransport::builder().build().is_err());
-    for endpoint in ["", "127.0.0.1", "https://a:1", "http://", "h ttp://a", "a b:1", ":"] {
+    for endpoint in ["", "127.0.0.1", "ftp://a:1", "https://", "http://", "h ttp://a", "a b:1", ":"]
+    {
         let built = GrpcTransport::builder().endpoint(endpoint).build();
         assert!(built.is_err(), "{endpoint:?} was accepted");
     }

@@ -21,12 +21,14 @@ pub use decoders::*;
 pub use files::files;
 pub use peers::peers;
 pub use replicas::replicas;
+pub use stator_proto::access::fuzz_greeting as greetings;
+pub use stator_proto::policy::fuzz_policy as policies;
 
 /// A fuzz target.
 pub type Target = fn(&[u8]);
 
 /// All targets, by the name of their binary and corpus folder.
-pub const ALL: [(&str, Target); 30] = [
+pub const ALL: [(&str, Target); 32] = [
     ("items", items),
     ("values", values),
     ("numbers", numbers),
@@ -54,6 +56,8 @@ pub const ALL: [(&str, Target); 30] = [
     ("files", files),
     ("dynamodb", dynamodb),
     ("signatures", signatures),
+    ("policies", policies),
+    ("greetings", greetings),
     ("clients", clients),
     ("peers", peers),
     ("replicas", replicas),

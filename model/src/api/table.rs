@@ -299,6 +299,12 @@ macro_rules! with_operations {
                 SetNodeState: ChangeCluster,
                 RemoveLostNodes: ChangeCluster,
                 SetClusterCopies: ChangeCluster,
+                SetThroughputEnforcement: ChangeCluster,
+                CreateKey: ChangeCluster,
+                ChangeKey: ChangeCluster,
+                ListKeys: ReadCluster,
+                RevokeCertificate: ChangeCluster,
+                RequireTls: ChangeCluster,
             }
         }
     };

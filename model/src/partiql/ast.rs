@@ -1,8 +1,9 @@
 //! The syntax tree of a PartiQL statement. Each `?` is already replaced by the value of its
 //! parameter.
 
-use crate::api::ReturnValues;
+use crate::api::{OperationKind, ReturnValues};
 use crate::expr::path::Path;
+use crate::policy::{Keys, Need};
 use crate::value::{AttributeValue, Item};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -13,7 +14,23 @@ pub(super) enum Statement {
     Delete(Delete),
 }
 
+impl Select {
+    pub(super) fn need<'a>(&'a self, keys: Keys<'a>) -> Need<'a> {
+        Need::of_statement(OperationKind::Query, &self.table, self.index.as_deref(), keys)
+    }
+}
+
 impl Statement {
+    pub(super) fn need<'a>(&'a self, keys: Keys<'a>) -> Need<'a> {
+        let kind = match self {
+            Self::Select(select) => return select.need(keys),
+            Self::Insert(_) => OperationKind::PutItem,
+            Self::Update(_) => OperationKind::UpdateItem,
+            Self::Delete(_) => OperationKind::DeleteItem,
+        };
+        Need::of_statement(kind, self.table(), None, keys)
+    }
+
     pub(super) fn table(&self) -> &str {
         match self {
             Self::Select(select) => &select.table,

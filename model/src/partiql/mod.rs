@@ -56,6 +56,7 @@ pub use plan::{Plan, ReadOptions, StatementAnswer};
 pub use transaction::{TransactPlan, TransactStatement};
 
 use crate::error::{Error, Result};
+use crate::policy::{Keys, Need};
 use crate::value::AttributeValue;
 
 /// A parsed statement.
@@ -87,5 +88,12 @@ impl Statement {
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(self.0, ast::Statement::Select(_))
+    }
+
+    /// The permission that the statement needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn need(&self) -> Need<'_> {
+        self.0.need(Keys::InStatement(self))
     }
 }

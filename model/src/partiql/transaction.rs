@@ -5,6 +5,7 @@ use super::parser::{self, Parsed};
 use crate::api::validate::check_value;
 use crate::api::{GetItem, TransactAction};
 use crate::error::{CancellationCode, CancellationReason, Result};
+use crate::policy::{Keys, Need};
 use crate::value::AttributeValue;
 
 /// A parsed statement of `ExecuteTransaction`.
@@ -64,6 +65,17 @@ impl TransactStatement {
     #[must_use]
     pub const fn is_read(&self) -> bool {
         matches!(self.0, Parsed::Plain(ast::Statement::Select(_)))
+    }
+
+    /// The permission that the statement needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn need(&self) -> Need<'_> {
+        let keys = Keys::InTransaction(self);
+        match &self.0 {
+            Parsed::Plain(statement) => statement.need(keys),
+            Parsed::Exists(select) => select.need(keys),
+        }
     }
 
     /// Converts the cancellation reason of the planned action to the statement's.

@@ -13,13 +13,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use stator_machine::net::{OwnedReadHalf, OwnedWriteHalf, TcpStream};
+use stator_machine::net::TcpStream;
+use stator_machine::socket::{Dialer, ReadHalf, Socket, WriteHalf};
 use stator_model::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
+use crate::access::{self, Access};
 use crate::lane::{
     self, ALIVE_EVERY, CALLS_MAX, FORWARD_HELLO, FORWARDS_MAX, HELLO, Kind, Next, Reply,
 };
@@ -235,29 +237,43 @@ impl Lane {
     /// The connection attempt fails, or the server does not support lanes.
     pub async fn open(host: &str, port: u16) -> io::Result<Self> {
         let stream = TcpStream::connect(host, port).await?;
-        Self::start(stream, &HELLO, CALLS_MAX, lane::FRAME_BYTES_MAX).await
+        stream.set_nodelay(true)?;
+        Self::start(stream.into(), &HELLO, CALLS_MAX, lane::FRAME_BYTES_MAX).await
+    }
+
+    /// Opens a lane to the node at `HOST:PORT`, with the client's TLS and access key.
+    ///
+    /// # Errors
+    /// The connection attempt fails, or the node refuses the client.
+    pub async fn open_with(address: &str, access: &Access) -> io::Result<Self> {
+        let stream = access.dialer.connect(address).await?;
+        // Older nodes know only the first greeting.
+        let is_plain = access.dialer.is_bare() && access.token.is_none();
+        let greeting =
+            if is_plain { HELLO.into() } else { access::greeting(access.token.as_ref()) };
+        Self::start(stream, &greeting, CALLS_MAX, lane::FRAME_BYTES_MAX).await
     }
 
     /// Opens a lane for forwarded requests, with the ticket that the other node has issued.
     ///
     /// # Errors
     /// The connection attempt fails, or the node refuses the ticket.
-    pub async fn open_for_node(address: &str, ticket: u64) -> io::Result<Self> {
-        let stream = TcpStream::connect_to(address).await?;
+    pub async fn open_for_node(address: &str, ticket: u64, dialer: &Dialer) -> io::Result<Self> {
+        let stream = dialer.connect(address).await?;
         let greeting = [FORWARD_HELLO, ticket.to_le_bytes()].concat();
         Self::start(stream, &greeting, FORWARDS_MAX, MESSAGE_BYTES_MAX).await
     }
 
     /// Sends `greeting`, whose start the node repeats, and starts the lane's task.
     async fn start(
-        mut stream: TcpStream,
+        mut stream: Socket,
         greeting: &[u8],
         calls_max: usize,
         reply_bytes_max: usize,
     ) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
         let started = Instant::now();
         stream.write_all(greeting).await?;
+        stream.flush().await?;
         let mut hello = [0; HELLO.len()];
         stream.read_exact(&mut hello).await?;
         // Wait for at least three handshake round trips before pinging, so that a distant node does
@@ -355,7 +371,7 @@ impl Drop for Lane {
 }
 
 /// Writes calls until the connection breaks or the lane is dropped.
-async fn send(shared: &Shared, mut stream: OwnedWriteHalf) -> io::Result<()> {
+async fn send(shared: &Shared, mut stream: WriteHalf) -> io::Result<()> {
     let mut calls = BytesMut::new();
     loop {
         shared.write_ready.notified().await;
@@ -364,6 +380,7 @@ async fn send(shared: &Shared, mut stream: OwnedWriteHalf) -> io::Result<()> {
             return Ok(());
         }
         stream.write_all(&calls).await?;
+        stream.flush().await?;
         // Release the memory after many large calls.
         if calls.len() > BUFFER_KEPT {
             calls = BytesMut::new();
@@ -374,11 +391,7 @@ async fn send(shared: &Shared, mut stream: OwnedWriteHalf) -> io::Result<()> {
 
 /// Distributes answers until the connection ends. Returns true if the node sent `Goodbye`. Fails if
 /// the node is silent for too long after a ping.
-async fn receive(
-    shared: &Shared,
-    mut stream: OwnedReadHalf,
-    silence: Duration,
-) -> io::Result<bool> {
+async fn receive(shared: &Shared, mut stream: ReadHalf, silence: Duration) -> io::Result<bool> {
     let mut input = BytesMut::new();
     // When the last unanswered ping was sent.
     let mut silent: Option<Instant> = None;

@@ -10,31 +10,37 @@
 //! to a different network. On loopback, `/metrics` refuses other host names than `localhost`: the
 //! metrics name tables, and a web page could point its own name at 127.0.0.1.
 //!
+//! On a node that requires TLS, `/metrics` needs TLS and the permission `stator:ReadMetrics`. The
+//! other two paths need neither.
+//!
 //! # Bounds
 //! A connection serves one request and is closed after at most ten seconds. At most 32 are open at
-//! once; further ones wait. Request bodies are not read. Only one request gathers metrics at a
+//! once; a further one replaces the oldest. Request bodies are not read. Only one request gathers metrics at a
 //! time.
 
 use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::Router;
 use axum::extract::State;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
+use stator_model::ErrorKind;
+use stator_proto::access::Token;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 
-use self::bounded::BoundedListener;
+use self::connections::Remote;
+use crate::access::AccessControl;
 use crate::metrics::Metrics;
 use crate::runtime::run_blocking;
+use crate::security::Origin;
 
-mod bounded;
+mod connections;
 #[cfg(test)]
 mod tests;
 
@@ -55,10 +61,8 @@ struct Admin {
     /// Held while metrics are gathered.
     gathering: Arc<Mutex<()>>,
     is_on_loopback: bool,
+    access: Option<Arc<AccessControl>>,
 }
-
-/// How long requests in flight may take after shutdown begins.
-const GRACE: Duration = Duration::from_secs(1);
 
 /// Serves the admin port until `shutdown` completes.
 ///
@@ -70,24 +74,22 @@ pub async fn run(
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
+    run_with(None, listener, source, metrics, shutdown).await
+}
+
+/// Like [`run`], with the node's certificates and keys.
+pub(crate) async fn run_with(
+    access: Option<Arc<AccessControl>>,
+    listener: TcpListener,
+    source: Arc<dyn AdminSource>,
+    metrics: Arc<Metrics>,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<()> {
     let is_on_loopback = listener.local_addr()?.ip().is_loopback();
-    let admin = Arc::new(Admin { source, metrics, gathering: Arc::default(), is_on_loopback });
-    let (stopping, mut stopped) = tokio::sync::watch::channel(());
-    let served = axum::serve(BoundedListener::new(listener), router(admin)).with_graceful_shutdown(
-        async move {
-            shutdown.await;
-            drop(stopping);
-        },
-    );
-    let grace = async move {
-        // Wait until shutdown begins, which drops the sender.
-        let _ = stopped.changed().await;
-        tokio::time::sleep(GRACE).await;
-    };
-    tokio::select! {
-        result = served => result,
-        () = grace => Ok(()),
-    }
+    let security = access.as_ref().and_then(|access| access.security.clone());
+    let admin = Admin { source, metrics, gathering: Arc::default(), is_on_loopback, access };
+    connections::serve(listener, router(Arc::new(admin)), security, shutdown).await;
+    Ok(())
 }
 
 fn router(admin: Arc<Admin>) -> Router {
@@ -95,14 +97,7 @@ fn router(admin: Arc<Admin>) -> Router {
         .route("/livez", get(async || "ok\n"))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
-        .layer(axum::middleware::map_response(one_request))
         .with_state(admin)
-}
-
-/// Closes the connection after this response.
-async fn one_request(mut response: Response) -> Response {
-    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    response
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
@@ -124,8 +119,26 @@ fn is_safe_host(host: &HeaderValue) -> bool {
     })
 }
 
-async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
-    if admin.is_on_loopback && !headers.get_all(header::HOST).iter().all(is_safe_host) {
+async fn metrics(
+    State(admin): State<Arc<Admin>>,
+    Extension(Remote(address, transport)): Extension<Remote>,
+    headers: HeaderMap,
+) -> Response {
+    let token = headers.get(header::AUTHORIZATION).and_then(|it| Token::of_header(it.as_bytes()));
+    if let Some(access) = &admin.access
+        && let Err(error) =
+            access.authorize_metrics(Origin { address, transport: &transport }, token.as_ref())
+    {
+        let status = match error.kind() {
+            ErrorKind::UnrecognizedClient => StatusCode::UNAUTHORIZED,
+            ErrorKind::AccessDenied => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        return (status, [(header::WWW_AUTHENTICATE, "Bearer")], format!("{error}\n"))
+            .into_response();
+    }
+    let has_key = admin.access.as_ref().is_some_and(|access| access.is_required());
+    if admin.is_on_loopback && !has_key && !headers.get_all(header::HOST).iter().all(is_safe_host) {
         let why = "on loopback, the header Host must be localhost or an IP address\n";
         return (StatusCode::FORBIDDEN, why).into_response();
     }

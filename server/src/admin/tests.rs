@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::bounded::{CONNECTIONS_MAX, LIFE_MAX};
+use super::connections::{CONNECTIONS_MAX, LIFE_MAX, LIFE_MIN};
 use super::{AdminSource, run};
 use crate::metrics::Metrics;
 
@@ -125,17 +125,18 @@ async fn stalled_connections_are_closed() {
 }
 
 #[tokio::test]
-async fn connections_over_the_limit_wait() {
+async fn a_connection_over_the_limit_soon_replaces_the_oldest() {
     let TestServer { address, .. } = serve().await;
+    let begun = tokio::time::Instant::now();
     let mut silent = Vec::new();
     for _ in 0..CONNECTIONS_MAX {
         silent.push(TcpStream::connect(address).await.expect("connected"));
     }
-    let waiting = tokio::spawn(get(address, "/livez"));
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    assert!(!waiting.is_finished(), "answered although {CONNECTIONS_MAX} were open");
-    silent.pop();
-    assert_eq!(waiting.await.expect("answered").0, 200);
+    assert_eq!(get(address, "/livez").await.0, 200);
+    assert!(begun.elapsed() >= LIFE_MIN, "answered although {CONNECTIONS_MAX} were open");
+    assert_eq!(silent[0].read(&mut [0]).await.ok(), Some(0));
+    silent[1].write_all(b"GET /livez HTTP/1.1\r\n\r\n").await.expect("sent");
+    assert_eq!(silent[1].read(&mut [0]).await.ok(), Some(1));
 }
 
 #[tokio::test]

@@ -26,6 +26,7 @@ pub(crate) struct Catalog {
     /// Notified when a request waits for the newest format.
     pub(crate) format_wanted: Notify,
     is_format_wanted: AtomicBool,
+    enforces_throughput: AtomicBool,
     written_format: AtomicU32,
     required_format: AtomicU32,
 }
@@ -42,6 +43,7 @@ impl Catalog {
             changed: Notify::new(),
             format_wanted: Notify::new(),
             is_format_wanted: AtomicBool::new(false),
+            enforces_throughput: AtomicBool::new(false),
             written_format: AtomicU32::new(0),
             required_format: AtomicU32::new(0),
         }
@@ -84,6 +86,15 @@ impl Catalog {
     /// Whether a request has needed the newest format.
     pub(crate) fn is_format_wanted(&self) -> bool {
         self.is_format_wanted.load(Ordering::Relaxed)
+    }
+
+    /// Whether the cluster limits tables to their provisioned throughput.
+    pub(crate) fn enforces_throughput(&self) -> bool {
+        self.enforces_throughput.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_enforces_throughput(&self, is_enforced: bool) {
+        self.enforces_throughput.store(is_enforced, Ordering::Relaxed);
     }
 
     pub(crate) fn set_formats(&self, written: u32, required: u32) {

@@ -71,6 +71,11 @@ impl TableCache {
         if is_stale { CachedTable::Stale(table) } else { CachedTable::Fresh(table) }
     }
 
+    /// Returns a cached record, however old it is.
+    pub(crate) fn last_known(&self, name: &str) -> Option<Arc<Table>> {
+        self.read().tables.get(name).map(|entry| entry.table.clone())
+    }
+
     /// Call this before a record is fetched for [`TableCache::insert`].
     pub(crate) fn begin_fetch(&self) -> FetchTicket {
         self.read().ticket

@@ -63,6 +63,11 @@ impl AccessKeys {
         self.0.is_empty()
     }
 
+    /// A list with one key.
+    pub(crate) fn one(id: String, secret: String) -> Self {
+        Self([(id, AccessKey { secret, session_token: None })].into())
+    }
+
     pub(crate) fn get(&self, id: &str) -> Option<&AccessKey> {
         self.0.get(id)
     }

@@ -30,8 +30,7 @@ pub struct PartialConfig {
 
     /// Listen on this address for clients and other nodes [default: 127.0.0.1:7400]
     ///
-    /// An address that other machines can reach needs --insecure: connections are neither encrypted
-    /// nor authenticated.
+    /// An address that other machines can reach needs --certs-dir, or else --insecure.
     #[cfg_attr(feature = "cli", arg(long, value_name = "IP:PORT", value_parser = parse::<SocketAddr>))]
     pub listen: Option<SocketAddr>,
 
@@ -56,9 +55,9 @@ pub struct PartialConfig {
     /// Accept requests of DynamoDB's API only if a key in this file has signed them; the format is
     /// that of ~/.aws/credentials
     ///
-    /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. Without
-    /// keys, the API accepts all credentials. Keys do not protect the port of --listen against gRPC
-    /// clients such as `stator` itself. SIGHUP makes the node read the file again.
+    /// One key can also be given as STATOR_ACCESS_KEY_ID and STATOR_SECRET_ACCESS_KEY. These keys
+    /// may do everything in that API. Only --certs-dir also keeps out gRPC clients such as `stator`
+    /// itself. SIGHUP makes the node read the file again.
     #[cfg_attr(feature = "cli", arg(long, value_name = "FILE", value_parser = parse::<PathBuf>))]
     pub access_keys: Option<PathBuf>,
 
@@ -68,6 +67,28 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub require_signed_bodies: Option<bool>,
+
+    /// Require TLS, and a key or a certificate of each caller; the folder has ca.crt, node.crt,
+    /// node.key and cluster.secret
+    ///
+    /// `stator cert create` writes such folders. The node reloads certificates that change.
+    #[cfg_attr(feature = "cli", arg(long, value_name = "DIR", value_parser = parse::<PathBuf>))]
+    pub certs_dir: Option<PathBuf>,
+
+    /// Record changes and refused callers in this file, or `off` [default: with --certs-dir,
+    /// audit.log in --data-dir]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "FILE|off", value_parser = parse::<PathBuf>))]
+    pub audit_log: Option<PathBuf>,
+
+    /// Also record who reads and writes the items of which table [default: false]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true", value_parser = parse::<bool>))]
+    pub audit_items: Option<bool>,
+
+    /// Limit the disk space of the audit log and its four older files; at least 1MiB [default:
+    /// 100MiB]
+    #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
+    pub audit_budget: Option<ByteSize>,
 
     /// Allow web pages of these origins to use DynamoDB's API, as in http://localhost:3000, or '*'
     /// for all
@@ -170,10 +191,10 @@ pub struct PartialConfig {
     #[cfg_attr(feature = "cli", arg(long, value_name = "HOW", value_parser = parse::<ReadMode>))]
     pub reads: Option<ReadMode>,
 
-    /// Allow addresses that other machines can reach [default: false]
+    /// Serve connections without TLS and callers without a key, on any address [default: false]
     ///
-    /// Connections are neither encrypted nor authenticated: everybody who can reach the port can
-    /// read and write all data.
+    /// Everybody who can reach the port can read and write all data. With --certs-dir, this lasts
+    /// until `stator cert require-tls`.
     #[cfg_attr(feature = "cli", arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub insecure: Option<bool>,
@@ -265,7 +286,7 @@ macro_rules! settings {
 settings! {
     data_dir listen advertise admin_listen http_listen access_keys cors initial_nodes join peer_address zone region engine memory log_budget log_segment
     min_free snapshot_rate scrub_rate replace_after stream_retention change_log_budget reads insecure rebuild_engine log_format log_filter slow_request request_timeout max_connections
-    max_in_flight_requests accept_data_loss require_signed_bodies
+    max_in_flight_requests accept_data_loss require_signed_bodies certs_dir audit_log audit_items audit_budget
     table_partitions query_threads
 }
 
@@ -348,6 +369,10 @@ impl PartialConfig {
     fn build_with(self, variables: &[(String, String)]) -> Result<NodeConfig, ConfigError> {
         let defaults = NodeConfig::default();
         let listen = self.listen.unwrap_or(defaults.listen);
+        let data_dir = self.data_dir.unwrap_or(defaults.data_dir);
+        let audit_items = self.audit_items.unwrap_or(defaults.audit_items);
+        let is_audited = self.certs_dir.is_some() || audit_items;
+        let audit_log = self.audit_log.or_else(|| is_audited.then(|| data_dir.join("audit.log")));
         let mut config = NodeConfig {
             listen,
             admin_listen: admin_listen(self.admin_listen, listen)?,
@@ -362,7 +387,13 @@ impl PartialConfig {
                 .require_signed_bodies
                 .unwrap_or(defaults.require_signed_bodies),
             cors: self.cors.unwrap_or_default(),
-            data_dir: self.data_dir.unwrap_or(defaults.data_dir),
+            certs_dir: self.certs_dir,
+            audit_log: audit_log.filter(|file| file != Path::new("off")),
+            audit_items,
+            audit_budget: self.audit_budget.unwrap_or(defaults.audit_budget),
+            enforces_throughput: defaults.enforces_throughput,
+            anonymous_rate: defaults.anonymous_rate,
+            data_dir,
             advertise: self.advertise,
             initial_nodes: self.initial_nodes.unwrap_or_default(),
             join: self.join.unwrap_or_default(),

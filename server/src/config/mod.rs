@@ -27,6 +27,7 @@ pub use self::names::{check_variables, ignored_variables};
 pub(crate) use self::validate::{is_address, is_name};
 pub use self::value::{
     AdminListen, ByteSize, LogFormat, PeerAddress, ReadMode, ReplaceAfter, engine_name,
+    parse_duration,
 };
 
 mod access_keys;
@@ -74,6 +75,19 @@ pub struct NodeConfig {
     pub access_keys: AccessKeys,
     /// Whether to refuse requests whose signature does not cover their body.
     pub require_signed_bodies: bool,
+    /// The folder of the node's certificates. With it, the node uses TLS and the catalog's keys.
+    pub certs_dir: Option<PathBuf>,
+    /// The file of the audit log, if there is one.
+    pub audit_log: Option<PathBuf>,
+    /// Whether the audit log also has the requests for items.
+    pub audit_items: bool,
+    /// The limit for the disk space of the audit log.
+    pub audit_budget: ByteSize,
+    /// Whether to enforce provisioned throughput whatever the cluster says. Only servers for tests
+    /// set it.
+    pub enforces_throughput: bool,
+    /// The most requests per second of all anonymous callers, or 0. Only servers for tests set it.
+    pub anonymous_rate: u32,
     /// The origins of web pages that may use DynamoDB's API, as in `http://localhost:3000`.
     pub cors: Vec<String>,
     /// The nodes that create a cluster together, `host:port`, this one included; empty for a single
@@ -110,8 +124,8 @@ pub struct NodeConfig {
     pub change_log_budget: ByteSize,
     /// How strongly consistent reads are served.
     pub reads: ReadMode,
-    /// Whether to allow addresses that other machines can reach, although connections are not
-    /// protected.
+    /// Whether to serve connections without TLS and anonymous callers, although other machines can
+    /// reach the node or it has certificates.
     pub insecure: bool,
     /// Whether to rebuild the engine from the other nodes.
     pub rebuild_engine: bool,
@@ -155,6 +169,12 @@ impl Default for NodeConfig {
             http_listen: None,
             access_keys: AccessKeys::default(),
             require_signed_bodies: false,
+            certs_dir: None,
+            audit_log: None,
+            audit_items: false,
+            audit_budget: ByteSize::mib(100),
+            enforces_throughput: false,
+            anonymous_rate: 0,
             cors: Vec::new(),
             initial_nodes: Vec::new(),
             join: Vec::new(),

@@ -10,11 +10,11 @@ use super::layers::NAMES;
 /// The prefix of all variables.
 const VARIABLE: &str = "STATOR_";
 /// Variables that are not settings of a node: its file of settings, an access key, the endpoints
-/// for commands, and in builds for tests the file of simulated faults.
+/// and the key for commands, and in builds for tests the file of simulated faults.
 const OTHER_VARIABLES: &[&str] = if cfg!(feature = "faults") {
-    &["config", "access_key_id", "secret_access_key", "endpoints", "faults"]
+    &["config", "access_key_id", "secret_access_key", "endpoints", "key_file", "profile", "faults"]
 } else {
-    &["config", "access_key_id", "secret_access_key", "endpoints"]
+    &["config", "access_key_id", "secret_access_key", "endpoints", "key_file", "profile"]
 };
 
 /// Selects the variables with the prefix that are not empty. Each item is the whole name, the name
@@ -112,7 +112,7 @@ fn is_platform_variable(name: &str, text: &str) -> bool {
     service || port || (ends(&["PORT"]) && text.contains("://"))
 }
 
-/// Whether the name is a TLS setting. Stator does not support TLS.
+/// Whether the name looks like a setting for TLS.
 fn is_encryption(name: &str) -> bool {
     name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("tls"))
 }
@@ -120,7 +120,7 @@ fn is_encryption(name: &str) -> bool {
 /// Refuses a setting for encryption: ignoring it would suggest that connections are protected.
 fn encryption(name: &str) -> ConfigError {
     ConfigError::text(format!(
-        "unknown setting {name}: Stator does not support encryption. Leave it out, and listen only on loopback or in a private network"
+        "unknown setting {name}: for TLS, put the certificates into a folder and set certs_dir"
     ))
 }
 

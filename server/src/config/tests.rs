@@ -43,6 +43,10 @@ fn a_file_sets_everything() {
         listen = "0.0.0.0:7500"
         advertise = "db1.example:7500"
         require_signed_bodies = true
+        certs_dir = "/etc/stator"
+        audit_log = "/var/log/audit"
+        audit_items = true
+        audit_budget = "1GiB"
         admin_listen = "127.0.0.1:9000"
         http_listen = "127.0.0.1:8000"
         cors = ["http://localhost:3000"]
@@ -103,6 +107,12 @@ fn a_file_sets_everything() {
         reads: ReadMode::ReadIndex,
         insecure: true,
         require_signed_bodies: true,
+        certs_dir: Some("/etc/stator".into()),
+        audit_log: Some("/var/log/audit".into()),
+        audit_items: true,
+        audit_budget: ByteSize::mib(1024),
+        enforces_throughput: false,
+        anonymous_rate: 0,
         rebuild_engine: true,
         accept_data_loss: Some("c0de".into()),
         log_format: LogFormat::Json,
@@ -305,7 +315,7 @@ fn binding_beyond_loopback_needs_insecure() {
 #[test]
 fn tls_settings_are_refused_and_never_suggested() {
     for text in ["[tls]", "[tls]\ncertificate = 'a.pem'", "tls = true", "tls_key = 'b.pem'"] {
-        assert!(refusal(text).contains("does not support encryption"), "{text}");
+        assert!(refusal(text).contains("set certs_dir"), "{text}");
     }
     assert!(!refusal("colour = 1").contains("tls"));
 }

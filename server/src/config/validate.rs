@@ -88,7 +88,7 @@ impl NodeConfig {
     }
 
     fn check_bind(&self, key: &str, address: SocketAddr) -> Checked {
-        if self.insecure || address.ip().to_canonical().is_loopback() {
+        if self.insecure || self.certs_dir.is_some() || address.ip().to_canonical().is_loopback() {
             return Ok(());
         }
         let is_authenticated = key == "http_listen" && !self.access_keys.is_empty();
@@ -96,7 +96,7 @@ impl NodeConfig {
             if is_authenticated { "not encrypted" } else { "neither encrypted nor authenticated" };
         let why = format!(
             "other machines can reach this address, and connections are {lack}; \
-             listen on 127.0.0.1 or [::1], or allow it with insecure = true (--insecure)"
+             set certs_dir (--certs-dir), listen on 127.0.0.1 or [::1], or allow it with insecure = true (--insecure)"
         );
         Err(ConfigError::new(key, address, why))
     }
@@ -187,6 +187,7 @@ impl NodeConfig {
             let why = format!("expected at least four times log_segment, {budget_min}");
             return Err(ConfigError::new("log_budget", self.log_budget, why));
         }
+        at_least("audit_budget", self.audit_budget, ByteSize::mib(1))?;
         at_least("min_free", self.min_free, ByteSize::mib(1))?;
         at_least("snapshot_rate", self.snapshot_rate, ByteSize::mib(1))
     }

@@ -49,6 +49,14 @@ pub(super) fn parse<T: Value>(text: &str) -> Result<T, String> {
     T::parse(text)
 }
 
+/// Reads a time with a unit, as in `250ms` or `1h30m`.
+///
+/// # Errors
+/// The text is no such time. The message says what is expected.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    Value::parse(text)
+}
+
 /// A number of bytes. Text gives a unit: `512MiB`, `1.5Gi`, `2GB`; a bare number is bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ByteSize(u64);

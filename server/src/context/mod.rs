@@ -1,9 +1,11 @@
 //! What a node knows about a request while it serves it: its caller, its id, its deadline, the size
 //! of its answer, and the capacity that it consumes.
 
+mod allowance;
+mod caller;
+mod pinned;
 mod usage;
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,6 +14,9 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::limits::PAGE_BYTES_MAX;
 pub(crate) use stator_replicas::reads::Freshness;
 
+#[cfg(feature = "server")]
+pub(crate) use self::caller::KeyName;
+pub(crate) use self::caller::{Caller, Identity};
 pub(crate) use self::usage::{usage_from_wire, usage_to_wire};
 
 /// How many bytes of the client's largest message are reserved for keys, positions in streams, and
@@ -21,34 +26,6 @@ const RESERVED_BYTES: usize = 128 << 10;
 /// The longest deadline of a request, unless the node's own setting is longer. A request that
 /// waits, for example for a quorum, uses memory and a place in admission control.
 pub(crate) const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// Who has sent a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Caller {
-    /// The program that embeds this node.
-    Embedder,
-    /// A client on the network, with the id of its access key if its signature was verified.
-    Client(Option<Arc<str>>),
-    /// Another cluster.
-    Region,
-    /// Another node of this cluster, which has authorized the original caller itself.
-    Node(NodeId),
-    /// A task of this node.
-    Background,
-}
-
-impl fmt::Display for Caller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Embedder => f.write_str("embedder"),
-            Self::Client(None) => f.write_str("client"),
-            Self::Client(Some(key)) => write!(f, "key:{key}"),
-            Self::Region => f.write_str("region"),
-            Self::Node(node) => write!(f, "node:{node}"),
-            Self::Background => f.write_str("background"),
-        }
-    }
-}
 
 /// The context of a request.
 #[derive(Clone, Debug)]
@@ -79,6 +56,10 @@ pub(crate) struct CallContext {
     answer_bytes_max: usize,
     /// Measures the consumed capacity, if the caller asks for it.
     meter: Option<Arc<usage::Meter>>,
+    /// Set if the request counts against the provisioned throughput of its tables.
+    allowance: Option<Arc<allowance::Allowance>>,
+    /// Set if the caller's permissions may depend on the keys of tables.
+    pinned: Option<Arc<pinned::PinnedTables>>,
 }
 
 /// The partition for which a request was forwarded.
@@ -107,6 +88,8 @@ impl CallContext {
             page_room: None,
             answer_bytes_max: usize::MAX,
             meter: None,
+            allowance: None,
+            pinned: None,
         }
     }
 

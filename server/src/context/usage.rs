@@ -1,5 +1,5 @@
-//! Measures the capacity that a request consumes, if its caller asks for it. Other requests only
-//! pay for checking an `Option`.
+//! Measures the capacity that a request consumes, if its caller asks for it or is charged for it.
+//! Other requests only pay for checking an `Option`.
 //!
 //! The meter is part of the [`CallContext`]. Code that reads or writes items adds their cost to it.
 //! A node that forwards a request receives the numbers with the answer, and adds them. Parts of a
@@ -53,9 +53,10 @@ impl Meter {
 }
 
 impl CallContext {
-    /// Returns the context with a new capacity meter, or without a meter if `level` is `None`.
+    /// Returns the context with a new capacity meter, or without one if `level` is `None` and the
+    /// request is not charged.
     pub(crate) fn with_capacity(self, level: ReturnConsumedCapacity) -> Self {
-        let is_asked = level != ReturnConsumedCapacity::None;
+        let is_asked = level != ReturnConsumedCapacity::None || self.is_charged();
         Self { meter: is_asked.then(|| Meter::new(level)), ..self }
     }
 
@@ -63,8 +64,16 @@ impl CallContext {
     /// unknown.
     pub(crate) fn consumed_capacity(&self) -> Vec<ConsumedCapacity> {
         let Some(meter) = &self.meter else { return Vec::new() };
-        let tables = meter.with(|tables| tables.clone()).unwrap_or_default().into_iter();
+        let tables = self.usage().into_iter();
         tables.filter_map(|(name, usage)| usage.consumed(&name, meter.level)).collect()
+    }
+
+    /// What the request has consumed so far, by table. Empty if that is unknown.
+    pub(crate) fn usage(&self) -> BTreeMap<String, Usage> {
+        self.meter
+            .as_ref()
+            .and_then(|meter| meter.with(|tables| tables.clone()))
+            .unwrap_or_default()
     }
 
     /// How much the caller wants to know about the consumed capacity.

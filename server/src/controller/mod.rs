@@ -14,9 +14,9 @@ mod closing;
 mod comparisons;
 pub(crate) mod indexes;
 pub(crate) mod moves;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) mod region_endpoints;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) mod regions;
 pub(crate) mod replicas;
 

@@ -63,7 +63,13 @@ impl EndpointTask {
     /// The endpoints of a region's nodes, if one of `endpoints` answers as that region.
     async fn nodes_of(&self, region: &RegionRecord, endpoints: &[String]) -> Option<Vec<String>> {
         let request = v1::ListRegionsRequest {};
-        let reply = self.regions.links.call(endpoints, TIMEOUT, request, RemoteNode::list_regions);
+        let reply = self.regions.links.call(
+            &region.name,
+            endpoints,
+            TIMEOUT,
+            request,
+            RemoteNode::list_regions,
+        );
         let own = reply.await.ok()?.answer.regions.into_iter().find(|it| it.is_own)?;
         record_of(own).ok().filter(|it| it.cluster_id == region.cluster_id).map(|it| it.endpoints)
     }

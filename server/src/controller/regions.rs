@@ -198,7 +198,7 @@ impl RegionTask {
         };
         let due: Vec<&RegionRecord> = known.iter().filter(is_other).filter(is_due).collect();
         let sent = &*regions;
-        let answers = due.iter().map(|region| self.send_regions(table, sent, &region.endpoints));
+        let answers = due.iter().map(|region| self.send_regions(table, sent, region));
         let answers = join_all(answers).await;
         let mut is_all = true;
         for (region, answer) in due.into_iter().zip(answers) {
@@ -244,7 +244,7 @@ impl RegionTask {
             // Notify the other regions, and ignore failures: an unreachable region learns of the
             // deletion when it next sends its own list.
             let others = known.iter().filter(is_other);
-            join_all(others.map(|region| self.send_regions(table, &left, &region.endpoints))).await;
+            join_all(others.map(|region| self.send_regions(table, &left, region))).await;
         }
         Ok(false)
     }
@@ -255,7 +255,7 @@ impl RegionTask {
         &self,
         table: &TableRecord,
         regions: &RegionsRecord,
-        endpoints: &[String],
+        to: &RegionRecord,
     ) -> Result<BTreeMap<String, ReplicaRecord>> {
         let request = v1::ShareTableRequest {
             region_name: regions.own.clone(),
@@ -268,7 +268,7 @@ impl RegionTask {
         let reply = self
             .regions
             .links
-            .call(endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
+            .call(&to.name, &to.endpoints, REGION_TIMEOUT, request, RemoteNode::share_table)
             .await?;
         let answer: v1::ShareTableResponse = reply.answer;
         replicas_from_wire(&answer.replicas).ok_or_else(|| {

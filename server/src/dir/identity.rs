@@ -11,7 +11,8 @@ use super::DirError;
 use crate::config::{EngineKind, engine_name};
 
 /// The newest format of `node.toml` and its directory that this version reads. A directory gets it
-/// when it may contain transactions, because older programs would report their records as damage.
+/// when it may contain transactions, which older programs would report as damage, and when its
+/// cluster switches to TLS.
 pub const FORMAT: u64 = 3;
 /// The format that a directory gets when the members of groups may change, for the same reason
 /// (R36).
@@ -116,6 +117,33 @@ pub struct Identity {
     /// The founding replicas of the catalog.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub catalog: Vec<CatalogMember>,
+    /// How far the cluster has switched to TLS. The node never goes back (S10).
+    #[serde(default, skip_serializing_if = "TlsMode::is_optional")]
+    pub tls: TlsMode,
+    /// The serial numbers of revoked certificates. The node needs them before it can read the
+    /// catalog.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked_certificates: Vec<String>,
+}
+
+/// The steps of the switch to TLS, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum TlsMode {
+    /// The node accepts connections with and without TLS, and opens its own without.
+    #[default]
+    Optional,
+    /// It opens its own connections with TLS.
+    Outgoing,
+    /// It also refuses connections without TLS, and anonymous callers.
+    Required,
+}
+
+impl TlsMode {
+    fn is_optional(&self) -> bool {
+        *self == Self::Optional
+    }
 }
 
 impl Identity {
@@ -130,6 +158,8 @@ impl Identity {
             node_id: None,
             lengths: None,
             catalog: Vec::new(),
+            tls: TlsMode::Optional,
+            revoked_certificates: Vec::new(),
         }
     }
 

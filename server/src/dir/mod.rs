@@ -37,7 +37,7 @@ pub use stator_replicas::disk_space::free_bytes;
 
 pub use self::error::DirError;
 pub(crate) use self::identity::MEMBER_CHANGES_FORMAT;
-pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode};
+pub use self::identity::{CatalogMember, FORMAT, Identity, Lengths, Mode, TlsMode};
 use self::lock::DirLock;
 pub(crate) use self::rebuild::ASIDE;
 use crate::config::EngineKind;

@@ -153,7 +153,9 @@ fn cancellation(error: &Error) -> serde_json::Result<Vec<u8>> {
 /// The member that contains an exception's text, as the service model spells it.
 const fn message_member(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::TransactionInProgress | ErrorKind::IdempotentParameterMismatch => "Message",
+        ErrorKind::TransactionInProgress
+        | ErrorKind::IdempotentParameterMismatch
+        | ErrorKind::AccessDenied => "Message",
         _ => "message",
     }
 }
@@ -170,7 +172,9 @@ fn shortened(text: &str) -> Cow<'_, str> {
 fn exception(kind: ErrorKind) -> String {
     let (namespace, name) = match kind {
         ErrorKind::Validation => ("com.amazon.coral.validate", kind.name()),
-        ErrorKind::UnknownOperation => ("com.amazon.coral.service", kind.name()),
+        ErrorKind::UnknownOperation | ErrorKind::UnrecognizedClient | ErrorKind::AccessDenied => {
+            ("com.amazon.coral.service", kind.name())
+        }
         ErrorKind::Throttling => ("com.amazon.coral.availability", kind.name()),
         // DynamoDB has no such error kinds, and reports `InternalServerError` instead.
         ErrorKind::Unavailable | ErrorKind::DeadlineExceeded | ErrorKind::Uncertain => {

@@ -70,7 +70,7 @@ use self::region::GivenArn;
 pub(crate) use self::region::Region;
 use self::table_call::TableCall;
 use crate::context::CallContext;
-use crate::entry::{Action, Entry};
+use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
 
 /// A parsed DynamoDB request.
@@ -162,19 +162,21 @@ impl Call {
     }
 
     fn action(&self, body_bytes: usize) -> Action<'_> {
-        let tables = match &self.work {
+        let about = |table| Scope::Other(Subject { table, ..Subject::default() });
+        let scope = match &self.work {
             Work::Request(request) => return Action::of(request, body_bytes),
-            Work::Constant(_) | Work::Endpoints => Vec::new(),
-            Work::Table(call) => call.request.table_names(),
-            Work::Policy(call) => vec![call.table_name.as_str()],
-            Work::Statement(statement) => vec![statement.table_name()],
-            Work::Statements(batch) => batch.table_names(),
-            Work::Transaction(transaction) => transaction.table_names(),
+            Work::Constant(_) | Work::Endpoints => about(None),
+            Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
+            Work::Table(call) => about(Some(call.request.table_name())),
+            Work::Policy(call) => about(Some(&call.table_name)),
+            Work::Statement(statement) => Scope::Statements(vec![statement.need()]),
+            Work::Statements(batch) => Scope::Statements(batch.needs()),
+            Work::Transaction(transaction) => Scope::Statements(transaction.needs()),
         };
         // A statement that writes may become an update.
         let is_update = self.access() == Access::WriteItems;
         let memory = if is_update { Memory::MessageTwice } else { self.kind.memory() };
-        Action { access: self.access(), memory, ..Action::new(self.kind, tables, body_bytes) }
+        Action { access: self.access(), memory, ..Action::new(self.kind, scope, body_bytes) }
     }
 
     /// Executes the request and writes the answer.

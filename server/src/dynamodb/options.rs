@@ -1,8 +1,8 @@
-//! The settings of a table that Stator stores and returns, but that have no effect: billing,
-//! capacity, table class, encryption and tags.
+//! The settings of a table that Stator stores and returns: billing, capacity, table class,
+//! encryption and tags. Only provisioned capacity can have an effect, see `limits`.
 //!
 //! The settings are stored as JSON in the table's catalog record (`TableRecord::options`), which
-//! only this module reads. Unknown fields are kept in `rest`, and missing ones get defaults, so
+//! only this module writes. Unknown fields are kept in `rest`, and missing ones get defaults, so
 //! that nodes of different versions can update the same record.
 
 mod change;

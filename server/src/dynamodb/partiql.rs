@@ -15,6 +15,7 @@ use serde::Serialize;
 use stator_model::api::{Memory, Request};
 use stator_model::limits::PAGE_BYTES_MAX;
 use stator_model::partiql::{Plan, ReadOptions, Statement};
+use stator_model::policy::Need;
 use stator_model::{EncodedItem, Result};
 use stator_proto::json::{Encoded, TypedItem};
 
@@ -72,8 +73,8 @@ impl Execution {
         self.statement.is_read()
     }
 
-    pub(super) fn table_name(&self) -> &str {
-        self.statement.table_name()
+    pub(super) fn need(&self) -> Need<'_> {
+        self.statement.need()
     }
 
     /// Turns the statement into a request.

@@ -23,6 +23,16 @@ impl NodeParts {
             let answer = match request {
                 // The most frequent request needs no allocation.
                 Request::GetItem(get) => self.service.get_item(get, cx).await.map(Answer::GetItem),
+                #[cfg(feature = "server")]
+                Request::BatchGetItem(batch) if cx.is_charged() => {
+                    let answer = Box::pin(crate::limits::get_allowed(&self.service, batch, cx));
+                    answer.await.map(Answer::BatchGetItem)
+                }
+                #[cfg(feature = "server")]
+                Request::BatchWriteItem(batch) if cx.is_charged() => {
+                    let answer = Box::pin(crate::limits::write_allowed(&self.service, batch, cx));
+                    answer.await.map(Answer::BatchWriteItem)
+                }
                 _ => boxed(self, request, cx).await,
             };
             answer.map_err(|error| request.first_error(error))

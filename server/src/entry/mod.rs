@@ -6,19 +6,34 @@
 //! The listeners for clients have only an [`Entry`], which gives them the node's parts inside
 //! [`Entry::enter`] and nowhere else. So they cannot look up a table before the request is allowed.
 //! The service for other nodes checks their identity, and enters here for forwarded requests.
+//!
+//! `passage` has the steps for callers on the network: their permissions (`permissions`,
+//! `regions`), their limits, and the audit log.
 
+mod action;
 mod dispatch;
+#[cfg(feature = "server")]
+mod passage;
+#[cfg(feature = "server")]
+mod permissions;
+#[cfg(feature = "server")]
+mod regions;
 #[cfg(all(test, feature = "server"))]
 mod tests;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use stator_consensus::NodeId;
-use stator_model::api::{Access, Memory, OperationKind};
+use stator_model::api::{Access, Memory};
 use stator_model::{Answer, Error, Request, Result};
 
+pub(crate) use self::action::Action;
+#[cfg(feature = "server")]
+pub(crate) use self::action::{Scope, Subject};
+#[cfg(feature = "server")]
+use self::passage::Passage;
 use crate::admission::Permit;
 use crate::clock::Clock;
 use crate::config::NodeConfig;
@@ -27,51 +42,6 @@ use crate::metrics::{Metrics, Outcome};
 use crate::parts::NodeParts;
 use crate::state::NodeState;
 use crate::telemetry::{RequestIds, SlowRequest};
-
-/// What a request is about to do.
-pub(crate) struct Action<'a> {
-    /// The operation that the caller has named.
-    pub(crate) kind: OperationKind,
-    /// What this request reads or writes. A statement may do less than its operation can.
-    pub(crate) access: Access,
-    pub(crate) memory: Memory,
-    /// The size of the request's message.
-    pub(crate) bytes: usize,
-    pub(crate) tables: Tables<'a>,
-}
-
-/// The tables of a request.
-pub(crate) enum Tables<'a> {
-    Of(&'a Request),
-    Named(Vec<&'a str>),
-}
-
-impl<'a> Action<'a> {
-    /// The action of a typed request.
-    pub(crate) const fn of(request: &'a Request, bytes: usize) -> Self {
-        Self::with(request.kind(), Tables::Of(request), bytes)
-    }
-
-    /// The action of an operation that has no typed request.
-    pub(crate) const fn new(kind: OperationKind, tables: Vec<&'a str>, bytes: usize) -> Self {
-        Self::with(kind, Tables::Named(tables), bytes)
-    }
-
-    const fn with(kind: OperationKind, tables: Tables<'a>, bytes: usize) -> Self {
-        Self { kind, access: kind.access(), memory: kind.memory(), bytes, tables }
-    }
-
-    /// The names of all tables that the request uses.
-    pub(crate) fn table_names(&self) -> Vec<&'a str> {
-        match &self.tables {
-            Tables::Of(request) => request.table_names(),
-            Tables::Named(names) => names.clone(),
-        }
-    }
-}
-
-/// Decides whether a caller may do something. It returns the error for the caller.
-pub(crate) type Authorizer = Box<dyn Fn(&Caller, &Action<'_>) -> Result<()> + Send + Sync>;
 
 /// The error of a request, in the form of its protocol.
 pub(crate) trait Failure: From<Error> {
@@ -88,13 +58,11 @@ impl Failure for Error {
 /// A node, as its listeners see it.
 pub(crate) struct Entry {
     node: Arc<NodeParts>,
-    /// Without an authorizer, every caller may do everything.
-    authorizer: OnceLock<Authorizer>,
 }
 
 impl Entry {
     pub(crate) fn new(node: Arc<NodeParts>) -> Arc<Self> {
-        Arc::new(Self { node, authorizer: OnceLock::new() })
+        Arc::new(Self { node })
     }
 
     /// Authorizes and admits a request, runs `work`, and records the result.
@@ -116,7 +84,16 @@ impl Entry {
             // A forwarded request counts on the node that the client has called.
             let is_counted = !matches!(cx.caller, Caller::Node(_));
             let counted = is_counted.then(|| node.metrics.operation(action.kind));
-            let result = match self.admit(&action, cx) {
+            #[cfg(feature = "server")]
+            let mut passage = Passage::new(node, &action, cx);
+            #[cfg(feature = "server")]
+            let admitted = match &mut passage {
+                Some(passage) => passage.admit().await,
+                None => node.admission.admit(action.memory, action.bytes),
+            };
+            #[cfg(not(feature = "server"))]
+            let admitted = node.admission.admit(action.memory, action.bytes);
+            let result = match admitted {
                 Ok(_permit) => {
                     if node.tables.has_answered_changes() {
                         self.await_table_changes(&action, cx).await;
@@ -126,6 +103,10 @@ impl Entry {
                 Err(error) => Err(error.into()),
             };
             let outcome = result.as_ref().map_or_else(E::outcome, |_| Outcome::Ok);
+            #[cfg(feature = "server")]
+            if let Some(passage) = &mut passage {
+                passage.outcome = Some(outcome);
+            }
             let took =
                 Duration::from_nanos(node.clock.monotonic_ns().saturating_sub(cx.arrived_ns));
             if let Some(counted) = counted {
@@ -146,13 +127,6 @@ impl Entry {
         cx: &'a CallContext,
     ) -> impl Future<Output = Result<Answer>> {
         self.enter(Action::of(request, bytes), cx, move |node| node.serve(request, cx))
-    }
-
-    fn admit(&self, action: &Action<'_>, cx: &CallContext) -> Result<Permit> {
-        if let Some(authorize) = self.authorizer.get() {
-            authorize(&cx.caller, action)?;
-        }
-        self.node.admission.admit(action.memory, action.bytes)
     }
 
     /// Waits for the answered changes of tables that a request could notice. Requests for items
@@ -191,7 +165,10 @@ impl Entry {
     ) -> CallContext {
         let default = self.config().request_timeout;
         let timeout = timeout.unwrap_or(default).min(default.max(REQUEST_TIME_MAX));
-        self.long_context(caller, request_id, timeout)
+        let cx = self.long_context(caller, request_id, timeout);
+        #[cfg(feature = "server")]
+        let cx = Passage::prepare(&self.node, cx);
+        cx
     }
 
     /// Like [`Entry::context`], for an operation that has its own limit of time.
@@ -224,6 +201,12 @@ impl Entry {
     #[cfg(feature = "server")]
     pub(crate) fn verifier(&self) -> &Arc<crate::signature::Verifier> {
         &self.node.verifier
+    }
+
+    /// Recognizes callers.
+    #[cfg(feature = "server")]
+    pub(crate) fn access(&self) -> &crate::access::AccessControl {
+        &self.node.access
     }
 
     pub(crate) fn clock(&self) -> &dyn Clock {

@@ -1,62 +1,62 @@
-//! Every operation of every protocol meets the authorizer, with its own name and all its tables.
+//! A key without the permission is denied every operation of every protocol. The lists come from
+//! the descriptors and the table of operations, so that no new one can be forgotten (S2).
 
 mod samples;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::PathBuf;
 
 use bytes::Bytes;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use serde_json::{Value, json};
 use stator_catalog::records::TableRecord;
-use stator_model::ErrorKind;
-use stator_model::api::{GetItem, ListTables, PutItem};
+use stator_machine::socket::Dialer;
+use stator_model::api::{GetItem, ListTables, OperationKind, PutItem};
 use stator_model::shape::{OPERATIONS, STREAMS_OPERATIONS, Shape};
+use stator_proto::access::{self, Token};
 use stator_proto::lane::caller::Lane;
 use stator_proto::operation::encode_request;
 use stator_proto::peer::v1 as wire;
-use tokio::net::TcpStream;
+use stator_proto::policy::{Role, policy_of_roles};
+use stator_proto::v1;
+use stator_test_support::secure::{Signed, certificates, client_folder, dialer, exchange};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 use crate::node::{Node, Sockets};
-use crate::testing::{new_table, post};
+use crate::testing::{new_table, wait_until};
 
-const DENIED: &str = "denied";
+const DENIED: &str = "is not authorized to perform";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the authorizer was asked.
-#[derive(Debug)]
-struct Asked {
-    caller: String,
-    kind: OperationKind,
-    access: Access,
-    tables: Vec<String>,
-}
-
-/// A node with one item, whose authorizer denies everything.
+/// A secure node with one item.
 struct Guarded {
     node: Node,
-    address: SocketAddr,
-    asked: Arc<Mutex<Vec<Asked>>>,
-    denies: Arc<AtomicBool>,
+    address: String,
+    /// A key that may use only the table `more`, which comes first in each batch.
+    key: Token,
+    certs: tempfile::TempDir,
+    audit_log: PathBuf,
+    /// The operations that were denied, in order.
+    denied: Vec<String>,
     before: (Vec<Answer>, Option<TableRecord>),
-    _directory: tempfile::TempDir,
 }
 
 impl Guarded {
     async fn start() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let (port, data_dir) = (([127, 0, 0, 1], 0).into(), directory.path().join("node"));
+        let (certs, port) = (certificates(), ([127, 0, 0, 1], 0).into());
+        let audit_log = certs.path().join("audit.log");
         let config = NodeConfig {
             listen: port,
             admin_listen: Some(port),
-            data_dir,
+            data_dir: certs.path().join("node"),
+            certs_dir: Some(certs.path().to_owned()),
+            audit_log: Some(audit_log.clone()),
             ..NodeConfig::default()
         };
         let sockets = Sockets::bind(&config).await.expect("ports");
-        let address = sockets.address().expect("an address");
+        let address = sockets.address().expect("an address").to_string();
         let node = Node::serve(config, sockets).await.expect("starts");
         node.wait_ready(PATIENCE).await.expect("ready");
         let item = stator_model::EncodedItem::encode(&samples::item("kept"));
@@ -64,40 +64,45 @@ impl Guarded {
         for request in [Request::from(new_table("songs")), put.into()] {
             node.call(&request, "test".into(), Some(PATIENCE)).await.expect("done");
         }
-        let before = contents(&node).await;
-        let (asked, denies) = (Arc::<Mutex<Vec<_>>>::default(), Arc::new(AtomicBool::new(true)));
-        let (list, is_on) = (asked.clone(), denies.clone());
-        let authorizer: Authorizer = Box::new(move |caller, action| {
-            if !is_on.load(Ordering::SeqCst) {
-                return Ok(());
-            }
-            let tables = action.table_names().into_iter().map(str::to_owned).collect();
-            let (caller, Action { kind, access, .. }) = (caller.to_string(), action);
-            list.lock().expect("no panic").push(Asked {
-                caller,
-                kind: *kind,
-                access: *access,
-                tables,
-            });
-            Err(Error::new(ErrorKind::Validation, DENIED))
-        });
-        assert!(node.entry.authorizer.set(authorizer).is_ok());
-        Self { node, address, asked, denies, before, _directory: directory }
+        let policy = policy_of_roles(&[Role::Admin], &["more".to_owned()]);
+        let request = v1::CreateKeyRequest { name: "narrow".into(), policy, rate: 0 };
+        let cx = node.inner.service.background_context(PATIENCE);
+        let made = node.inner.access.create_key(request, &cx).await.expect("a key");
+        assert!(!format!("{made:?}").contains(&made.secret_access_key));
+        let key = Token::new(&made.key.expect("a key").access_key_id, &made.secret_access_key);
+        let (key, before) = (key.expect("valid"), contents(&node).await);
+        Self { node, address, key, certs, audit_log, denied: Vec::new(), before }
     }
 
-    /// Checks that the authorizer was asked exactly once since the last call.
+    fn dialer(&self) -> Dialer {
+        dialer(self.certs.path(), false)
+    }
+
     #[track_caller]
-    fn was_asked(&self, caller: &str, operation: &str) -> Access {
-        let asked = std::mem::take(&mut *self.asked.lock().expect("no panic"));
-        let [asked] = &asked[..] else { panic!("{operation}: {asked:?}") };
-        assert_eq!((&*asked.caller, asked.kind.name()), (caller, operation));
-        assert_eq!(asked.tables, samples::tables_of(asked.kind), "{operation}");
-        asked.access
+    fn assert_denied(&mut self, operation: &str, answer: &str) {
+        assert!(answer.contains(DENIED) && !answer.contains("kept"), "{operation}: {answer}");
+        self.denied.push(operation.to_owned());
     }
 
-    async fn assert_unchanged(self) {
-        self.denies.store(false, Ordering::SeqCst);
+    /// Checks that nothing has changed, and that the audit log has each denial with its tables.
+    async fn finish(self) {
         assert_eq!(contents(&self.node).await, self.before);
+        let metrics = &self.node.inner.metrics.access;
+        let count = || metrics.audit_lines.get() + metrics.lost_audit_lines.get();
+        wait_until("the audit log", || count() == self.denied.len() as u64).await;
+        assert_eq!(metrics.denied.get(), count());
+        let mut denied = self.denied.iter();
+        for line in std::fs::read_to_string(&self.audit_log).expect("read").lines() {
+            let line: Value = serde_json::from_str(line).expect("JSON");
+            let name =
+                denied.nth(line["lost_before"].as_u64().unwrap_or(0) as usize).expect("a call");
+            let tables = samples::tables_of(OperationKind::from_name(name).expect(name));
+            assert_eq!(
+                [&line["caller"], &line["operation"], &line["result"]],
+                ["key:narrow", name, "denied"]
+            );
+            assert_eq!(line.get("tables").unwrap_or(&json!([])), &json!(tables), "{name}");
+        }
         self.node.shutdown().await;
     }
 
@@ -105,27 +110,44 @@ impl Guarded {
     async fn http(&self, operation: &str, body: &str, is_plain: bool) -> String {
         let api =
             if STREAMS_OPERATIONS.contains(&operation) { "DynamoDBStreams" } else { "DynamoDB" };
-        let connection = if is_plain { "keep-alive" } else { "close" };
-        post(self.address, &format!("{api}_20120810.{operation}"), body, connection).await
+        let (key, target) =
+            ((self.key.id(), self.key.secret()), &format!("{api}_20120810.{operation}"));
+        let request = Signed { key, target, body, covers_body: true };
+        let text = request.text(if is_plain { "keep-alive" } else { "close" });
+        exchange(&self.dialer(), &self.address, &text).await
     }
 
     /// Calls a gRPC method that must send no message, and returns the text of its status.
-    async fn grpc(&self, path: &str, message: &[u8]) -> String {
-        let stream = TcpStream::connect(self.address).await.expect("connected");
+    async fn grpc(&self, dialer: &Dialer, path: &str, message: &[u8]) -> String {
+        let stream = dialer.connect(&self.address).await.expect("connected");
         let (mut client, connection) = h2::client::handshake(stream).await.expect("HTTP/2");
         tokio::spawn(connection);
-        let request = axum::http::Request::post(format!("http://node{path}"));
-        let request = request.header("content-type", "application/grpc").body(()).expect("valid");
-        let (response, mut body) = client.send_request(request, false).expect("sent");
+        let request = axum::http::Request::post(format!("http://node{path}"))
+            .header("authorization", format!("Bearer {}:{}", self.key.id(), self.key.secret()))
+            .header("content-type", "application/grpc");
+        let (response, mut body) =
+            client.send_request(request.body(()).expect("valid"), false).expect("sent");
         let length = u32::try_from(message.len()).expect("short").to_be_bytes();
         body.send_data(Bytes::from([&[0][..], &length, message].concat()), true).expect("sent");
         let (head, mut body) = response.await.expect("a response").into_parts();
-        while let Some(data) = body.data().await {
-            assert!(data.expect("read").is_empty(), "{path}");
+        let mut headers = head.headers;
+        if !headers.contains_key("grpc-message") {
+            while let Some(data) = body.data().await {
+                assert!(data.expect("read").is_empty(), "{path}");
+            }
+            headers = body.trailers().await.expect("read").expect(path);
         }
-        let headers = body.trailers().await.expect("read").unwrap_or(head.headers);
-        headers["grpc-message"].to_str().expect("a text").to_owned()
+        headers["grpc-message"].to_str().expect("a text").replace("%20", " ")
     }
+}
+
+/// The names of the services and their methods.
+fn methods() -> Vec<(String, String)> {
+    let files = FileDescriptorSet::decode(stator_proto::FILE_DESCRIPTOR_SET).expect("valid").file;
+    let services = files.iter().flat_map(|file| &file.service);
+    services
+        .flat_map(|of| of.method.iter().map(|it| (of.name().into(), it.name().into())))
+        .collect()
 }
 
 /// The names of the tables, the item, and the settings and tags of its table.
@@ -142,88 +164,121 @@ async fn contents(node: &Node) -> (Vec<Answer>, Option<TableRecord>) {
 
 #[tokio::test]
 async fn every_operation_over_http_is_denied() {
-    let guarded = Guarded::start().await;
-    let mut denied = BTreeSet::new();
+    let mut guarded = Guarded::start().await;
     for (operation, is_plain) in OPERATIONS.iter().flat_map(|name| [(*name, true), (*name, false)])
     {
         let answer = guarded.http(operation, &samples::json(operation), is_plain).await;
         if OperationKind::from_name(operation).is_some() {
-            assert!(answer.ends_with(r#""message":"denied"}"#), "{operation}: {answer}");
-            guarded.was_asked("client", operation);
-            denied.insert(operation);
+            assert!(answer.contains("#AccessDeniedException"), "{operation}: {answer}");
+            guarded.assert_denied(operation, &answer);
         } else {
             assert!(Shape::of_request(operation).is_none(), "{operation} is not in the table");
             assert!(answer.contains("UnknownOperationException"), "{operation}: {answer}");
         }
     }
+    let denied: BTreeSet<_> = guarded.denied.iter().map(String::as_str).collect();
     assert!(denied.contains("TagResource") && denied.contains("GetRecords"));
-    for (statement, access) in
-        [("SELECT * FROM songs", Access::ReadItems), (samples::DELETE, Access::WriteItems)]
+    for (statement, action) in
+        [("SELECT * FROM songs", "PartiQLSelect"), (samples::DELETE, "PartiQLDelete")]
     {
-        let body = serde_json::json!({"Statement": statement}).to_string();
-        guarded.http("ExecuteStatement", &body, true).await;
-        assert_eq!(guarded.was_asked("client", "ExecuteStatement"), access);
         let both = [statement.replace("songs", "more"), statement.to_owned()];
-        let both = both.map(|text| serde_json::json!({"Statement": text}));
-        let body = serde_json::json!({"TransactStatements": both}).to_string();
-        guarded.http("ExecuteTransaction", &body, true).await;
-        assert_eq!(guarded.was_asked("client", "ExecuteTransaction"), access);
+        let both = both.map(|text| json!({"Statement": text}));
+        let body = json!({"Statement": statement, "TransactStatements": both}).to_string();
+        for operation in ["ExecuteStatement", "ExecuteTransaction"] {
+            let answer = guarded.http(operation, &body, true).await;
+            assert!(answer.contains(action), "{answer}");
+            guarded.assert_denied(operation, &answer);
+        }
     }
-    guarded.assert_unchanged().await;
+    guarded.finish().await;
 }
 
 #[tokio::test]
 async fn every_method_of_grpc_is_denied() {
-    let guarded = Guarded::start().await;
-    let files = FileDescriptorSet::decode(stator_proto::FILE_DESCRIPTOR_SET).expect("valid").file;
-    let mut called = 0;
-    // The service for nodes checks their identity instead.
-    for service in files.iter().flat_map(|file| &file.service).filter(|it| it.name() != "Peer") {
-        let caller = if service.name() == "Region" { "region" } else { "client" };
-        for method in service.method.iter().map(|method| method.name()) {
-            let operation = method.trim_end_matches("Pages").trim_end_matches("Once");
-            let path = format!("/stator.v1.{}/{method}", service.name());
-            assert_eq!(guarded.grpc(&path, &samples::message(operation)).await, DENIED, "{path}");
-            guarded.was_asked(caller, operation);
-            called += 1;
-        }
+    let mut guarded = Guarded::start().await;
+    for (service, method) in methods().into_iter().filter(|(service, _)| service != "Peer") {
+        let operation = method.trim_end_matches("Pages").trim_end_matches("Once");
+        let path = format!("/stator.v1.{service}/{method}");
+        let answer = guarded.grpc(&guarded.dialer(), &path, &samples::message(operation)).await;
+        guarded.assert_denied(operation, &answer);
     }
-    assert!(called >= 37, "{called}");
-    guarded.assert_unchanged().await;
+    assert!(guarded.denied.len() >= 43, "{:?}", guarded.denied);
+    guarded.finish().await;
 }
 
 #[tokio::test]
-async fn every_request_on_a_lane_or_in_the_process_is_denied() {
-    let guarded = Guarded::start().await;
-    let lane = Lane::open("127.0.0.1", guarded.address.port()).await.expect("a lane");
-    let mut on_lane = 0;
+async fn every_request_on_a_lane_is_denied() {
+    let mut guarded = Guarded::start().await;
+    let access = access::Access::new(guarded.dialer(), Some(guarded.key.clone()));
+    let lane = Lane::open_with(&guarded.address, &access).await.expect("a lane");
     for request in samples::typed() {
         let operation = request.kind().name();
-        let error = guarded.node.call(&request, "test".into(), None).await.expect_err(operation);
-        assert_eq!(error.message(), DENIED);
-        guarded.was_asked("embedder", operation);
         let reply = lane.call(request, PATIENCE, "test").await.expect("an answer");
         let text = reply.map(|reply| String::from_utf8_lossy(&reply.message).into_owned());
         if let Some(text) = text.filter(|text| !text.contains("UnknownOperationException")) {
-            assert!(text.contains(DENIED), "{text}");
-            guarded.was_asked("client", operation);
-            on_lane += 1;
+            guarded.assert_denied(operation, &text);
         }
     }
-    assert!(on_lane >= 4, "{on_lane}");
-    guarded.assert_unchanged().await;
+    assert!(guarded.denied.len() >= 4, "{:?}", guarded.denied);
+    guarded.finish().await;
+}
+
+/// S6. The callers even have a key, and the ticket of a member.
+#[tokio::test]
+async fn only_a_node_of_the_cluster_reaches_the_methods_and_lanes_of_nodes() {
+    use stator_tls::Role::{Admin, Node};
+    let guarded = Guarded::start().await;
+    let (own, other, region) = (guarded.certs.path(), certificates(), certificates());
+    std::fs::create_dir(own.join("regions")).expect("created");
+    std::fs::copy(region.path().join("ca.crt"), own.join("regions/far.crt")).expect("copied");
+    guarded.node.reload_certificates().expect("it has some").expect("reloaded");
+    let revoked = client_folder(own, own, Node, 1);
+    let serial = stator_tls::Certificate::read(&revoked.path().join("admin.crt"));
+    let request = v1::RevokeCertificateRequest { serial: serial.expect("valid").remove(0).serial };
+    let cx = guarded.node.inner.service.background_context(PATIENCE);
+    guarded.node.inner.access.revoke_certificate(request, &cx).await.expect("revoked");
+
+    let certified =
+        |issuer, role, days| dialer(client_folder(own, issuer, role, days).path(), true);
+    let no_node = "no certificate of a node of this cluster";
+    let ticket = guarded.node.inner.peers.as_ref().expect("it listens").tickets.give(NodeId(2), 7);
+    let open = async |dialer| Lane::open_for_node(&guarded.address, ticket.name, &dialer).await;
+    for (dialer, why) in [
+        (Dialer::default(), "requires TLS"),
+        (guarded.dialer(), no_node),
+        (certified(own, Admin, 1), no_node),
+        (certified(region.path(), Node, 1), no_node),
+        (certified(other.path(), Node, 1), "unknown authority"),
+        (certified(own, Node, -1), "has expired"),
+        (dialer(revoked.path(), true), "is revoked"),
+    ] {
+        for (_, method) in methods().into_iter().filter(|(service, _)| service == "Peer") {
+            let answer =
+                guarded.grpc(&dialer, &format!("/stator.peer.v1.Peer/{method}"), &[]).await;
+            assert!(answer.contains(why), "{method}: {answer}");
+        }
+        let greeting = [stator_proto::lane::PEER_HELLO, ticket.name.to_le_bytes()].concat();
+        let mut socket = dialer.connect(&guarded.address).await.expect("connected");
+        socket.write_all(&greeting).await.and(socket.flush().await).expect("written");
+        assert!(socket.read_u8().await.is_err(), "{why}");
+        assert!(open(dialer).await.is_err(), "{why}");
+    }
+    open(certified(own, Node, 1)).await.expect("a lane");
+    guarded.node.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_forwarded_request_is_denied_and_needs_the_ticket_of_a_member() {
+async fn a_forwarded_request_needs_the_ticket_of_a_member() {
     let guarded = Guarded::start().await;
     let (peers, sender) = (guarded.node.inner.peers.clone().expect("it listens"), NodeId(2));
     let partition = &guarded.before.1.as_ref().expect("a table").partitions[0];
-    let (address, ticket) = (guarded.address.to_string(), peers.tickets.give(sender, 7));
-    assert!(Lane::open_for_node(&address, !ticket.name).await.is_err());
-    let lane = Lane::open_for_node(&address, ticket.name).await.expect("a lane");
-    let forward = async |request: Request| {
-        let (operation, request) = encode_request(request).expect("an id");
+    let (own, ticket) = (guarded.certs.path(), peers.tickets.give(sender, 7));
+    let dialer = dialer(client_folder(own, own, stator_tls::Role::Node, 1).path(), true);
+    assert!(Lane::open_for_node(&guarded.address, !ticket.name, &dialer).await.is_err());
+    let lane = Lane::open_for_node(&guarded.address, ticket.name, &dialer).await.expect("a lane");
+    let is_refused = async || {
+        let get = GetItem { table_name: "songs".into(), key: samples::key(), ..GetItem::default() };
+        let (operation, request) = encode_request(get.into()).expect("an id");
         let (group, generation) = (partition.group.0, partition.generation);
         let message = wire::ForwardRequest {
             operation: operation.into(),
@@ -233,23 +288,15 @@ async fn a_forwarded_request_is_denied_and_needs_the_ticket_of_a_member() {
             ..Default::default()
         };
         let reply = lane.forward(&message).await.expect("an answer").expect("a small request");
-        wire::ForwardResponse::decode(reply.message).expect("valid").result
-    };
-    let is_refused = async || {
-        let result = forward(GetItem::default().into()).await;
+        let result = wire::ForwardResponse::decode(reply.message).expect("valid").result;
         matches!(result, Some(wire::forward_response::Result::NotHere(_)))
     };
 
     peers.set_incarnation(sender, 8);
     assert!(is_refused().await, "the sender has another data directory");
     peers.set_incarnation(sender, 7);
-    for request in samples::typed().into_iter().filter(|it| it.kind().is_forwarded()) {
-        let operation = request.kind().name();
-        let result = format!("{:?}", forward(request).await);
-        assert!(result.contains(DENIED), "{operation}: {result}");
-        guarded.was_asked("node:2", operation);
-    }
+    assert!(!is_refused().await);
     peers.revoke(sender);
     assert!(is_refused().await, "the sender is removed");
-    guarded.assert_unchanged().await;
+    guarded.finish().await;
 }

@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 
 use super::gauges::gather;
-use crate::admin::{AdminSource, run};
+use crate::admin::{AdminSource, run_with};
 use crate::membership::description::describe_cluster;
 use crate::parts::NodeParts;
 
@@ -60,7 +60,7 @@ pub(crate) async fn serve_admin(node: Arc<NodeParts>, listener: TcpListener) {
     let source = Arc::new(Source { node, scraped: Notify::new() });
     let served = tokio::select! {
         biased;
-        served = run(listener, source.clone(), metrics, shutdown) => served,
+        served = run_with(Some(source.node.access.clone()), listener, source.clone(), metrics, shutdown) => served,
         () = source.count_copies_after_scrapes() => Ok(()),
     };
     if let Err(error) = served {

@@ -10,11 +10,12 @@ use std::time::Duration;
 use futures::future::{Either, Ready, ready};
 use stator_consensus::NodeId;
 use stator_model::Error;
+use stator_proto::access::Token;
 use tokio::sync::Semaphore;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::header::ORIGIN;
+use tonic::codegen::http::header::{AUTHORIZATION, ORIGIN};
 use tonic::codegen::http::{Request, Response};
 use tonic::server::NamedService;
 
@@ -23,13 +24,14 @@ use super::budget::{ConnectionBudget, RequestBudget, count, refusal};
 use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::admission::Limit;
+use crate::context::Caller;
 use crate::entry::Entry;
 use crate::parts::NodeParts;
 use crate::peers::grpc::known_run;
 use crate::peers::introduction::{CallerIdentity, Rejection};
 use crate::peers::runs::{Phase, Refusal};
 
-/// Accepts or refuses a call before its body is decoded. Authentication of clients belongs here.
+/// Accepts or refuses a call before its body is decoded.
 pub(super) trait Admission: Clone + Send + Sync + 'static {
     /// Admits a call. If this method adds an [`Outgoing`] to the call's extensions, `WithAdmission`
     /// moves it to the response.
@@ -108,33 +110,40 @@ impl<F: Future<Output = Answered> + Unpin> Future for AdmittedCall<F> {
     }
 }
 
-/// Admits clients, up to the limits for connections and for bytes that are being received.
+/// Admits clients that it recognizes, up to the limits for connections and for bytes that are being
+/// received.
 #[derive(Clone)]
 pub(super) struct ClientAdmission {
     pub(super) entry: Arc<Entry>,
 }
 
-#[cfg(feature = "server")]
 impl ClientAdmission {
-    /// Admits a request of DynamoDB's API. With access keys, the connection gets its permit later,
-    /// when the signature is verified.
-    pub(super) fn admit_http(&self, call: &mut Request<Body>) -> Result<(), Status> {
-        if !self.entry.verifier().has_keys() {
-            return self.admit(call);
+    /// Admits a call whose caller is not recognized yet: a request of DynamoDB's API, or a health
+    /// check. Unless the node `is_open` to everybody, the connection gets no permit for it.
+    pub(super) fn admit_unknown(
+        &self,
+        call: &mut Request<Body>,
+        is_open: bool,
+    ) -> Result<(), Status> {
+        let conn = connection_of(call)?;
+        if is_open && !conn.admit_as_client() {
+            return Err(refusal(&Limit::Connection.refuse(self.entry.metrics())));
         }
-        count(call, connection_of(call)?.budget.clone());
+        count(call, conn.budget.clone());
         Ok(())
     }
 }
 
 impl Admission for ClientAdmission {
+    /// Adds the [`Caller`] to the call's extensions.
     fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
         let conn = connection_of(call)?;
-        if !conn.admit_as_client() {
-            return Err(refusal(&Limit::Connection.refuse(self.entry.metrics())));
-        }
-        count(call, conn.budget.clone());
-        Ok(())
+        let header = call.headers_mut().remove(AUTHORIZATION);
+        let token = header.and_then(|header| Token::of_header(header.as_bytes()));
+        let identity = self.entry.access().recognize(conn.origin(), token.as_ref());
+        let identity = identity.map_err(|error| refusal(&error))?;
+        call.extensions_mut().insert(Caller::Remote(identity, conn.origin().address));
+        self.admit_unknown(call, true)
     }
 }
 
@@ -149,6 +158,8 @@ pub(super) struct StreamAdmission {
     permits: Arc<Semaphore>,
     /// How long a stream may last.
     time_max: Option<Duration>,
+    /// Whether callers need no key.
+    is_public: bool,
 }
 
 /// The maximum number of reflection streams on all connections. Only interactive tools use them,
@@ -167,6 +178,7 @@ impl StreamAdmission {
             path: "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
             permits: Arc::new(Semaphore::new(REFLECTIONS_MAX)),
             time_max: Some(REFLECTION_TIME),
+            is_public: false,
         }
     }
 
@@ -174,13 +186,23 @@ impl StreamAdmission {
     /// streams. They have no time limit, because clients keep them open to choose a healthy node.
     pub(super) fn of_health(clients: ClientAdmission) -> Self {
         let permits = Arc::new(Semaphore::new(clients.entry.config().max_connections));
-        Self { clients, path: "/grpc.health.v1.Health/Watch", permits, time_max: None }
+        Self {
+            clients,
+            path: "/grpc.health.v1.Health/Watch",
+            permits,
+            time_max: None,
+            is_public: true,
+        }
     }
 }
 
 impl Admission for StreamAdmission {
     fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
-        self.clients.admit(call)?;
+        if self.is_public && !call.headers().contains_key(AUTHORIZATION) {
+            self.clients.admit_unknown(call, !self.clients.entry.access().is_required())?;
+        } else {
+            self.clients.admit(call)?;
+        }
         if call.uri().path() != self.path {
             return Ok(());
         }
@@ -226,6 +248,7 @@ const WHILE_RECOVERING: [&str; 2] =
 impl Admission for PeerAdmission {
     fn admit(&self, call: &mut Request<Body>) -> Result<(), Status> {
         let conn = connection_of(call)?;
+        self.node.access.recognize_node(conn.origin()).map_err(|error| refusal(&error))?;
         let path = call.uri().path();
         let has_capacity = if path == JOIN {
             conn.admit_as_client()

@@ -215,10 +215,8 @@ impl ArrivingCall {
 }
 
 /// The reservation for a buffer that grows as a request arrives, and that is given up soon.
-#[cfg(feature = "server")]
 pub(super) struct GrowingBuffer(Arc<Call>);
 
-#[cfg(feature = "server")]
 impl GrowingBuffer {
     pub(super) fn new(budget: &Arc<ConnectionBudget>) -> Self {
         Self(Call::begin(budget.clone()))

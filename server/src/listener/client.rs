@@ -15,14 +15,14 @@ use stator_proto::operation::{Effect, WireOperation};
 use stator_proto::status::to_status;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::metadata::MetadataMap;
-use tonic::{Response, Status};
+use tonic::{Extensions, Response, Status};
 
 use self::pages::PAGE_READS_PER_THREAD;
 use super::answers::{Outgoing, Reservation};
 use super::connections::ConnectionState;
 use crate::admission::Limit;
 use crate::context::{CallContext, Caller};
-use crate::entry::{Action, Entry};
+use crate::entry::{Action, Entry, Scope, Subject};
 use crate::parts::NodeParts;
 
 mod methods;
@@ -38,9 +38,6 @@ const PAGE_STREAMS_MAX: usize = 256;
 /// replicas, and can list ten thousand partitions.
 const DESCRIPTIONS_MAX: usize = 8;
 
-/// The caller of the service for clients, which has no credentials.
-const CLIENT: Caller = Caller::Client(None);
-
 /// The message of an operation that has no typed request.
 pub(super) trait OtherRequest: prost::Message {
     const KIND: OperationKind;
@@ -48,7 +45,19 @@ pub(super) trait OtherRequest: prost::Message {
     const TIME_MAX: Option<Duration> = None;
 
     /// The table that the request is about.
-    fn table_name(&self) -> Option<&str>;
+    fn table_name(&self) -> Option<&str> {
+        None
+    }
+
+    /// The region that the request claims to come from.
+    fn sender(&self) -> Option<&str> {
+        None
+    }
+
+    /// What the request changes, for the audit log.
+    fn detail(&self) -> String {
+        String::new()
+    }
 }
 
 pub(crate) struct ClientService {
@@ -77,11 +86,10 @@ impl ClientService {
     /// Processes a typed request.
     pub(super) async fn answer<O: WireOperation>(
         &self,
-        caller: Caller,
         request: tonic::Request<O::RequestMessage>,
     ) -> Result<Response<O::ResponseMessage>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let cx = self.context(caller, &metadata);
+        let cx = self.context(&extensions, &metadata)?;
         let cx = match message.capacity_level() {
             Ok(level) => cx.with_capacity(level),
             Err(error) => return Err(refusal(&error, &cx, &metadata)),
@@ -111,18 +119,20 @@ impl ClientService {
     /// Processes a request that has no typed form, such as `DescribeCluster`.
     pub(super) async fn answer_other<Q: OtherRequest, A: prost::Message>(
         &self,
-        caller: Caller,
         request: tonic::Request<Q>,
         work: impl for<'a> FnOnce(&'a NodeParts, Q, &'a CallContext) -> BoxFuture<'a, Result<A>>,
     ) -> Result<Response<A>, Status> {
         let (metadata, extensions, message) = request.into_parts();
-        let mut cx = self.context(caller, &metadata);
+        let mut cx = self.context(&extensions, &metadata)?;
         if let Some(max) = Q::TIME_MAX {
             let time = time(&metadata).unwrap_or(max).min(max);
             cx = self.entry.long_context(cx.caller, cx.request_id, time);
         }
-        let table = message.table_name().map(str::to_owned);
-        let action = Action::new(Q::KIND, Vec::from_iter(table.as_deref()), message.encoded_len());
+        let [table, sender] =
+            [message.table_name(), message.sender()].map(|it| it.map(str::to_owned));
+        let detail = &message.detail();
+        let subject = Subject { table: table.as_deref(), sender: sender.as_deref(), detail };
+        let action = Action::new(Q::KIND, Scope::Other(subject), message.encoded_len());
         let result = async {
             let answer = self.entry.enter(action, &cx, |node| work(node, message, &cx)).await?;
             let (effect, bytes) = (Effect::of_access(Q::KIND.access()), answer.encoded_len());
@@ -154,15 +164,22 @@ impl ClientService {
         }
     }
 
-    /// Creates the context of a request from its headers.
-    fn context(&self, caller: Caller, metadata: &MetadataMap) -> CallContext {
+    /// Creates the context of a request from its headers, and from the caller that admission
+    /// control has recognized.
+    fn context(
+        &self,
+        extensions: &Extensions,
+        metadata: &MetadataMap,
+    ) -> Result<CallContext, Status> {
+        let caller = extensions.get::<Caller>().cloned();
+        let caller = caller.ok_or_else(|| Status::internal("the request has no caller"))?;
         let given = metadata.get(REQUEST_ID).and_then(|id| id.to_str().ok());
         let cx = self.entry.context(
             caller,
             self.entry.request_ids().given_or_made(given),
             time(metadata),
         );
-        cx.with_message_bytes_max(answer_bytes_max(metadata))
+        Ok(cx.with_message_bytes_max(answer_bytes_max(metadata)))
     }
 }
 

@@ -2,13 +2,15 @@
 //! cannot disconnect the cluster's nodes.
 //!
 //! Clients and nodes use the same port, and only the first call shows which has connected. Until
-//! then, a connection counts as waiting. If too many are waiting, the oldest is closed, so silent
-//! connections cannot keep out new clients. A client over the limit has its call refused, and its
+//! then, a connection counts as waiting. So does one in its TLS handshake, and one whose caller is
+//! not recognized (S4). If too many are waiting, the address with the most of them loses its oldest.
+//! So strangers cannot keep out new clients. A client over the limit has its call refused, and its
 //! connection still counts as waiting.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ use super::answers::{self, ConnectionAnswers};
 use super::budget::ConnectionBudget;
 use crate::membership::joining::NODES_MAX;
 use crate::metrics::Metrics;
+use crate::security::{Origin, Transport};
 
 /// The maximum number of connections of other nodes. Each node has one for its stream of messages,
 /// two for lanes, one for calls, and one for each snapshot.
@@ -49,6 +52,9 @@ pub(super) struct ConnectionLimits {
 /// The limits and the state of one connection.
 pub(super) struct ConnectionState {
     limits: Arc<ConnectionLimits>,
+    address: IpAddr,
+    /// Set once the node knows it, if the node has certificates.
+    pub(super) transport: OnceLock<Transport>,
     started: Instant,
     kind: Mutex<Option<ConnectionKind>>,
     cut: AtomicBool,
@@ -85,10 +91,16 @@ impl ConnectionLimits {
         })
     }
 
-    /// Adds a connection. If too many are waiting, the one that has waited longest is closed.
-    pub(super) fn enter(self: &Arc<Self>, budget: ConnectionBudget) -> Arc<ConnectionState> {
+    /// Adds a connection. If too many are waiting, one is closed.
+    pub(super) fn enter(
+        self: &Arc<Self>,
+        budget: ConnectionBudget,
+        address: IpAddr,
+    ) -> Arc<ConnectionState> {
         let conn = Arc::new(ConnectionState {
             limits: self.clone(),
+            address,
+            transport: OnceLock::new(),
             started: Instant::now(),
             kind: Mutex::new(None),
             cut: AtomicBool::new(false),
@@ -102,10 +114,14 @@ impl ConnectionLimits {
         self.metrics.connection_opened();
         let mut waiting = self.lock();
         waiting.retain(|conn| conn.upgrade().is_some_and(|conn| conn.waits()));
-        if waiting.len() >= WAITING_MAX
-            && let Some(longest) = waiting.pop_front().and_then(|conn| conn.upgrade())
-        {
-            longest.cut_off();
+        if waiting.len() >= WAITING_MAX {
+            let conns: Vec<_> = waiting.iter().filter_map(Weak::upgrade).collect();
+            let mut counts = BTreeMap::<_, usize>::new();
+            conns.iter().for_each(|conn| *counts.entry(conn.address).or_default() += 1);
+            // Of equal elements, `max_by_key` returns the last.
+            if let Some(oldest) = conns.iter().rev().max_by_key(|conn| counts[&conn.address]) {
+                oldest.cut_off();
+            }
         }
         waiting.push_back(Arc::downgrade(&conn));
         conn
@@ -131,6 +147,13 @@ impl ConnectionLimits {
 }
 
 impl ConnectionState {
+    pub(super) fn origin(&self) -> Origin<'_> {
+        Origin {
+            address: self.address,
+            transport: self.transport.get().unwrap_or(&Transport::Plain),
+        }
+    }
+
     /// Counts this as a client's connection. Returns false if there are too many.
     pub(super) fn admit_as_client(&self) -> bool {
         self.acquire(&self.limits.clients, |permit| ConnectionKind::Client { _permit: permit })
@@ -165,7 +188,8 @@ impl ConnectionState {
         own.is_some()
     }
 
-    fn waits(&self) -> bool {
+    /// Whether the connection is open, and has no permit.
+    pub(super) fn waits(&self) -> bool {
         self.lock().is_none() && !self.cut.load(Ordering::Acquire)
     }
 
@@ -217,8 +241,10 @@ mod tests {
     }
 
     fn enter(limits: &Arc<ConnectionLimits>) -> Arc<ConnectionState> {
-        limits
-            .enter(ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone())))
+        limits.enter(
+            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone())),
+            [10, 0, 0, 1].into(),
+        )
     }
 
     #[test]
@@ -270,5 +296,16 @@ mod tests {
         assert_eq!(open(), Some(0));
         limits.sweep();
         assert!(limits.lock().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_flood_from_one_address_closes_only_its_own_connections() {
+        let limits = limits(1);
+        let budget =
+            ConnectionBudget::of_connection(&RequestBudget::new(0, limits.metrics.clone()));
+        let other = limits.enter(budget, [10, 0, 0, 2].into());
+        let flood: Vec<_> = (0..3 * WAITING_MAX).map(|_| enter(&limits)).collect();
+        assert!(!other.is_cut());
+        assert_eq!(flood.iter().filter(|conn| !conn.is_cut()).count(), WAITING_MAX - 1);
     }
 }

@@ -14,14 +14,12 @@ pub(super) fn add_simulated_date<B>(response: &mut Response<B>) {
 }
 
 /// The text of the header, which is formatted once a second.
-#[cfg(feature = "server")]
 #[derive(Default)]
 pub(super) struct DateCache {
     second: Option<u64>,
     text: String,
 }
 
-#[cfg(feature = "server")]
 impl DateCache {
     pub(super) fn at(&mut self, wall_ms: u64) -> &str {
         if self.second.replace(wall_ms / 1000) != self.second {

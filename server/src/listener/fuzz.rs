@@ -36,7 +36,7 @@ impl FuzzService {
         let lanes = listener.local_addr().map_err(|error| error.to_string())?;
         // This listener serves lanes only.
         drop(incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options));
-        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
+        let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global), lanes.ip());
         Ok(Self { routes, conn, lanes })
     }
 

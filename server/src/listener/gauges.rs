@@ -17,6 +17,9 @@ pub(crate) fn gather(node: &NodeParts) {
         unapplied: states().filter(stator_consensus::GroupStatus::is_unapplied).count() as u64,
         behind: states().map(|state| state.behind as u64).sum(),
     });
+    if let Some(security) = &node.access.security {
+        node.metrics.access.set(&security.report(&node.metrics), node.clock.wall_ms());
+    }
     node.metrics.ready(node.unready().is_empty());
     node.metrics.lags(node.status.feeds.lags(&node.resources.replicas, node.clock.wall_ms()));
     let differing = replicas.iter().filter(|replica| replica.compared.last().differs).count();

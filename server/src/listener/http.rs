@@ -9,7 +9,7 @@
 //!   and this module. Requests of HTTP/2 come from tonic, which serves gRPC on the same
 //!   connections.
 //! - `call` runs a request, whichever way it came.
-//! - [`crate::signature`] verifies who sent a request, if the node has access keys.
+//! - `signer` finds out who sent a request, if the node has access keys.
 //! - `coding` handles compression, `cors` requests from web pages, and `health` health checks.
 
 mod call;
@@ -18,6 +18,7 @@ mod connection;
 mod cors;
 mod health;
 mod plain;
+mod signer;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -41,15 +42,16 @@ use tonic::service::Routes;
 use self::call::{Answer, Exchange, json_type};
 pub(super) use self::connection::serve;
 use self::cors::Page;
+use self::signer::{Signer, Verified, is_open};
 use super::HttpOptions;
 use super::admission::ClientAdmission;
 use super::answers::{self, Outgoing};
+use super::connections::ConnectionState;
 use super::date::add_simulated_date;
 use crate::dynamodb::Refusal;
 use crate::entry::Entry;
 use crate::request_head::RequestHead;
 use crate::runtime::run_blocking;
-use crate::signature::Opened;
 
 const REQUEST_ID: &str = "x-amzn-requestid";
 const CRC32: &str = "x-amz-crc32";
@@ -86,13 +88,13 @@ async fn respond(
     }
     let id = entry.request_ids().make_long();
     let page = Page::take(request.headers_mut(), &entry.config().cors);
-    let admitted = clients.admit_http(&mut request);
+    let admitted = clients.admit_unknown(&mut request, is_open(entry));
     let (parts, body) = request.into_parts();
     let head = RequestHead::of(&parts);
     let conn = parts.extensions.get();
     let exchange = Exchange { entry, conn, head: &head, id: &id, json: json_type(&head) };
     let answer = match admitted {
-        Ok(()) => answer(&exchange, options, &parts, body, page.is_some()).await,
+        Ok(()) => answer(&exchange, &clients.entry, options, &parts, body, page.is_some()).await,
         Err(status) => Err(refused(&status)),
     };
     let mut answer = answer.unwrap_or_else(|refusal| exchange.refused(&refusal));
@@ -129,12 +131,13 @@ fn response(answer: Answer, id: &str) -> Response<Body> {
 
 async fn answer(
     exchange: &Exchange<'_>,
+    entry: &Arc<Entry>,
     options: HttpOptions,
     parts: &Parts,
     body: Body,
     is_from_page: bool,
 ) -> Result<Answer, Refusal> {
-    let Exchange { entry, head, .. } = *exchange;
+    let Exchange { conn, head, .. } = *exchange;
     let is_root = head.path == "/";
     match parts.method {
         Method::GET | Method::HEAD if is_root || options.answers_as_dynamodb_local => {
@@ -146,6 +149,8 @@ async fn answer(
         Method::OPTIONS if is_from_page => return Ok(Answer::ok(TEXT, "")),
         _ => return Ok(not_found()),
     }
+    let conn = conn.ok_or_else(|| Error::internal("The request belongs to no connection"))?;
+    let signer = Signer::of(entry, conn, head)?;
     let body = read(head, body).await?;
     // Only a non-empty body needs a JSON content type.
     if exchange.json.is_none() && !body.is_empty() {
@@ -153,30 +158,29 @@ async fn answer(
     }
     // The permit covers the verification and the decompression, which can take time.
     let held = entry.admit_decoding(body.len())?;
-    let Opened { key, joined } = open(entry, parts, head, &body).await?;
+    let Verified { caller, joined } = verify(signer, entry, conn, parts, &body).await?;
     let body = coding::decompress(head, joined.unwrap_or(body)).await?;
     drop(held);
-    let decoded = exchange.decode(key, &body)?;
+    let decoded = exchange.decode(caller, &body)?;
     drop(body);
     exchange.run(&decoded).await
 }
 
 /// Verifies a request's signature, if the node has access keys.
-async fn open(
-    entry: &Entry,
+async fn verify(
+    signer: Signer,
+    entry: &Arc<Entry>,
+    conn: &Arc<ConnectionState>,
     parts: &Parts,
-    head: &RequestHead<'_>,
     body: &Bytes,
-) -> Result<Opened, Refusal> {
-    let (verifier, now_ms) = (entry.verifier(), entry.clock().wall_ms());
-    if body.len() <= QUICK_MAX || !verifier.has_keys() {
-        return Ok(verifier.open(head, body, now_ms)?);
+) -> Result<Verified, Refusal> {
+    if body.len() <= QUICK_MAX || !signer.hashes_body(entry) {
+        return signer.verify(entry, conn, &RequestHead::of(parts), body);
     }
     let _permit = HASHING.acquire().await;
-    let (verifier, parts, body) = (verifier.clone(), parts.clone(), body.clone());
-    let open = move || verifier.open(&RequestHead::of(&parts), &body, now_ms);
-    let opened = run_blocking(open).await;
-    Ok(opened.map_err(|_| Error::internal("The signature was not verified"))??)
+    let (entry, conn, parts, body) = (entry.clone(), conn.clone(), parts.clone(), body.clone());
+    let verify = move || signer.verify(&entry, &conn, &RequestHead::of(&parts), &body);
+    run_blocking(verify).await.map_err(|_| Error::internal("The signature was not verified"))?
 }
 
 /// Reads a body of up to 16 MB.

@@ -1,7 +1,7 @@
 //! Accepts connections.
 //!
-//! The first bytes show the protocol of a connection. Lanes and HTTP/1.1 are served from here, and
-//! HTTP/2 by tonic.
+//! The first bytes show the protocol of a connection, after its TLS handshake if it has one. Lanes
+//! and HTTP/1.1 are served from here, and HTTP/2 by tonic.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use stator_machine::net::{TcpListener, TcpStream};
-use stator_proto::lane::{FORWARD_HELLO, HELLO, PEER_HELLO};
+use stator_machine::socket::Socket;
+use stator_proto::lane::{FORWARD_HELLO, HELLO, KEY_HELLO, PEER_HELLO};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -41,7 +42,7 @@ const PREFACE_PAUSE: Duration = Duration::from_millis(5);
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) struct Connection {
-    stream: TcpStream,
+    stream: Socket,
     conn: Arc<ConnectionState>,
     /// Bytes that were read and put back.
     unread: Bytes,
@@ -72,15 +73,19 @@ pub(super) fn connections(
 
 /// Serves only DynamoDB's API on a listener. The returned receiver gets a message once all
 /// connections have ended.
-#[cfg(feature = "server")]
 pub(super) fn serve_http(
     entry: Arc<Entry>,
     listener: TcpListener,
     shared: Shared,
     options: HttpOptions,
 ) -> oneshot::Receiver<()> {
-    let serve = move |entry, stream, conn| {
-        super::http::serve(entry, Connection::new(stream, conn), options)
+    let is_local = listener.local_addr().is_ok_and(|it| it.ip().to_canonical().is_loopback());
+    let serve = move |entry: Arc<Entry>, stream, conn: Arc<ConnectionState>| async move {
+        if let Some(Ok(socket)) =
+            unless_ended(&entry, &conn, open(&entry, stream, &conn, is_local)).await
+        {
+            super::http::serve(entry, Connection::new(socket, conn), options).await;
+        }
     };
     accept(entry, listener, shared, serve)
 }
@@ -111,12 +116,13 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                Ok((stream, _)) => {
+                Ok((stream, address)) => {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "a client closed its connection at once");
                         continue;
                     }
-                    let conn = shared.limits.enter(ConnectionBudget::of_connection(&shared.global));
+                    let budget = ConnectionBudget::of_connection(&shared.global);
+                    let conn = shared.limits.enter(budget, address.ip().to_canonical());
                     conns.spawn(serve(entry.clone(), stream, conn));
                 }
                 Err(error) => {
@@ -135,6 +141,36 @@ fn accept<F: Future<Output = ()> + Send + 'static>(
     all_ended
 }
 
+/// Performs the TLS handshake, if the node has certificates and the caller begins with one.
+async fn open(
+    entry: &Entry,
+    stream: TcpStream,
+    conn: &ConnectionState,
+    may_be_proxied: bool,
+) -> io::Result<Socket> {
+    let Some(security) = &entry.access().security else { return Ok(stream.into()) };
+    // The state of a handshake is large.
+    let accepted = Box::pin(security.accept(stream, may_be_proxied)).await;
+    let (socket, transport) =
+        accepted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake failed"))?;
+    conn.transport.get_or_init(|| transport);
+    Ok(socket)
+}
+
+/// Waits for a step at the start of a connection. `None` if the connection or the node ends first.
+pub(super) async fn unless_ended<T>(
+    entry: &Entry,
+    conn: &ConnectionState,
+    step: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = step => Some(done),
+        () = poll_fn(|cx| conn.poll_cut(cx)) => None,
+        () = entry.state().stopping() => None,
+    }
+}
+
 /// The protocol of a connection.
 enum Protocol {
     Lane([u8; HELLO.len()]),
@@ -143,7 +179,7 @@ enum Protocol {
 }
 
 /// Detects the protocol of a connection. [`ConnectionLimits`] closes connections that send nothing.
-async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
+async fn protocol(stream: &mut Socket) -> io::Result<Protocol> {
     let mut start = [0; HELLO.len()];
     loop {
         let read = stream.peek(&mut start).await?;
@@ -168,39 +204,34 @@ async fn protocol(stream: &mut TcpStream) -> io::Result<Protocol> {
 async fn receive(
     node: Arc<NodeParts>,
     entry: Arc<Entry>,
-    mut stream: TcpStream,
+    stream: TcpStream,
     conn: Arc<ConnectionState>,
     taken: mpsc::Sender<io::Result<Connection>>,
-    #[cfg_attr(
-        not(feature = "server"),
-        expect(unused_variables, reason = "this build has no HTTP")
-    )]
     options: HttpOptions,
 ) {
-    let protocol = tokio::select! {
-        biased;
-        protocol = protocol(&mut stream) => protocol,
-        () = poll_fn(|cx| conn.poll_cut(cx)) => return,
-        () = node.state.stopping() => return,
+    let detect = async {
+        let mut stream = open(&entry, stream, &conn, false).await?;
+        Ok::<_, io::Error>((protocol(&mut stream).await?, stream))
     };
+    let Some(Ok((protocol, stream))) = unless_ended(&entry, &conn, detect).await else { return };
     // Each future is boxed, so that a connection only uses the memory that its protocol needs.
     match protocol {
-        Ok(Protocol::Lane(HELLO)) => {
+        Protocol::Lane(hello @ (HELLO | KEY_HELLO)) => {
             drop(node);
-            Box::pin(lane::serve_client(entry, stream, conn)).await;
+            Box::pin(lane::serve_client(entry, hello, stream, conn)).await;
         }
-        Ok(Protocol::Lane(FORWARD_HELLO)) => {
+        Protocol::Lane(_) if node.access.recognize_node(conn.origin()).is_err() => {}
+        Protocol::Lane(FORWARD_HELLO) => {
             Box::pin(PeerService::new(node, entry).serve_lane(stream, conn)).await;
         }
-        Ok(Protocol::Lane(PEER_HELLO)) => Box::pin(messages::serve(node, stream, conn)).await,
-        #[cfg(feature = "server")]
-        Ok(Protocol::Http1) => {
+        Protocol::Lane(PEER_HELLO) => Box::pin(messages::serve(node, stream, conn)).await,
+        Protocol::Http1 => {
             drop((node, taken));
             Box::pin(super::http::serve(entry, Connection::new(stream, conn), options)).await;
         }
         // If the receiver is dropped, the node is stopping.
-        Ok(Protocol::Http2) => _ = taken.send(Ok(Connection::new(stream, conn))).await,
-        Ok(_) | Err(_) => {}
+        Protocol::Http2 => _ = taken.send(Ok(Connection::new(stream, conn))).await,
+        Protocol::Lane(_) => {}
     }
 }
 
@@ -213,17 +244,15 @@ impl Connected for Connection {
 }
 
 impl Connection {
-    const fn new(stream: TcpStream, conn: Arc<ConnectionState>) -> Self {
+    const fn new(stream: Socket, conn: Arc<ConnectionState>) -> Self {
         Self { stream, conn, unread: Bytes::new() }
     }
 
-    #[cfg(feature = "server")]
     pub(super) fn conn(&self) -> Arc<ConnectionState> {
         self.conn.clone()
     }
 
     /// Puts back the bytes that were read last.
-    #[cfg(feature = "server")]
     pub(super) fn put_back(&mut self, unread: Bytes) {
         self.unread = if self.unread.is_empty() {
             unread
@@ -233,8 +262,7 @@ impl Connection {
     }
 
     /// Waits for bytes to read. Returns false if the connection is closed.
-    #[cfg(feature = "server")]
-    pub(super) async fn has_bytes(&self) -> bool {
+    pub(super) async fn has_bytes(&mut self) -> bool {
         if !self.unread.is_empty() {
             return true;
         }
@@ -247,7 +275,7 @@ impl Connection {
 
     /// Returns the stream, or an error once `cut_off` has been called. Both reads and writes check
     /// this: HTTP/2 does not read while an answer waits to be written.
-    fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+    fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut Socket>> {
         if self.conn.poll_cut(cx).is_ready() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }

@@ -19,9 +19,10 @@ use bytes::{Buf, BytesMut};
 use futures::StreamExt;
 use futures::future::{FutureExt, poll_fn};
 use futures::stream::FuturesUnordered;
-use stator_machine::net::TcpStream;
+use stator_machine::socket::Socket;
 use stator_model::{Answer, Error, ErrorKind, Result};
-use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, HELLO, Kind, Next};
+use stator_proto::access::read_greeting;
+use stator_proto::lane::{self, ALIVE_EVERY, CALLS_MAX, Call, KEY_HELLO, Kind, Next};
 use stator_proto::operation::{Effect, decode_request};
 use stator_proto::peer::v1::Operation;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -31,6 +32,7 @@ use super::answers::Reservation;
 use super::budget::ArrivingCall;
 use super::client::{processing_time, reserve_answer};
 use super::connections::ConnectionState;
+use super::incoming::unless_ended;
 use crate::admission::{Limit, overloaded};
 use crate::context::Caller;
 use crate::entry::Entry;
@@ -52,8 +54,6 @@ const HANG_UP_TIME: Duration = Duration::from_millis(500);
 
 /// Answers the calls of one kind of lane.
 pub(super) trait LaneService: Sync {
-    /// The greeting that accepts a connection.
-    const HELLO: [u8; 8];
     /// The maximum number of concurrent calls on a connection.
     const CALLS_MAX: usize;
     /// Whether calls that are still arriving count against the limit for clients.
@@ -66,23 +66,36 @@ pub(super) trait LaneService: Sync {
     fn put(out: &mut BytesMut, number: u32, answer: Self::Answer) -> usize;
 }
 
-/// Serves a client's connection.
-pub(super) async fn serve_client(entry: Arc<Entry>, stream: TcpStream, conn: Arc<ConnectionState>) {
-    // A client over the limit gets no greeting, and uses gRPC instead.
+/// Serves a client's connection, which has begun with `hello`.
+pub(super) async fn serve_client(
+    entry: Arc<Entry>,
+    hello: [u8; 8],
+    mut stream: Socket,
+    conn: Arc<ConnectionState>,
+) {
+    let token = match hello {
+        KEY_HELLO => unless_ended(&entry, &conn, read_greeting(&mut stream)).await,
+        _ => Some(Ok(None)),
+    };
+    // A refused client gets no greeting. It uses gRPC instead, which tells it why.
+    let (Some(Ok(token)), origin) = (token, conn.origin()) else { return };
+    let Ok(identity) = entry.access().recognize(origin, token.as_ref()) else { return };
+    let caller = Caller::Remote(identity, origin.address);
     if !conn.admit_as_client() {
         return Limit::Connection.count(entry.metrics());
     }
-    serve(ClientLane(entry), stream, conn).await;
+    serve(ClientLane(entry, caller), hello, stream, conn).await;
 }
 
-/// Serves a connection until the caller closes it or the node stops.
+/// Accepts a connection with `hello`, and serves it until the caller closes it or the node stops.
 pub(super) async fn serve<S: LaneService>(
     service: S,
-    stream: TcpStream,
+    hello: [u8; 8],
+    stream: Socket,
     conn: Arc<ConnectionState>,
 ) {
     let entry = service.entry();
-    let mut lane_conn = LaneConnection::new::<S>(stream, conn);
+    let mut lane_conn = LaneConnection::new::<S>(hello, stream, conn);
     let ended = tokio::select! {
         biased;
         () = async { entry.state().stopping().await; sleep(STOPPING_MAX).await } => {
@@ -175,11 +188,10 @@ async fn answer_all<S: LaneService>(service: &S, lane_conn: &mut LaneConnection)
 }
 
 /// The lane of a client.
-struct ClientLane(Arc<Entry>);
+struct ClientLane(Arc<Entry>, Caller);
 
 impl LaneService for ClientLane {
     const IS_OF_CLIENT: bool = true;
-    const HELLO: [u8; 8] = HELLO;
     const CALLS_MAX: usize = CALLS_MAX;
     /// The answer, and whether another node has served the request.
     type Answer = (Result<Answer>, bool);
@@ -192,7 +204,7 @@ impl LaneService for ClientLane {
         let Call { operation, left_ms, name, request, .. } = call;
         let name = self.0.request_ids().given_or_made(std::str::from_utf8(&name).ok());
         let time = processing_time(Duration::from_millis(left_ms.into()));
-        let cx = self.0.context(Caller::Client(None), name, Some(time));
+        let cx = self.0.context(self.1.clone(), name, Some(time));
         let answer = async {
             let Some(operation) = operation.filter(|operation| lane::serves(*operation)) else {
                 return Err(Error::new(
@@ -220,7 +232,7 @@ struct Outgoing {
 
 /// The state of a connection.
 struct LaneConnection {
-    stream: TcpStream,
+    stream: Socket,
     conn: Arc<ConnectionState>,
     is_of_client: bool,
     /// Whether anything was received since the last check.
@@ -242,9 +254,9 @@ struct LaneConnection {
 }
 
 impl LaneConnection {
-    fn new<S: LaneService>(stream: TcpStream, conn: Arc<ConnectionState>) -> Self {
+    fn new<S: LaneService>(hello: [u8; 8], stream: Socket, conn: Arc<ConnectionState>) -> Self {
         let mut unsent = Outgoing::default();
-        unsent.bytes.extend_from_slice(&S::HELLO);
+        unsent.bytes.extend_from_slice(&hello);
         Self {
             stream,
             conn,
@@ -337,7 +349,7 @@ impl LaneConnection {
                     self.writing.bytes = BytesMut::new();
                 }
                 if self.unsent.bytes.is_empty() {
-                    return Poll::Ready(Ok(()));
+                    return Pin::new(&mut self.stream).poll_flush(cx);
                 }
                 std::mem::swap(&mut self.writing, &mut self.unsent);
                 self.writing_bytes = self.writing.bytes.len();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message as _;
 use stator_consensus::{Class, Event, GroupId, NodeId, PeerMessage, ReplicaId};
-use stator_machine::net::TcpStream;
+use stator_machine::socket::Socket;
 use stator_proto::lane::{Next, PEER_HELLO, make_room, next_within};
 use stator_proto::peer::v1 as wire;
 use stator_replicas::disk_space::Full;
@@ -106,12 +106,12 @@ async fn wait_until_serving(node: &NodeParts, peers: &Peers) -> bool {
 
 /// Receives another node's messages on a lane. The lane must start with the ticket of a gRPC stream
 /// that this node has accepted.
-pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc<ConnectionState>) {
+pub(super) async fn serve(node: Arc<NodeParts>, mut stream: Socket, conn: Arc<ConnectionState>) {
     let Some(peers) = node.peers.clone() else { return };
     let Some(ticket) = read_ticket(&node.state, &mut stream).await else { return };
     let Some(taken) = peers.tickets.take(ticket).filter(|_| conn.admit_as_peer()) else { return };
     // This answer tells the sender that it has reached a node, and not a proxy.
-    if stream.write_all(&PEER_HELLO).await.is_err() {
+    if stream.write_all(&PEER_HELLO).await.is_err() || stream.flush().await.is_err() {
         return taken.over.notify_one();
     }
     let (from, incarnation) = (taken.from, taken.incarnation);
@@ -129,7 +129,7 @@ pub(super) async fn serve(node: Arc<NodeParts>, mut stream: TcpStream, conn: Arc
 }
 
 /// Reads the ticket that follows the greeting of another node.
-pub(super) async fn read_ticket(state: &NodeState, stream: &mut TcpStream) -> Option<u64> {
+pub(super) async fn read_ticket(state: &NodeState, stream: &mut Socket) -> Option<u64> {
     tokio::select! {
         biased;
         ticket = stream.read_u64_le() => ticket.ok(),
@@ -138,7 +138,7 @@ pub(super) async fn read_ticket(state: &NodeState, stream: &mut TcpStream) -> Op
     }
 }
 
-async fn listen(mut receiver: MessageReceiver, mut stream: TcpStream) -> io::Result<()> {
+async fn listen(mut receiver: MessageReceiver, mut stream: Socket) -> io::Result<()> {
     let mut input = BytesMut::new();
     loop {
         match next_within(&mut input, PEER_MESSAGE_BYTES_MAX) {

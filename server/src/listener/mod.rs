@@ -1,7 +1,6 @@
 //! The listeners of a node. One port serves gRPC, lanes and DynamoDB's API, for clients and other
 //! nodes. Another one serves HTTP for operators.
 
-#[cfg(feature = "server")]
 mod admin;
 mod admission;
 mod answers;
@@ -10,10 +9,8 @@ mod client;
 mod connections;
 mod date;
 mod fuzz;
-#[cfg(feature = "server")]
 mod gauges;
 mod health;
-#[cfg(feature = "server")]
 mod http;
 mod incoming;
 mod lane;
@@ -35,7 +32,6 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::server::HealthReporter;
 
-#[cfg(feature = "server")]
 pub(crate) use self::admin::serve_admin;
 use self::admission::{ClientAdmission, PeerAdmission, StreamAdmission, WithAdmission};
 use self::budget::RequestBudget;
@@ -65,7 +61,6 @@ const HEADERS_MAX: u32 = 16 << 10;
 pub(crate) struct HttpOptions {
     /// Whether a healthy node answers `GET` and `HEAD` with 400, as DynamoDB Local does. Health
     /// checks that were written for it wait for this status.
-    #[cfg_attr(not(feature = "server"), expect(dead_code, reason = "this build has no HTTP"))]
     pub(crate) answers_as_dynamodb_local: bool,
 }
 
@@ -86,12 +81,8 @@ pub(crate) async fn serve(
     let stopping = node.clone();
     let (connections, others_ended) =
         incoming::connections(node.clone(), entry.clone(), listener, shared.clone(), options);
-    #[cfg(feature = "server")]
     let http_ended =
         http.map(|http| incoming::serve_http(entry.clone(), http, shared.clone(), options));
-    // Without the feature `server`, DynamoDB's API is not served.
-    #[cfg(not(feature = "server"))]
-    let http_ended = http.map(|_| std::future::ready(()));
     drop(shared);
     let served = Server::builder()
         .max_concurrent_streams(STREAMS_PER_CONNECTION)
@@ -138,10 +129,6 @@ fn shared(node: &NodeParts) -> incoming::Shared {
 async fn routes(
     node: &Arc<NodeParts>,
     entry: &Arc<Entry>,
-    #[cfg_attr(
-        not(feature = "server"),
-        expect(unused_variables, reason = "this build has no HTTP")
-    )]
     options: HttpOptions,
 ) -> Result<(Routes, HealthReporter), String> {
     let (reporter, health_service) = tonic_health::server::health_reporter();
@@ -179,7 +166,6 @@ async fn routes(
             reflection,
             StreamAdmission::of_reflection(clients.clone()),
         ));
-    #[cfg(feature = "server")]
     let routes = http::add_to(routes, clients, options);
     Ok((routes, reporter))
 }

@@ -21,8 +21,12 @@ use tokio_stream::Stream;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Response, Status, Streaming};
 
+use super::budget::refusal;
 use super::client::{reserve_answer, response};
+use super::connections::ConnectionState;
 use super::messages::MessageReceiver;
+use crate::audit::{Event, Line};
+use crate::context::Identity;
 use crate::dir::runs::RUNS_MAX;
 use crate::entry::Entry;
 use crate::parts::NodeParts;
@@ -311,14 +315,16 @@ impl Peer for PeerService {
         request: tonic::Request<wire::JoinRequest>,
     ) -> Result<Response<wire::JoinResponse>, Status> {
         let cx = self.node.service.background_context(REPLICA_TIMEOUT);
-        let joined = self.node.membership.add_node(request.into_inner(), &cx).await;
-        joined.map(Response::new).map_err(|error| {
-            stator_proto::status::to_status(
-                &error,
-                None,
-                stator_proto::status::DETAIL_BYTES_DEFAULT,
-            )
-        })
+        let (_, extensions, message) = request.into_parts();
+        let joined = self.node.membership.add_node(message, &cx).await;
+        if let (Ok(joined), Some(conn)) = (&joined, extensions.get::<Arc<ConnectionState>>()) {
+            let (origin, detail) = (conn.origin(), format!("node {}", joined.node_id));
+            let caller = origin.certified().unwrap_or(&Identity::Anonymous).to_string();
+            self.node
+                .access
+                .record(Event::Change, &Line::new(&caller, origin.address, "Join", &detail, "ok"));
+        }
+        joined.map(Response::new).map_err(|error| refusal(&error))
     }
 
     async fn replica_status(
@@ -367,6 +373,27 @@ impl Peer for PeerService {
             self.node.verify.record_comparison(&replica, &comparison);
         }
         Ok(Response::new(wire::TellComparisonResponse {}))
+    }
+
+    async fn refresh_access(
+        &self,
+        request: tonic::Request<wire::RefreshAccessRequest>,
+    ) -> Result<Response<wire::RefreshAccessResponse>, Status> {
+        let NodeParts { access, service, .. } = &*self.node;
+        let adopted = match request.get_ref().begins_tls {
+            true => access.begin_tls().await,
+            false => access.refresh(&service.background_context(PARTITION_TIMEOUT)).await,
+        };
+        adopted.map(|()| Response::new(wire::RefreshAccessResponse {})).map_err(|it| refusal(&it))
+    }
+
+    async fn share_buckets(
+        &self,
+        request: tonic::Request<wire::ShareBucketsRequest>,
+    ) -> Result<Response<wire::ShareBucketsResponse>, Status> {
+        let from = CallerIdentity::of_call(request.metadata().as_ref())?.node;
+        let buckets = self.node.limits.settle(from, &request.get_ref().buckets);
+        Ok(Response::new(wire::ShareBucketsResponse { buckets }))
     }
 
     async fn send_snapshot(

@@ -7,7 +7,9 @@ use stator_proto::v1::region_server::Region;
 use tonic::{Response, Status};
 
 use super::client::ClientService;
-use crate::context::Caller;
+use crate::audit::{Event, Line};
+use crate::context::{CallContext, Caller};
+use crate::parts::NodeParts;
 
 #[tonic::async_trait]
 impl Region for ClientService {
@@ -15,7 +17,7 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::MeetRequest>,
     ) -> Result<Response<v1::MeetResponse>, Status> {
-        self.answer_other(Caller::Region, request, |node, message, cx| {
+        self.answer_other(request, |node, message, cx| {
             Box::pin(node.regions.accept_region(message, cx))
         })
         .await
@@ -25,10 +27,8 @@ impl Region for ClientService {
         &self,
         request: tonic::Request<v1::ShareTableRequest>,
     ) -> Result<Response<v1::ShareTableResponse>, Status> {
-        self.answer_other(Caller::Region, request, |node, message, cx| {
-            Box::pin(node.tables.share_table(message, cx))
-        })
-        .await
+        self.answer_other(request, |node, message, cx| Box::pin(share_table(node, message, cx)))
+            .await
     }
 
     async fn merge_items(
@@ -40,6 +40,22 @@ impl Region for ClientService {
         if kind_of(&request.get_ref().table_name) != "table" {
             return Err(Status::not_found("there is no table of that name"));
         }
-        self.answer::<api::MergeItems>(Caller::Region, request).await
+        self.answer::<api::MergeItems>(request).await
     }
+}
+
+/// Serves ShareTable, and writes a line to the audit log if the table's regions have changed.
+async fn share_table(
+    node: &NodeParts,
+    request: v1::ShareTableRequest,
+    cx: &CallContext,
+) -> stator_model::Result<v1::ShareTableResponse> {
+    let table = request.table_name.clone();
+    let (answer, has_changed) = node.tables.share_table(request, cx).await?;
+    if let (true, Caller::Remote(identity, address)) = (has_changed, &cx.caller) {
+        let caller = identity.to_string();
+        let line = Line::new(&caller, *address, "ShareTable", "", "ok");
+        node.access.record(Event::Change, &Line { tables: vec![&table], ..line });
+    }
+    Ok(answer)
 }

@@ -116,8 +116,13 @@ impl Membership {
         }
         let others = self.config.join.iter().filter(|it| **it != self.record.address);
         let calls = others.map(|address| {
-            let call =
-                describe_members_at(address, peers.identity(), &cluster_id, self.roster_request());
+            let call = describe_members_at(
+                address,
+                peers.identity(),
+                &cluster_id,
+                self.roster_request(),
+                &peers.dialer,
+            );
             tokio::time::timeout(EXCHANGE_TIMEOUT, call)
         });
         for answer in join_all(calls).await.into_iter().flatten().flatten() {

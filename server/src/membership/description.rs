@@ -111,6 +111,7 @@ pub(crate) async fn describe_cluster(
         partition_count: u32::try_from(partition_count).unwrap_or(u32::MAX),
         clocks_disagree: !clocks.is_agreed,
         copies: Some(count_copies(&cluster)),
+        enforces_throughput: membership.catalog.enforces_throughput(),
         upgrade: is_upgrading.then(|| pending_upgrade(&cluster, written + 1)),
     }
 }
@@ -143,6 +144,8 @@ fn describe_node(
         disk_full: cluster.has_full_disk(record.id),
         is_rebuilding: cluster.reports.get(&record.id).is_some_and(|report| report.is_rebuilding),
         transactions: cluster.reports.get(&record.id).and_then(|report| report.transactions),
+        security: cluster.reports.get(&record.id).and_then(|report| report.security.clone()),
+        lost_audit_lines: cluster.reports.get(&record.id).map_or(0, |it| it.lost_audit_lines),
         log_sync_us: replicas.iter().map(|status| status.log_sync_us).max().unwrap_or(0),
         ..v1::NodeDescription::default()
     }

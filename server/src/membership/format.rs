@@ -26,6 +26,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use stator_catalog::records::{CATALOG_GROUP, record_key};
 use stator_catalog::requests::{held, raise_format, write_format};
+use stator_catalog::security::AccessSettings;
 use stator_consensus::NodeId;
 use stator_model::{Error, Item, Result};
 use stator_proto::peer::v1 as wire;
@@ -109,6 +110,8 @@ impl Membership {
             tracing::warn!(%error, "cannot store the format of the data directory");
         }
         self.catalog.set_formats(written, format);
+        // Nodes without certificates read the record only here.
+        self.catalog.set_enforces_throughput(AccessSettings::of(cluster).enforces_throughput);
         if format > newest {
             let why = format!(
                 "the cluster uses format {format}, and this program supports up to {newest}: start a newer version of Stator on this node"

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 use stator_proto::peer::v1 as wire;
 
 use super::joining::ask_to_join;
@@ -51,6 +52,7 @@ pub(crate) async fn determine(
     config: &NodeConfig,
     dir: &DataDir,
     address: &str,
+    dialer: &Dialer,
 ) -> Result<NodeIdentity, StartError> {
     let identity = dir.identity();
     let lengths = Lengths::of(&config.consensus());
@@ -78,7 +80,8 @@ pub(crate) async fn determine(
             election_us: lengths.election_us,
             lease_us: lengths.lease_us,
         };
-        let joined = ask_to_join(&config.join, request, JOIN_TIMEOUT).await.map_err(refused)?;
+        let joined =
+            ask_to_join(&config.join, request, JOIN_TIMEOUT, dialer).await.map_err(refused)?;
         members = joined.members.map(roster::from_wire).unwrap_or_default();
         let catalog =
             joined.catalog_nodes.into_iter().map(|node| (NodeId(node.node_id), node.address));
@@ -154,7 +157,7 @@ mod tests {
         let started = async |founders: [&str; 3]| {
             let initial_nodes = founders.iter().map(ToString::to_string).collect();
             let config = NodeConfig { initial_nodes, ..NodeConfig::default() };
-            determine(&config, &dir, "a:1").await.map(|identity| identity.own)
+            determine(&config, &dir, "a:1", &Dialer::default()).await.map(|identity| identity.own)
         };
         assert_eq!(started(["a:1", "b:1", "c:1"]).await.ok(), Some(NodeId(1)));
         let why = started(["b:1", "a:1", "c:1"]).await.expect_err("another list").to_string();
@@ -168,7 +171,9 @@ mod tests {
         let dir = DataDir::open(directory.path(), EngineKind::Memory, Mode::Cluster);
         let dir = dir.expect("opened");
         let config = NodeConfig::default();
-        let started = async || determine(&config, &dir, "a:1").await.map(|identity| identity.own);
+        let started = async || {
+            determine(&config, &dir, "a:1", &Dialer::default()).await.map(|identity| identity.own)
+        };
         assert_eq!(started().await.ok(), Some(NodeId(1)), "it has none");
         let own = Lengths::of(&config.consensus());
         dir.remember(|identity| identity.lengths = Some(own)).expect("written");

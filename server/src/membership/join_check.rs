@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 
 use super::Membership;
 use crate::config::NodeConfig;
@@ -27,6 +28,7 @@ pub(crate) async fn refuse_other_cluster(
     config: &NodeConfig,
     dir: &DataDir,
     own_address: &str,
+    dialer: &Dialer,
 ) -> Result<(), StartError> {
     let identity = dir.identity();
     let (Some(node), Some(cluster_id)) = (identity.node_id, &identity.cluster_id) else {
@@ -37,8 +39,10 @@ pub(crate) async fn refuse_other_cluster(
     for address in &config.join {
         // Skip this node's own address, because it is not serving yet.
         if address != own_address {
-            let probe =
-                tokio::time::timeout(PROBE_TIMEOUT, is_same_cluster(address, own, cluster_id));
+            let probe = tokio::time::timeout(
+                PROBE_TIMEOUT,
+                is_same_cluster(address, own, cluster_id, dialer),
+            );
             probes.push(async move { (address, probe.await.ok().flatten()) });
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use stator_catalog::nodes::NodeState;
 use stator_catalog::records::{NodeRecord, record_key};
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 use stator_model::{AttributeValue, Error, ErrorKind, Item, Number, Result};
 use stator_proto::peer::v1 as wire;
 
@@ -56,6 +57,7 @@ pub(crate) async fn ask_to_join(
     members: &[String],
     request: wire::JoinRequest,
     timeout: Duration,
+    dialer: &Dialer,
 ) -> std::result::Result<wire::JoinResponse, String> {
     let deadline = tokio::time::Instant::now() + timeout;
     let mut logged = String::new();
@@ -63,12 +65,17 @@ pub(crate) async fn ask_to_join(
         let mut why = "no address of the cluster was given (join)".to_owned();
         for member in members {
             let call = async {
-                Ok::<_, String>(grpc::join(grpc::connect(member).await?, request.clone()).await)
+                Ok::<_, String>(
+                    grpc::join(grpc::connect(member, dialer).await?, request.clone()).await,
+                )
             };
             let answer = tokio::time::timeout(timeout.min(JOIN_TIMEOUT), call).await;
             match answer.unwrap_or_else(|_| Err(format!("{member}: no answer in time"))) {
                 Ok(Ok(response)) => return Ok(response),
-                Ok(Err(failed)) if failed.is_invalid => {
+                Ok(Err(failed))
+                    if failed.is_invalid
+                        || failed.error.kind() == ErrorKind::UnrecognizedClient =>
+                {
                     return Err(format!("{member} refuses this node: {}", failed.message));
                 }
                 Ok(Err(failed)) => why = format!("{member}: {}", failed.message),
@@ -249,7 +256,8 @@ mod tests {
         let silent = tokio::spawn(never_answer(listener));
         let brief = Duration::from_millis(200);
         let members = [member];
-        let asked = ask_to_join(&members, wire::JoinRequest::default(), brief);
+        let dialer = Dialer::default();
+        let asked = ask_to_join(&members, wire::JoinRequest::default(), brief, &dialer);
         let asked = tokio::time::timeout(Duration::from_secs(60), asked).await;
         let why = asked.expect("it ends").expect_err("no answer");
         assert!(why.contains("no answer in time"), "{why}");

@@ -27,6 +27,7 @@ use self::registration::Registration;
 pub use self::requests::{Outcome, RequestGuard, RequestKind};
 pub use stator_replicas::SnapshotStep;
 
+mod access;
 mod copies;
 mod process;
 mod record;
@@ -68,6 +69,7 @@ pub struct Metrics {
     registry: Registry,
     requests: requests::Requests,
     pub(crate) transactions: transactions::TransactionMetrics,
+    pub(crate) access: access::AccessMetrics,
     throttled: Counter,
     forwarded: Counter,
     forwarded_by_grpc: Counter,
@@ -160,7 +162,7 @@ impl Metrics {
             forwarded_by_grpc: t.counter("forwarded_by_grpc", "Forwarded requests that did not use a lane"),
             http_fallbacks: t.counter("http_fallbacks", "Requests of DynamoDB's API that missed the fast path"),
             unsigned_bodies: t.counter("unsigned_bodies", "Requests with a valid signature that leaves out their body"),
-            failed_reloads: t.counter("failed_reloads", "Times that the node kept its access keys after SIGHUP, because the new ones were refused"),
+            failed_reloads: t.counter("failed_reloads", "Times that the node kept its access keys or certificates, because the new ones were refused"),
             disk_reads: t.counter("disk_reads", "Reads of items on threads that may wait for the disk"),
             disk_reads_in_flight: t.level("disk_reads_in_flight", "Reads of items that wait for the disk"),
             ready: t.level("ready", "Whether this node is ready, as in /readyz"),
@@ -200,6 +202,7 @@ impl Metrics {
                 "Changes of tables that were answered before they were complete",
             ),
             transactions: transactions::TransactionMetrics::register(t),
+            access: access::AccessMetrics::register(t),
             index_waits: t.counter("index_waits", "Reads that waited for a global index"),
             failed_index_waits: t.counter(
                 "failed_index_waits",

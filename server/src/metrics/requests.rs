@@ -167,6 +167,8 @@ impl Outcome {
             | ErrorKind::ItemCollectionSizeLimitExceeded
             | ErrorKind::ExpiredIterator
             | ErrorKind::TrimmedDataAccess
+            | ErrorKind::UnrecognizedClient
+            | ErrorKind::AccessDenied
             | ErrorKind::UnknownOperation => Self::Refused,
             // Unknown errors count as failures of the database, so that operators notice them.
             _ => Self::Fault,

@@ -53,6 +53,7 @@ use crate::recovery::data_loss::logs::StoredLogs;
 use crate::regions::Regions;
 use crate::routing::{Router, RoutingState};
 use crate::runtime::{TokioExecutor, run_blocking};
+use crate::security::Security;
 use crate::serve::{Service, ServiceContext};
 use crate::snapshots::ReceivedSnapshots;
 use crate::state::NodeState;
@@ -75,12 +76,15 @@ pub(super) struct OpenStorage {
     pub(super) stores: Stores,
     runs: Arc<Runs>,
     stored_logs: StoredLogs,
+    #[cfg(feature = "server")]
+    audit: Option<crate::audit::AuditLog>,
     dir: Option<Arc<DataDir>>,
 }
 
 /// The running loops of a node, and its connections to other nodes.
 pub(super) struct Replication {
     state: Arc<NodeState>,
+    security: Option<Arc<Security>>,
     peers: Option<Arc<Peers>>,
     resources: Arc<Resources>,
     handles: LoopHandles,
@@ -105,6 +109,8 @@ pub(super) async fn open_storage(
     let clock: Arc<dyn Clock> = time.clone();
     let incarnation = dir.as_ref().map_or_else(random, |dir| dir.identity().incarnation);
     let metrics = Arc::new(Metrics::new(1, clock.wall_ms()));
+    #[cfg(feature = "server")]
+    let audit = crate::audit::AuditLog::open(&config, &metrics)?;
     let disks = storage.clone();
     let opening = OpenContext {
         storage,
@@ -147,6 +153,8 @@ pub(super) async fn open_storage(
         stores,
         runs,
         stored_logs,
+        #[cfg(feature = "server")]
+        audit,
         dir,
     };
     Ok((storage, inventory))
@@ -158,6 +166,7 @@ pub(super) fn start_replication(
     storage: &mut OpenStorage,
     identity: &NodeIdentity,
     has_peers: bool,
+    security: Option<Arc<Security>>,
 ) -> Result<(Replication, UnboundedReceiver<Order>), StartError> {
     let OpenStorage {
         config, faults, time, incarnation, metrics, disks, stores, runs, dir, ..
@@ -181,6 +190,7 @@ pub(super) fn start_replication(
         let on_drop = replicas.clone();
         let overrides = config.peer_address.iter();
         let context = PeerContext {
+            dialer: Security::dialer(security.as_ref(), None),
             unreachable: Box::new(move |node| {
                 on_drop.send_to_hosts(|| Event::Unreachable(node));
             }),
@@ -230,8 +240,16 @@ pub(super) fn start_replication(
     let (connected, handles) = connect(&resources, &options, outbound);
     resources.log.set_user(BetweenWrites::new(handles.host.clone(), handles.applier.clone()));
     let (threads, flusher) = loops::start_all(connected, &resources).map_err(refused)?;
-    let replication =
-        Replication { state, peers, resources, handles, threads, flusher, is_engine_damaged };
+    let replication = Replication {
+        state,
+        security,
+        peers,
+        resources,
+        handles,
+        threads,
+        flusher,
+        is_engine_damaged,
+    };
     Ok((replication, snapshot_orders))
 }
 
@@ -253,7 +271,8 @@ pub(super) fn assemble_node(
     let (lifecycle, damage_found) = (context.lifecycle.clone(), context.damage_found.clone());
     let service = Service::new(&replication.resources, context);
     let OpenStorage { config, time, incarnation, metrics, stores, stored_logs, dir, .. } = storage;
-    let Replication { state, peers, resources, handles, threads, flusher, .. } = replication;
+    let Replication { state, security, peers, resources, handles, threads, flusher, .. } =
+        replication;
     let own = identity.own;
     let record = NodeRecord {
         id: own,
@@ -265,6 +284,7 @@ pub(super) fn assemble_node(
     };
     let disk_pace = Arc::new(DiskPace::new(stores.syncs));
     let status = Arc::new(StatusReader {
+        security: security.clone(),
         peers: peers.clone(),
         metrics: metrics.clone(),
         liveness,
@@ -290,16 +310,16 @@ pub(super) fn assemble_node(
         resources: resources.clone(),
         roster: Default::default(),
     });
-    #[cfg(feature = "grpc")]
+    #[cfg(feature = "server")]
     let regions = Arc::new(Regions {
         config: config.clone(),
         clock: clock.clone(),
         catalog: catalog.clone(),
         peers: peers.clone(),
-        links: Default::default(),
+        links: crate::regions::links::Links::new(security.clone()),
         service: service.clone(),
     });
-    #[cfg(not(feature = "grpc"))]
+    #[cfg(not(feature = "server"))]
     let regions = Arc::new(Regions);
     let tables = Arc::new(TableOperations {
         config: config.clone(),
@@ -337,6 +357,29 @@ pub(super) fn assemble_node(
     let inner = Arc::new(NodeParts {
         #[cfg(feature = "server")]
         verifier: Arc::new(crate::signature::Verifier::new(&config, metrics.clone())),
+        #[cfg(feature = "server")]
+        access: Arc::new(crate::access::AccessControl {
+            security,
+            audit: storage.audit,
+            keyring: Default::default(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            catalog: catalog.clone(),
+            peers: peers.clone(),
+            service: service.clone(),
+            dir: dir.clone(),
+        }),
+        #[cfg(feature = "server")]
+        limits: Arc::new(crate::limits::Limits {
+            config: config.clone(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+            catalog: catalog.clone(),
+            router: router.clone(),
+            peers: peers.clone(),
+            service: service.clone(),
+            state: Default::default(),
+        }),
         request_ids: RequestIds::new(incarnation, random()),
         slow_log: SlowLog::new(own.0, config.slow_request),
         admission,

@@ -13,7 +13,7 @@
 
 mod assembly;
 mod checksums;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 mod fuzz;
 mod loops;
 mod metered_disk;
@@ -163,6 +163,16 @@ impl Node {
     ) -> std::result::Result<(), crate::config::ConfigError> {
         let reloaded = config.and_then(|it| self.inner.verifier.replace_keys(it.access_keys));
         reloaded.inspect_err(|_| self.inner.metrics.reload_failed())
+    }
+
+    /// Loads the certificates again if their files have changed. The node also does so by itself.
+    /// `None` if it has no certificates.
+    ///
+    /// # Errors
+    /// The files are invalid. The node keeps its certificates, and logs the failure.
+    #[cfg(feature = "server")]
+    pub fn reload_certificates(&self) -> Option<std::result::Result<(), String>> {
+        Some(self.inner.access.security.as_ref()?.reload(&self.inner.metrics))
     }
 
     /// The path of the old engine, if the engine is being rebuilt from other nodes.

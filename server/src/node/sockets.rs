@@ -42,8 +42,8 @@ impl Sockets {
     /// # Errors
     /// A port is in use, or this build cannot listen.
     pub async fn bind(config: &NodeConfig) -> Result<Self, StartError> {
-        if !cfg!(feature = "grpc") {
-            return Err(refused("this build cannot listen: enable the feature `grpc`"));
+        if !cfg!(feature = "server") {
+            return Err(refused("this build cannot listen: enable the feature `server`"));
         }
         let bind = async |address: SocketAddr, key: &str| {
             listen(address).await.map_err(|error| {
@@ -61,10 +61,6 @@ impl Sockets {
         };
         let listener = bind(config.listen, "listen").await?;
         let bind_http = async |address: Option<SocketAddr>, key: &str| match address {
-            Some(address) if !cfg!(feature = "server") => {
-                let why = "this build does not support HTTP/1.1: enable the feature `server`";
-                Err(refused(format!("{key} = \"{address}\": {why}")))
-            }
             Some(address) => bind(address, key).await.map(Some),
             None => Ok(None),
         };

@@ -8,6 +8,7 @@ use stator_consensus::NodeId;
 use stator_storage::disk::{Disk, RealDisk, SparseDisk};
 use stator_storage::engine::{EngineOptions, Opened};
 
+use super::start::Network;
 use super::storage::{FileStorage, Storage};
 use super::{Node, Sockets};
 use crate::config::{ByteSize, EngineKind, LOG_SEGMENT_MIN, NodeConfig};
@@ -77,8 +78,8 @@ impl Node {
             catalog: vec![own],
             members: Default::default(),
         };
-        Self::start(config, (storage, dir), (false, None), identity, address, (sockets, false))
-            .await
+        let network = Network { sockets, has_peers: false, security: None };
+        Self::start(config, (storage, dir), (false, None), identity, address, network).await
     }
 }
 

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use stator_machine::net::TcpListener;
 
 use super::Node;
@@ -22,6 +22,14 @@ use crate::errors::{StartError, refused};
 use crate::membership::identity::{self, NodeIdentity};
 use crate::membership::join_check;
 use crate::recovery::{data_loss, rebuild, stale};
+use crate::security::Security;
+
+/// How a node is connected.
+pub(super) struct Network {
+    pub(super) sockets: Option<Sockets>,
+    pub(super) has_peers: bool,
+    pub(super) security: Option<Arc<Security>>,
+}
 
 impl Node {
     /// Starts a node that serves clients and other nodes.
@@ -47,14 +55,17 @@ impl Node {
         let listening = sockets.address()?;
         let address = config.advertised(listening);
         let dir = DataDir::open(&config.data_dir, config.engine, Mode::Cluster).map_err(refused)?;
+        let security = Security::open(&config, &dir.identity())?;
+        let dialer = &Security::dialer(security.as_ref(), None);
         let accepted_loss = stale::check_marker(&config, &dir)?;
-        join_check::refuse_other_cluster(&config, &dir, &address).await?;
-        let is_rebuilt = rebuild::is_needed(&config, &dir).await?;
-        let identity = identity::determine(&config, &dir, &address).await?;
+        join_check::refuse_other_cluster(&config, &dir, &address, dialer).await?;
+        let is_rebuilt = rebuild::is_needed(&config, &dir, dialer).await?;
+        let identity = identity::determine(&config, &dir, &address, dialer).await?;
         if config.lacks_address() && identity.has_other_nodes() {
             return Err(refused(config.needs_advertise()));
         }
-        let (data, network) = ((storage, Some(dir)), (Some(sockets), true));
+        let network = Network { sockets: Some(sockets), has_peers: true, security };
+        let data = (storage, Some(dir));
         Self::start(config, data, (is_rebuilt, accepted_loss), identity, address, network).await
     }
 
@@ -65,13 +76,13 @@ impl Node {
         (is_rebuilt, accepted_loss): (bool, Option<StaleMarker>),
         identity: NodeIdentity,
         address: String,
-        (mut sockets, has_peers): (Option<Sockets>, bool),
+        Network { mut sockets, has_peers, security }: Network,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let (mut storage, mut inventory) =
                 open_storage(config, storage, dir, is_rebuilt, &identity).await?;
             let (replication, snapshot_orders) =
-                start_replication(&mut storage, &identity, has_peers)?;
+                start_replication(&mut storage, &identity, has_peers, security)?;
             let is_engine_damaged = replication.is_engine_damaged;
             let recovery = std::mem::take(&mut storage.stores.recovery);
             let mut node =
@@ -110,21 +121,20 @@ impl Node {
         })
     }
 
-    #[cfg(not(feature = "grpc"))]
+    #[cfg(not(feature = "server"))]
     fn listen(&mut self, _: Option<Sockets>) -> Result<(), StartError> {
         Ok(())
     }
 
     /// Opens the listeners, if the node has sockets.
-    #[cfg(feature = "grpc")]
+    #[cfg(feature = "server")]
     fn listen(&mut self, sockets: Option<Sockets>) -> Result<(), StartError> {
         let Some(sockets) = sockets else { return Ok(()) };
         let listening = sockets.address()?;
         self.listening = Some(listening);
         let http = sockets.http;
         self.http = http.as_ref().map(TcpListener::local_addr).transpose().map_err(refused)?;
-        #[cfg(feature = "server")]
-        log_protection(&self.inner.config, listening);
+        log_protection(&self.inner, listening);
         // Only a server for tests listens without being able to have peers.
         let answers_as_dynamodb_local = self.inner.peers.is_none();
         let options = crate::listener::HttpOptions { answers_as_dynamodb_local };
@@ -137,7 +147,6 @@ impl Node {
         );
         let started = self.inner.clone().started_if_alone();
         self.while_serving("the server for clients and nodes", started.then(|()| listener));
-        #[cfg(feature = "server")]
         if let Some(admin) = sockets.admin {
             self.admin = Some(admin.local_addr().map_err(refused)?);
             let listener = crate::listener::serve_admin(self.inner.clone(), admin);
@@ -149,9 +158,16 @@ impl Node {
 
 /// Logs who can use the API of DynamoDB, and what access keys do not protect.
 #[cfg(feature = "server")]
-fn log_protection(config: &NodeConfig, listening: SocketAddr) {
+fn log_protection(node: &crate::parts::NodeParts, listening: SocketAddr) {
+    let config = &node.config;
     config.access_keys.warn_of_unusual_values();
-    if config.access_keys.is_empty() {
+    if node.access.is_required() {
+        tracing::info!("the node requires TLS, and a key or a certificate of each caller");
+    } else if node.access.security.is_some() {
+        tracing::warn!(
+            "the node serves callers without TLS and without a key until `stator cert require-tls`"
+        );
+    } else if config.access_keys.is_empty() {
         tracing::info!(
             "DynamoDB's API accepts all credentials, because no access keys are set (--access-keys)"
         );

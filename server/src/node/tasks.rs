@@ -16,7 +16,7 @@ use crate::controller;
 use crate::controller::indexes::IndexTask;
 use crate::controller::moves::MoveTask;
 use crate::controller::replicas::ReplicaTask;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use crate::controller::{region_endpoints::EndpointTask, regions::RegionTask};
 use crate::feeds::FeedRoutes;
 use crate::membership::clocks::ClockWatch;
@@ -67,6 +67,7 @@ impl Node {
             dir: dir.clone(),
         };
         let damage = DamageWatch {
+            dialer: peers.as_ref().map(|peers| peers.dialer.clone()).unwrap_or_default(),
             config: config.clone(),
             state: state.clone(),
             damage_found: node.damage_found.clone(),
@@ -131,8 +132,17 @@ impl Node {
         ));
         tasks
             .push(("the removal of tokens", transactions.forget_tokens(resources.clone()).boxed()));
+        #[cfg(feature = "server")]
+        {
+            tasks.push(("the sharing of limits", node.limits.clone().share().boxed()));
+            if let Some(security) = &node.access.security {
+                let files = security.clone().watch_files(node.metrics.clone());
+                tasks.push(("the reloading of certificates", files.boxed()));
+                tasks.push(("the keys", node.access.clone().follow(security.clone()).boxed()));
+            }
+        }
         if peers.is_some() {
-            #[cfg(feature = "grpc")]
+            #[cfg(feature = "server")]
             tasks.push((
                 "the control of regions",
                 control!(RegionTask {
@@ -142,7 +152,7 @@ impl Node {
                     service: service.clone(),
                 }),
             ));
-            #[cfg(feature = "grpc")]
+            #[cfg(feature = "server")]
             tasks.push((
                 "the endpoints of regions",
                 control!(EndpointTask { regions: node.regions.clone(), service: service.clone() }),
@@ -175,7 +185,7 @@ impl Node {
     }
 
     /// Starts a task that ends by itself when the node stops. If it ends earlier, the node fails.
-    #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only listeners use it"))]
+    #[cfg_attr(not(feature = "server"), allow(dead_code, reason = "only listeners use it"))]
     pub(super) fn while_serving(
         &mut self,
         what: &'static str,

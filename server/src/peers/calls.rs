@@ -114,8 +114,8 @@ impl Peers {
         {
             return Ok(pending.clone());
         }
-        let at = address.clone();
-        let pending = async move { connect(&at).await }.boxed().shared();
+        let (at, dialer) = (address.clone(), self.dialer.clone());
+        let pending = async move { connect(&at, &dialer).await }.boxed().shared();
         // Run the attempt as a task, so that a caller with a short timeout does not cancel it for
         // the others.
         self.runtime.spawn(pending.clone());
@@ -137,7 +137,7 @@ impl Peers {
     ///
     /// # Errors
     /// The call failed. The error says whether the request was sent.
-    async fn call<T, F>(
+    pub(super) async fn call<T, F>(
         &self,
         node: NodeId,
         timeout: Duration,

@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use prost::Message as _;
+use stator_machine::socket::Dialer;
 use stator_proto::lane::caller::{CallFailure, Lane};
 use stator_proto::lane::{self, Kind, Reply};
 use stator_proto::operation::Effect;
@@ -27,7 +28,7 @@ pub(super) struct ForwardLane(RwLock<Option<Arc<Lane>>>);
 
 impl ForwardLane {
     /// Keeps a lane open until this future is dropped. Pending calls then still get their answers.
-    pub(super) async fn keep_open(&self, address: &str, ticket: u64) {
+    pub(super) async fn keep_open(&self, address: &str, ticket: u64, dialer: &Dialer) {
         struct Close<'a>(&'a ForwardLane);
         impl Drop for Close<'_> {
             fn drop(&mut self) {
@@ -37,7 +38,8 @@ impl ForwardLane {
         let _close = Close(self);
         loop {
             if self.get().is_none_or(|lane| lane.pending_calls().is_none()) {
-                let opened = timeout(CONNECT_TIMEOUT, Lane::open_for_node(address, ticket)).await;
+                let opened =
+                    timeout(CONNECT_TIMEOUT, Lane::open_for_node(address, ticket, dialer)).await;
                 self.set(opened.ok().and_then(Result::ok));
             }
             sleep(REOPEN_EVERY).await;
@@ -108,7 +110,7 @@ mod tests {
             stream.read_u8().await
         });
         let lane = ForwardLane::default();
-        lane.set(Some(Lane::open_for_node(&address, 1).await.expect("a lane")));
+        lane.set(Some(Lane::open_for_node(&address, 1, &Dialer::default()).await.expect("a lane")));
         lane
     }
 

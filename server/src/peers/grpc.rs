@@ -1,8 +1,11 @@
 //! Sends messages and calls to other nodes. All gRPC code of `peers` is here.
 
+use std::error::Error;
 use std::time::Duration;
 
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
+use stator_proto::access::Access;
 pub(crate) use stator_proto::channel::Channel;
 use stator_proto::metadata::{
     MESSAGE_BYTES_MAX, PEER_CLUSTER, PEER_FORWARD_LANE, PEER_FOUNDERS, PEER_INCARNATION, PEER_LANE,
@@ -35,7 +38,7 @@ const PEER_KNOWN_RUN: &str = "stator-peer-known-run";
 /// The largest message between nodes: a forwarded request, or a batch of entries.
 pub(crate) const PEER_MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX + (4 << 20);
 
-pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
+pub(crate) async fn connect(address: &str, dialer: &Dialer) -> Result<Channel, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("invalid address {address}: {error}"))?
         .connect_timeout(CONNECT_TIMEOUT)
@@ -47,8 +50,11 @@ pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
         .keep_alive_while_idle(true)
         .initial_stream_window_size(4 << 20)
         .initial_connection_window_size(16 << 20);
-    let connected = Channel::connect(endpoint).await;
-    connected.map_err(|error| format!("no connection to {address}: {error}"))
+    let connected = Channel::connect_with(endpoint, &Access::new(dialer.clone(), None)).await;
+    connected.map_err(|error| {
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+        format!("no connection to {address}: {}", causes.last().unwrap_or(&error))
+    })
 }
 
 /// Asks to join the cluster. This is the only call that a node may make before it is a member.
@@ -111,6 +117,20 @@ impl Client {
         request: wire::InvalidateTableRequest,
     ) -> Result<wire::InvalidateTableResponse, Failed> {
         into_result(self.0.invalidate_table(request).await)
+    }
+
+    pub(super) async fn refresh_access(
+        mut self,
+        request: wire::RefreshAccessRequest,
+    ) -> Result<wire::RefreshAccessResponse, Failed> {
+        into_result(self.0.refresh_access(request).await)
+    }
+
+    pub(super) async fn share_buckets(
+        mut self,
+        request: wire::ShareBucketsRequest,
+    ) -> Result<wire::ShareBucketsResponse, Failed> {
+        into_result(self.0.share_buckets(request).await)
     }
 
     pub(super) async fn await_index(

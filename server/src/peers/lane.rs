@@ -1,45 +1,70 @@
-//! A lane: a plain TCP connection that carries Raft messages to another node. See [`PEER_HELLO`].
+//! A lane: a connection without HTTP/2 that carries Raft messages to another node. See
+//! [`PEER_HELLO`].
 //!
 //! A host writes its messages itself if the connection accepts them at once, because waking a task
 //! costs more than the write. After a partial write, the `Link` task writes the rest, and hosts do
 //! not write until it has finished.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker, ready};
 
 use bytes::{Buf, BytesMut};
-use stator_machine::net::TcpStream;
+use stator_machine::socket::{Dialer, Socket};
 use stator_proto::lane::{PEER_HELLO, put_batch};
 use stator_proto::peer::v1::MessageBatch;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
 
 use super::CONNECT_TIMEOUT;
 
 /// The buffer capacity that is kept for the next batch.
 const BUFFER_KEPT: usize = 256 << 10;
 
-/// A TCP connection for batches of messages.
+/// A connection for batches of messages.
 pub(super) struct Lane {
-    connection: TcpStream,
+    writer: Mutex<Writer>,
+    writable: Arc<Writable>,
+    /// Every write uses this waker, so that a host's write cannot replace the waker of the task.
+    waker: Waker,
+}
+
+struct Writer {
+    socket: Socket,
     /// The unwritten part of the last batch.
-    unsent: Mutex<BytesMut>,
+    unsent: BytesMut,
+    /// Whether the last batch has left the socket's own buffer, too.
+    is_flushed: bool,
+}
+
+/// Notified when the connection accepts bytes again.
+#[derive(Default)]
+struct Writable(Notify);
+
+impl Wake for Writable {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
 }
 
 impl Lane {
     /// Opens a lane, presenting the ticket that the other node issued when it accepted the gRPC
     /// stream.
-    pub(super) async fn open(address: &str, ticket: u64) -> io::Result<Self> {
+    pub(super) async fn open(address: &str, ticket: u64, dialer: &Dialer) -> io::Result<Self> {
         let opening = async {
-            let mut connection = TcpStream::connect_to(address).await?;
-            connection.set_nodelay(true)?;
-            connection.write_all(&PEER_HELLO).await?;
-            connection.write_u64_le(ticket).await?;
+            let mut socket = dialer.connect(address).await?;
+            socket.write_all(&PEER_HELLO).await?;
+            socket.write_u64_le(ticket).await?;
+            socket.flush().await?;
             let mut hello = [0; PEER_HELLO.len()];
-            connection.read_exact(&mut hello).await?;
+            socket.read_exact(&mut hello).await?;
             if hello != PEER_HELLO {
                 return Err(io::ErrorKind::InvalidData.into());
             }
-            Ok(Self { connection, unsent: Mutex::default() })
+            let writer = Mutex::new(Writer { socket, unsent: BytesMut::new(), is_flushed: true });
+            let writable = Arc::<Writable>::default();
+            Ok(Self { writer, waker: writable.clone().into(), writable })
         };
         tokio::time::timeout(CONNECT_TIMEOUT, opening).await?
     }
@@ -48,13 +73,11 @@ impl Lane {
     /// Returns false if the connection did not accept everything, and [`Lane::write_all`] must
     /// continue.
     pub(super) fn write_now(&self, next: impl FnOnce() -> Option<MessageBatch>) -> bool {
-        let Ok(mut unsent) = self.unsent.try_lock() else { return false };
-        if !unsent.is_empty() {
-            return false;
-        }
-        put(&mut unsent, next().as_ref());
+        let Ok(mut writer) = self.writer.try_lock() else { return false };
         // Ignore a write error here: the `Link` task retries the write and handles the error.
-        self.flush(&mut unsent).unwrap_or(false)
+        writer.is_flushed
+            && (!writer.put(next().as_ref())
+                || matches!(writer.flush(&self.waker), Poll::Ready(Ok(()))))
     }
 
     /// Writes the rest of the last batch and all further batches, waiting for the connection when
@@ -65,40 +88,46 @@ impl Lane {
     ) -> io::Result<()> {
         loop {
             let is_written = {
-                let mut unsent = self.unsent.lock().unwrap_or_else(PoisonError::into_inner);
-                let is_written = self.flush(&mut unsent)?;
-                if is_written && !put(&mut unsent, next().as_ref()) {
+                let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+                let is_written = writer.flush(&self.waker)?.is_ready();
+                if is_written && !writer.put(next().as_ref()) {
                     return Ok(());
                 }
                 is_written
             };
             if !is_written {
-                self.connection.writable().await?;
+                self.writable.0.notified().await;
             }
         }
-    }
-
-    /// Writes as much of `unsent` as possible without blocking. Returns whether everything was
-    /// written.
-    fn flush(&self, unsent: &mut BytesMut) -> io::Result<bool> {
-        while !unsent.is_empty() {
-            match self.connection.try_write(unsent) {
-                Ok(written) => unsent.advance(written),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(true)
     }
 }
 
-/// Encodes a batch into the write buffer. False if there is none.
-fn put(unsent: &mut BytesMut, batch: Option<&MessageBatch>) -> bool {
-    // Free the memory of a large batch.
-    if unsent.capacity() > BUFFER_KEPT {
-        *unsent = BytesMut::new();
+impl Writer {
+    /// Encodes a batch into the write buffer. False if there is none.
+    fn put(&mut self, batch: Option<&MessageBatch>) -> bool {
+        // Free the memory of a large batch.
+        if self.unsent.capacity() > BUFFER_KEPT {
+            self.unsent = BytesMut::new();
+        }
+        let Some(batch) = batch else { return false };
+        put_batch(&mut self.unsent, batch);
+        self.is_flushed = false;
+        true
     }
-    let Some(batch) = batch else { return false };
-    put_batch(unsent, batch);
-    true
+
+    /// Writes as much as possible without waiting. Ready once everything is written.
+    fn flush(&mut self, waker: &Waker) -> Poll<io::Result<()>> {
+        let cx = &mut Context::from_waker(waker);
+        while !self.unsent.is_empty() {
+            match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.unsent))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.unsent.advance(written),
+            }
+        }
+        if !self.is_flushed {
+            ready!(Pin::new(&mut self.socket).poll_flush(cx))?;
+            self.is_flushed = true;
+        }
+        Poll::Ready(Ok(()))
+    }
 }

@@ -75,7 +75,10 @@ impl Link {
     /// Connects, and sends messages until the stream breaks. Returns whether the node had accepted
     /// it.
     async fn stream(&self, address: &str) -> bool {
-        let Ok(channel) = connect(address).await else {
+        let Some(dialer) = self.peers.upgrade().map(|peers| peers.dialer.clone()) else {
+            return false;
+        };
+        let Ok(channel) = connect(address, &dialer).await else {
             if let Some(peers) = self.peers.upgrade() {
                 peers.set_identity_error(self.node, None);
             }
@@ -111,7 +114,7 @@ impl Link {
         drop(peers);
         let forward_ticket = incoming.forward_ticket;
         let lane = match incoming.ticket {
-            Some(ticket) => Lane::open(address, ticket).await.ok().map(Arc::new),
+            Some(ticket) => Lane::open(address, ticket, &dialer).await.ok().map(Arc::new),
             None => None,
         };
         self.peer.set_lane(lane.clone());
@@ -125,7 +128,7 @@ impl Link {
         queue.ping();
         let mut forwards = pin!(async {
             if let Some(ticket) = forward_ticket {
-                self.peer.forwards.keep_open(address, ticket).await;
+                self.peer.forwards.keep_open(address, ticket, &dialer).await;
             }
             std::future::pending::<()>().await;
         });
@@ -230,5 +233,5 @@ pub(super) fn batch(messages: Vec<PeerMessage>, peers: &Peers) -> wire::MessageB
     }
 }
 
-#[cfg(all(test, feature = "grpc"))]
+#[cfg(all(test, feature = "server"))]
 mod tests;

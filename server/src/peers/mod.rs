@@ -5,13 +5,15 @@
 //! (`forward_lane`). All other traffic uses gRPC calls ([`calls`]), which name their sender and
 //! receiver ([`introduction`]).
 
+#[cfg(feature = "server")]
+mod access;
 mod calls;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 mod forward_lane;
 mod full_nodes;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) mod grpc;
-#[cfg(not(feature = "grpc"))]
+#[cfg(not(feature = "server"))]
 #[path = "no_grpc.rs"]
 pub(crate) mod grpc;
 mod identities;
@@ -30,18 +32,19 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use stator_consensus::{NodeId, PeerMessage};
+use stator_machine::socket::Dialer;
 use stator_replicas::snapshots::outgoing::{Order, Orders};
 use tokio::sync::Notify;
 
 pub(crate) use self::calls::{CallFailure, Failed};
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) use self::link::PEER_FORMAT;
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 use self::forward_lane::ForwardLane;
 pub(crate) use self::full_nodes::BlockedQuorum;
 use self::full_nodes::FullNodes;
-#[cfg(not(feature = "grpc"))]
+#[cfg(not(feature = "server"))]
 use self::grpc::ForwardLane;
 use self::grpc::{Channel, Client, Credentials};
 use self::introduction::OwnIdentity;
@@ -60,6 +63,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Peers {
     own: OwnIdentity,
+    /// Opens all connections to other nodes.
+    pub(crate) dialer: Dialer,
     cluster_id: RwLock<Option<String>>,
     /// The headers that identify this node in every call.
     credentials: RwLock<Credentials>,
@@ -110,6 +115,7 @@ pub(crate) struct Peers {
 
 /// The parts of the node that its connections to peers need.
 pub(crate) struct PeerContext {
+    pub(crate) dialer: Dialer,
     /// Reports that the connection to a node has failed: messages on it may be lost.
     pub(crate) unreachable: Box<dyn Fn(NodeId) + Send + Sync>,
     pub(crate) runs: Arc<Runs>,
@@ -133,6 +139,7 @@ impl Peers {
         context: PeerContext,
     ) -> Arc<Self> {
         let PeerContext {
+            dialer,
             unreachable,
             runs,
             snapshots,
@@ -148,6 +155,7 @@ impl Peers {
             queues: Pool::new(queue_bytes_max),
             credentials: RwLock::new(Credentials::new(&own, cluster_id.as_deref())),
             own,
+            dialer,
             cluster_id: RwLock::new(cluster_id),
             connected: Mutex::default(),
             identity_errors: Mutex::default(),

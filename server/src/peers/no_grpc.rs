@@ -2,6 +2,7 @@
 //! `Client` are uninhabited types.
 
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 use stator_proto::peer::v1 as wire;
 use stator_proto::v1;
 use tokio_stream::Stream;
@@ -12,9 +13,9 @@ use super::introduction::OwnIdentity;
 #[derive(Clone)]
 pub(crate) enum Channel {}
 
-pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
+pub(crate) async fn connect(address: &str, _: &Dialer) -> Result<Channel, String> {
     Err(format!(
-        "no connection to {address}: this build has no network support: enable the feature `grpc`"
+        "no connection to {address}: this build has no network support: enable the feature `server`"
     ))
 }
 
@@ -201,7 +202,7 @@ impl Incoming {
 pub(super) struct ForwardLane(());
 
 impl ForwardLane {
-    pub(super) async fn keep_open(&self, _: &str, _: u64) {}
+    pub(super) async fn keep_open(&self, _: &str, _: u64, _: &Dialer) {}
 
     pub(super) async fn forward(
         &self,

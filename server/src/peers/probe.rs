@@ -1,6 +1,7 @@
 //! Calls an address without knowing which node it belongs to.
 
 use stator_catalog::records::CATALOG_GROUP;
+use stator_machine::socket::Dialer;
 use stator_proto::peer::v1 as wire;
 
 use super::grpc::{Client, Credentials, connect};
@@ -14,8 +15,10 @@ pub(crate) async fn is_same_cluster(
     address: &str,
     own: &OwnIdentity,
     cluster_id: &str,
+    dialer: &Dialer,
 ) -> Option<bool> {
-    let client = Client::new(connect(address).await.ok()?, Credentials::new(own, Some(cluster_id)));
+    let channel = connect(address, dialer).await.ok()?;
+    let client = Client::new(channel, Credentials::new(own, Some(cluster_id)));
     let request = wire::ReplicaStatusRequest { groups: vec![CATALOG_GROUP.0] };
     match client.replica_status(request).await {
         Ok(_) => Some(true),
@@ -29,7 +32,9 @@ pub(crate) async fn describe_members_at(
     own: &OwnIdentity,
     cluster_id: &str,
     request: wire::DescribeMembersRequest,
+    dialer: &Dialer,
 ) -> Option<wire::ClusterMembers> {
-    let client = Client::new(connect(address).await.ok()?, Credentials::new(own, Some(cluster_id)));
+    let channel = connect(address, dialer).await.ok()?;
+    let client = Client::new(channel, Credentials::new(own, Some(cluster_id)));
     client.describe_members(request).await.ok()
 }

@@ -35,6 +35,7 @@ fn reporting() -> (Arc<Peers>, Reported) {
         Default::default(),
     );
     let context = PeerContext {
+        dialer: Default::default(),
         unreachable: Box::new(move |node| sink.lock().expect("no panic").push(node)),
         runs: Arc::default(),
         snapshots: orders,
@@ -368,7 +369,7 @@ async fn calls_to_a_silent_node_end() {
         }
     });
     let calls = (0..50).map(|_| async {
-        let channel = grpc::connect(&address).await?;
+        let channel = grpc::connect(&address, &Default::default()).await?;
         grpc::describe_cluster(channel).await.map_err(|failed| failed.message)
     });
     let answers = tokio::time::timeout(TEST_TIMEOUT, futures::future::join_all(calls)).await;

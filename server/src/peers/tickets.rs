@@ -42,7 +42,8 @@ impl Tickets {
     pub(crate) fn give(&self, from: NodeId, incarnation: u64) -> Ticket {
         let (has_lane, over, left) = Default::default();
         let stream = Arc::new(Stream { from, incarnation, has_lane, over, left });
-        // Random, so that a node cannot use the ticket of another one by mistake.
+        // Random, so that a node cannot use the ticket of another one by mistake. It is no secret:
+        // with TLS, a lane needs a node's certificate.
         let name = random();
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         held.insert(name, stream.clone());

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use stator_machine::socket::Dialer;
 use stator_replicas::Resources;
 use stator_replicas::damage::Inspector;
 use stator_replicas::damage::{DamagedFile, with_remedy};
@@ -32,6 +33,7 @@ const ASK_IN_TURN: Duration = Duration::from_millis(TURN_MS - 1_000);
 
 /// Stops the node for a rebuild when its engine is damaged.
 pub(crate) struct DamageWatch {
+    pub(crate) dialer: Dialer,
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) state: Arc<NodeState>,
     pub(crate) damage_found: Arc<Notify>,
@@ -76,7 +78,7 @@ impl DamageWatch {
     /// Checks that the other nodes have this node's data, waits for this node's time slot, and
     /// checks again.
     async fn others_agree(&self, dir: &DataDir) -> Result<(), StartError> {
-        rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT).await?;
+        rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT).await?;
         tokio::time::sleep(until_turn(
             self.resources.own.0,
             self.resources.runtime.clock.wall_ms(),
@@ -84,7 +86,7 @@ impl DamageWatch {
         .await;
         // Give up before this node's time slot ends. Otherwise several nodes could stop at the same
         // time.
-        let agreed = rebuild::others_agree(&self.config, dir, AGREE_TIMEOUT);
+        let agreed = rebuild::others_agree(&self.config, dir, &self.dialer, AGREE_TIMEOUT);
         let agreed = tokio::time::timeout(ASK_IN_TURN, agreed).await;
         agreed.unwrap_or_else(|_| {
             Err(refused("the other nodes did not agree within this node's turn"))

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use stator_consensus::NodeId;
+use stator_machine::socket::Dialer;
 use stator_proto::v1;
 use stator_replicas::lifecycle::Lifecycle;
 use stator_replicas::lifecycle::rebuild::sources::{
@@ -42,15 +43,19 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// # Errors
 /// The rebuild marker cannot be read, or the operator ordered a rebuild that the other nodes cannot
 /// supply. Nothing was changed.
-pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool, StartError> {
+pub(crate) async fn is_needed(
+    config: &NodeConfig,
+    dir: &DataDir,
+    dialer: &Dialer,
+) -> Result<bool, StartError> {
     if dir.is_rebuilding().map_err(refused)? {
         return Ok(true);
     }
     if config.rebuild_engine {
-        return others_agree(config, dir, AGREE_TIMEOUT_REBUILDING).await.map(|()| true);
+        return others_agree(config, dir, dialer, AGREE_TIMEOUT_REBUILDING).await.map(|()| true);
     }
     let Some(damage) = noted_damage(&dir.engine()) else { return Ok(false) };
-    match others_agree(config, dir, AGREE_TIMEOUT).await {
+    match others_agree(config, dir, dialer, AGREE_TIMEOUT).await {
         Ok(()) => {
             tracing::warn!(damage, "the engine is damaged: rebuilding it from the other nodes");
             Ok(true)
@@ -72,6 +77,7 @@ pub(crate) async fn is_needed(config: &NodeConfig, dir: &DataDir) -> Result<bool
 pub(crate) async fn others_agree(
     config: &NodeConfig,
     dir: &DataDir,
+    dialer: &Dialer,
     rebuilding_timeout: Duration,
 ) -> Result<(), StartError> {
     let identity = dir.identity();
@@ -97,7 +103,8 @@ pub(crate) async fn others_agree(
     loop {
         let (mut why, mut timeout) = (String::new(), AGREE_TIMEOUT);
         for address in &others {
-            let cluster = describe_cluster(address, &identity).await.map_err(Objection::Temporary);
+            let cluster =
+                describe_cluster(address, &identity, dialer).await.map_err(Objection::Temporary);
             match cluster.and_then(|cluster| check(&cluster, own)) {
                 Ok(()) => return Ok(()),
                 Err(Objection::Permanent(objection)) => {
@@ -128,9 +135,10 @@ pub(crate) async fn others_agree(
 async fn describe_cluster(
     address: &str,
     identity: &Identity,
+    dialer: &Dialer,
 ) -> Result<v1::DescribeClusterResponse, String> {
     let call = async {
-        let channel = grpc::connect(address).await?;
+        let channel = grpc::connect(address, dialer).await?;
         grpc::describe_cluster(channel).await.map_err(|failed| failed.message)
     };
     let cluster = tokio::time::timeout(ANSWER_TIMEOUT, call).await;

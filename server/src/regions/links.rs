@@ -5,12 +5,13 @@
 //! tried first the next time.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use prost::Message as _;
 use stator_model::error::{Applied, ErrorCode};
 use stator_model::{Error, ErrorKind, Result};
+use stator_proto::access::Access;
 use stator_proto::channel::Channel;
 use stator_proto::metadata::FORWARDED_TO;
 use stator_proto::operation::Effect;
@@ -24,6 +25,7 @@ use tonic::transport::Endpoint;
 use tonic::{Response, Status};
 
 use crate::peers::grpc::PEER_MESSAGE_BYTES_MAX;
+use crate::security::Security;
 
 /// Clusters can be far apart, so connecting may take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,9 +41,10 @@ pub(crate) const REGION_MESSAGE_BYTES_MAX: usize = 8 << 20;
 /// paid for.
 const COMPRESSED_FROM: usize = 4 << 10;
 
-#[derive(Default)]
 pub(crate) struct Links {
-    channels: Mutex<BTreeMap<String, Channel>>,
+    security: Option<Arc<Security>>,
+    /// By region and endpoint, because a connection proves only that it leads to one region.
+    channels: Mutex<BTreeMap<(String, String), Channel>>,
     /// The time of the last failure to reach each endpoint.
     unreachable: Mutex<BTreeMap<String, Instant>>,
 }
@@ -122,13 +125,18 @@ impl RemoteNode {
 }
 
 impl Links {
-    /// Sends a request to the first of these nodes that can be reached. The timeout is for each
-    /// node.
+    pub(crate) fn new(security: Option<Arc<Security>>) -> Self {
+        Self { security, channels: Mutex::default(), unreachable: Mutex::default() }
+    }
+
+    /// Sends a request to the first of a region's nodes that can be reached. The timeout is for
+    /// each node.
     ///
     /// # Errors
     /// The error that the node returns; `UnavailableException` if none can be reached.
     pub(crate) async fn call<Q: Clone, A, F>(
         &self,
+        region: &str,
         endpoints: impl IntoIterator<Item = &String>,
         timeout: Duration,
         message: Q,
@@ -145,7 +153,7 @@ impl Links {
         };
         endpoints.sort_by_key(is_unreachable);
         for endpoint in endpoints {
-            let far = RemoteNode { channel: self.channel(endpoint)?, timeout };
+            let far = RemoteNode { channel: self.channel(region, endpoint)?, timeout };
             let asked = tokio::time::timeout(timeout, ask(far, message.clone())).await;
             match asked {
                 Ok(Ok(response)) => {
@@ -180,9 +188,10 @@ impl Links {
 
     /// Returns the connection to an endpoint. It connects when it is used, and again after a
     /// failure.
-    fn channel(&self, endpoint: &str) -> Result<Channel> {
+    fn channel(&self, region: &str, endpoint: &str) -> Result<Channel> {
+        let key = (region.to_owned(), endpoint.to_owned());
         let mut channels = lock(&self.channels);
-        if let Some(channel) = channels.get(endpoint) {
+        if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
         }
         let invalid = |error| Error::validation(format!("invalid endpoint {endpoint}: {error}"));
@@ -193,11 +202,12 @@ impl Links {
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(10))
             .keep_alive_while_idle(true);
-        let channel = Channel::connect_lazy(way);
+        let access = Access::new(Security::dialer(self.security.as_ref(), Some(region)), None);
+        let channel = Channel::connect_lazy_with(way, &access);
         if channels.len() >= CONNECTIONS_MAX {
             channels.clear();
         }
-        channels.insert(endpoint.to_owned(), channel.clone());
+        channels.insert(key, channel.clone());
         Ok(channel)
     }
 }

@@ -135,8 +135,8 @@ impl Regions {
              same name, start the nodes of one cluster with another --region"
             )));
         }
-        let meet = v1::MeetRequest { region_name: name, from: Some(describe(&own)) };
-        let reply = self.links.call(&endpoints, TIMEOUT, meet, RemoteNode::meet).await;
+        let meet = v1::MeetRequest { region_name: name.clone(), from: Some(describe(&own)) };
+        let reply = self.links.call(&name, &endpoints, TIMEOUT, meet, RemoteNode::meet).await;
         // Report a failure as not applied: nothing was written here, and the `Meet` call is safe to
         // repeat.
         let reply = reply.map_err(|error| error.with_applied(Applied::No))?;
@@ -145,6 +145,9 @@ impl Regions {
             .region
             .ok_or_else(|| Error::internal("the other region did not identify itself"))?;
         let mut region = record_of(region)?;
+        if region.name != name {
+            return Err(Error::validation(format!("The other cluster's region is not {name}")));
+        }
         // The other nodes' own addresses may not be reachable from here, so the given endpoints
         // stay first.
         endpoints.retain(|endpoint| !region.endpoints.contains(endpoint));

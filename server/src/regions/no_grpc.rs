@@ -16,6 +16,6 @@ impl Regions {
         _: &ReplicaUpdate,
         _: &CallContext,
     ) -> Result<RegionsRecord> {
-        Err(Error::validation("This build does not support regions: enable the feature `grpc`"))
+        Err(Error::validation("This build does not support regions: enable the feature `server`"))
     }
 }

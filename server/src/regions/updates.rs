@@ -84,11 +84,19 @@ impl Regions {
         let message = v1::DescribeTableRequest { table_name: table.to_owned() };
         match self
             .links
-            .call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::describe_table)
+            .call(
+                &region.name,
+                &region.endpoints,
+                REGION_TIMEOUT,
+                message,
+                RemoteNode::describe_table,
+            )
             .await
         {
             Ok(reply) => Ok(reply.answer.table),
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
+            // The table exists, and is not shared with this region.
+            Err(error) if error.kind() == ErrorKind::AccessDenied => Ok(Some(Default::default())),
             Err(error) => Err(error),
         }
     }
@@ -102,7 +110,13 @@ impl Regions {
         let message = v1::ListRegionsRequest {};
         let reply = self
             .links
-            .call(&region.endpoints, REGION_TIMEOUT, message, RemoteNode::list_regions)
+            .call(
+                &region.name,
+                &region.endpoints,
+                REGION_TIMEOUT,
+                message,
+                RemoteNode::list_regions,
+            )
             .await?;
         let answer: v1::ListRegionsResponse = reply.answer;
         let knows = |name: &String| answer.regions.iter().any(|known| known.region_name == *name);

@@ -62,7 +62,7 @@ pub(crate) struct Denial {
 }
 
 impl Denial {
-    fn missing() -> Self {
+    pub(crate) fn missing() -> Self {
         let message = "Request is missing Authentication Token".to_owned();
         Self { exception: "MissingAuthenticationTokenException", message }
     }
@@ -156,12 +156,24 @@ fn open(
     Ok(Opened { key, joined })
 }
 
+/// The id of the key that a request names. `None` without a signature, which is not verified.
+///
+/// # Errors
+/// The signature is incomplete.
+pub(crate) fn key_id<'a>(head: &RequestHead<'a>) -> Result<Option<Cow<'a, str>>, Denial> {
+    Ok(Authorization::read(head)?.and_then(|it| credential_part(it.credential, 0)))
+}
+
 /// The region for which a request is signed. The signature is not verified.
 pub(crate) fn region<'a>(head: &RequestHead<'a>) -> Option<Cow<'a, str>> {
-    // The credential has the form `KEY/DATE/REGION/SERVICE/aws4_request`.
-    match Authorization::read(head).ok()??.credential {
-        Cow::Borrowed(credential) => credential.split('/').nth(2).map(Cow::Borrowed),
-        Cow::Owned(credential) => credential.split('/').nth(2).map(|name| name.to_owned().into()),
+    credential_part(Authorization::read(head).ok()??.credential, 2)
+}
+
+/// A part of `KEY/DATE/REGION/SERVICE/aws4_request`.
+fn credential_part(credential: Cow<'_, str>, at: usize) -> Option<Cow<'_, str>> {
+    match credential {
+        Cow::Borrowed(credential) => credential.split('/').nth(at).map(Cow::Borrowed),
+        Cow::Owned(credential) => credential.split('/').nth(at).map(|part| part.to_owned().into()),
     }
 }
 

@@ -32,28 +32,38 @@ impl Verifier {
         self.keys.is_some()
     }
 
-    /// Verifies a request with the current keys.
+    /// Whether `--access-keys` has a key with this id.
+    pub(crate) fn has_key(&self, id: &str) -> bool {
+        self.current().is_some_and(|keys| keys.get(id).is_some())
+    }
+
+    fn current(&self) -> Option<Arc<AccessKeys>> {
+        Some(self.keys.as_ref()?.read().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+
+    /// Verifies a request with `key`, which is the catalog's, or else with those of the file.
     ///
     /// # Errors
-    /// Those of [`open`], or the body is not signed although the node requires that.
+    /// Those of [`open`], or the body is not signed although it must be.
     pub(crate) fn open(
         &self,
+        (key, is_encrypted): (Option<&AccessKeys>, bool),
         head: &RequestHead<'_>,
         body: &[u8],
         now_ms: u64,
     ) -> Result<Opened, Denial> {
-        let Some(keys) = &self.keys else {
-            return open(&AccessKeys::default(), head, body, now_ms);
+        let opened = match (key, self.current()) {
+            (Some(key), _) => open(key, head, body, now_ms)?,
+            (None, Some(keys)) => open(&keys, head, body, now_ms)?,
+            (None, None) => return open(&AccessKeys::default(), head, body, now_ms),
         };
-        let keys = keys.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let opened = open(&keys, head, body, now_ms)?;
         if matches!(Form::of(head), Form::Unsigned | Form::UnsignedChunks) {
             self.metrics.unsigned_body();
-            if self.requires_signed_bodies {
+            if self.requires_signed_bodies || key.is_some() && !is_encrypted {
                 let message = "The signature must cover the body of the request.";
                 return Err(Denial::invalid(message.to_owned()));
             }
-            if !self.has_warned.swap(true, Relaxed) {
+            if !is_encrypted && !self.has_warned.swap(true, Relaxed) {
                 tracing::warn!(
                     key = opened.key.as_deref(),
                     "a client does not sign the bodies of its requests: an attacker can replay them \

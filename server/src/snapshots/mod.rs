@@ -30,7 +30,7 @@
 //! - The receiver's disk needs space for the snapshot and the old data together.
 
 pub(crate) mod pace;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) mod receive;
 pub(crate) mod send;
 mod turns;
@@ -42,7 +42,7 @@ use stator_replicas::snapshots::files::SnapshotFiles;
 use tokio::sync::Semaphore;
 
 pub(crate) use stator_replicas::snapshots::Name;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) use stator_replicas::snapshots::{FRAME_BYTES_MAX, files, incoming};
 
 /// The format of the frames that this node sends, and the newest one that it accepts.

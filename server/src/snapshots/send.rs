@@ -137,7 +137,7 @@ impl SnapshotStream<'_> {
         let peers = self.sender.peers.as_ref().ok_or("this node has no peers")?;
         let address =
             peers.connect_address(to_node).ok_or("the receiver's address is not known")?;
-        Ok(peers.client_on(to_node, connect(&address).await?))
+        Ok(peers.client_on(to_node, connect(&address, &peers.dialer).await?))
     }
 
     /// Asks the receiver which frame it needs next, by sending only the header.

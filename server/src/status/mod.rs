@@ -33,6 +33,7 @@ use crate::metrics::Metrics;
 use crate::peers::CallFailure;
 use crate::peers::Peers;
 use crate::runtime::run_on_storage;
+use crate::security::Security;
 
 /// How long another node may take to report its state.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -46,6 +47,7 @@ pub(crate) type Statuses = BTreeMap<NodeId, Vec<wire::GroupStatus>>;
 /// Reads the states of replicas, on this node and on others.
 pub(crate) struct StatusReader {
     pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) security: Option<Arc<Security>>,
     pub(crate) liveness: Arc<NodeLiveness>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) feeds: Arc<FeedProgress>,
@@ -106,6 +108,8 @@ impl StatusReader {
             refuses_entries: self.resources.disk_space.full().is_some(),
             is_rebuilding: self.lifecycle.is_rebuilding(),
             transactions: Some(self.metrics.transactions.counts()),
+            security: self.security.as_ref().map(|security| security.report(&self.metrics)),
+            lost_audit_lines: self.metrics.access.lost_audit_lines.get(),
         }
     }
 

@@ -4,7 +4,7 @@
 mod completion;
 mod copies;
 mod indexes;
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 mod sharing;
 mod time_to_live;
 

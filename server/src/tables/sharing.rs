@@ -11,18 +11,18 @@ use stator_proto::v1;
 use stator_storage::partition::regions::OTHERS_MAX;
 
 use super::TableOperations;
-use crate::context::CallContext;
+use crate::context::{CallContext, Caller, Identity};
 use crate::regions::updates::exists;
 use crate::wire::{replicas_from_wire, replicas_to_wire};
 
 impl TableOperations {
     /// Handles a list of a table's regions from another region. Returns the list as it is known
-    /// here afterwards.
+    /// here afterwards, and whether the table has changed.
     pub(crate) async fn share_table(
         &self,
         request: v1::ShareTableRequest,
         cx: &CallContext,
-    ) -> Result<v1::ShareTableResponse> {
+    ) -> Result<(v1::ShareTableResponse, bool)> {
         let replicas = replicas_from_wire(&request.replicas);
         let replicas = replicas.ok_or_else(|| {
             Error::validation(
@@ -40,11 +40,22 @@ impl TableOperations {
             return Err(Error::validation("The table is in too many regions"));
         }
         let record = self.service.table_record(&request.table_name, cx).await?;
+        let is_certified = matches!(cx.caller, Caller::Remote(Identity::Region(_), _));
         let is_new = received.status() == Some(ReplicaStatus::Creating);
         let known = record.as_ref().and_then(|record| record.settings.regions.as_ref());
+        let mut has_changed = false;
         let now = match (&record, known.filter(|known| known.identity == received.identity)) {
             // The sender was removed, and does not know it yet.
             (Some(_), Some(known)) if known.has_given_up(&request.region_name) => known.clone(),
+            // A region cannot add itself. One that has the table will announce it (S7).
+            (Some(_), Some(known))
+                if is_certified && !known.replicas.contains_key(&request.region_name) =>
+            {
+                return Err(Error::new(
+                    ErrorKind::AccessDenied,
+                    "The table is not shared with this region",
+                ));
+            }
             (Some(record), Some(known)) => {
                 let new = known.merged_with(&received.replicas);
                 if new != *known && record.status == TableStatus::Active {
@@ -53,6 +64,7 @@ impl TableOperations {
                     if !self.service.records(cx).change(record, &changed).await? {
                         return Err(busy(&record.name));
                     }
+                    has_changed = true;
                     new
                 } else {
                     known.clone()
@@ -61,6 +73,7 @@ impl TableOperations {
             (Some(record), None) if is_new => return Err(exists(&record.name)),
             (None, _) if is_new => {
                 self.create_shared_table(request, &received, cx).await?;
+                has_changed = true;
                 received
             }
             // This region has deleted the shared table, so answer that it has left. A local table
@@ -68,7 +81,7 @@ impl TableOperations {
             _ if received.here().is_some() => received.without(&own),
             _ => received,
         };
-        Ok(v1::ShareTableResponse { replicas: replicas_to_wire(&now.replicas) })
+        Ok((v1::ShareTableResponse { replicas: replicas_to_wire(&now.replicas) }, has_changed))
     }
 
     /// Creates a table that other regions already have.

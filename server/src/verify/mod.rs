@@ -52,7 +52,7 @@ use stator_replicas::views::Views;
 use stator_replicas::wiring::LoopHandles;
 use tokio::sync::Semaphore;
 
-#[cfg(feature = "grpc")]
+#[cfg(feature = "server")]
 pub(crate) use self::sum::to_wire as sum_to_wire;
 use crate::catalog::state::Catalog;
 use crate::config::NodeConfig;

@@ -5,17 +5,21 @@ use std::path::Path;
 
 /// Each crate, and the workspace crates that it may use. Crates that are not listed are not
 /// checked.
-const ALLOWED: [(&str, &[&str]); 10] = [
+const ALLOWED: [(&str, &[&str]); 11] = [
     ("model", &[]),
     ("machine", &[]),
+    ("tls", &["machine"]),
     ("proto", &["machine", "model"]),
     ("storage", &["model"]),
     ("consensus", &["storage", "model"]),
     ("catalog", &["consensus", "storage", "model"]),
     ("replicas", &["catalog", "consensus", "storage", "model"]),
     ("files", &["proto", "model"]),
-    ("client", &["proto", "machine", "model"]),
-    ("server", &["catalog", "replicas", "consensus", "storage", "proto", "machine", "model"]),
+    ("client", &["proto", "tls", "machine", "model"]),
+    (
+        "server",
+        &["catalog", "replicas", "consensus", "storage", "proto", "tls", "machine", "model"],
+    ),
 ];
 
 /// External crates, and the only workspace crates that may use them. The root uses gRPC only for

@@ -16,7 +16,11 @@ fn a_node_reports_its_written_bytes() {
 async fn one_unknown_value_makes_the_sum_unknown() {
     let own = std::process::id();
     // No server listens on port 1, so the request for metrics fails.
-    let measured = MeasuredProcesses { pids: vec![own], admin: vec!["127.0.0.1:1".to_owned()] };
+    let measured = MeasuredProcesses {
+        pids: vec![own],
+        admin: vec!["127.0.0.1:1".to_owned()],
+        ..Default::default()
+    };
     let cost = ResourceUsage::until_now(&measured).await.unwrap();
     assert_eq!(cost.parts, None);
     assert!(cost.cpu().is_some() && cost.since(&cost).cpu() == Some(Duration::ZERO));
@@ -28,6 +32,6 @@ async fn one_unknown_value_makes_the_sum_unknown() {
         (2, ProcessUsage { written_bytes: None, ..ProcessUsage::default() }),
     ];
     assert_eq!(two.written_bytes(), None);
-    let exited = MeasuredProcesses { pids: vec![u32::MAX], admin: Vec::new() };
+    let exited = MeasuredProcesses { pids: vec![u32::MAX], ..Default::default() };
     assert!(ResourceUsage::until_now(&exited).await.is_err());
 }

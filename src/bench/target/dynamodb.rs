@@ -1,7 +1,7 @@
 //! Any endpoint of DynamoDB's API, called as its SDKs do: over HTTP/1.1, with a connection for each
 //! client.
 //!
-//! Requests carry a dummy signature, so the endpoint must accept any credentials.
+//! Without an access key, requests carry a dummy signature.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,12 +13,13 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use stator::{AttributeValue, Item};
+use stator::{AccessKey, AttributeValue, Item};
+use stator_machine::socket::Dialer;
 use stator_proto::json::TypedItem;
-use tokio::net::TcpStream;
 use tonic::codegen::http::uri::{Authority, Uri};
 use tonic::codegen::http::{Request, StatusCode, header};
 
+use self::signature::Signer;
 use super::stator::{self as records, PARTITION_KEY, SORT_KEY, VALUE};
 use super::{OperationError, Success, TIMEOUT};
 use crate::bench::options::Settings;
@@ -26,6 +27,7 @@ use crate::bench::records::{Layout, RecordKey};
 use crate::bench::workload::Operation;
 use crate::cli::output::Failure;
 
+mod signature;
 mod transactions;
 
 const TARGET: &str = "DynamoDB_20120810";
@@ -45,6 +47,8 @@ pub(in crate::bench) struct Dynamodb {
 
 struct Shared {
     endpoints: Vec<Authority>,
+    dialer: Dialer,
+    key: Option<AccessKey>,
     table_name: String,
     layout: Layout,
     eventual: bool,
@@ -60,11 +64,14 @@ impl Dynamodb {
 
     /// Checks the endpoints, and sends no request.
     pub(super) fn new(endpoints: &[String], settings: &Settings) -> Result<Self, Failure> {
+        let dialer = settings.credentials.http_dialer(endpoints, false)?;
         let endpoints = endpoints.iter().map(|given| authority(given));
         let endpoints: Vec<_> = endpoints.collect::<Result<_, _>>()?;
         let version = format!("DynamoDB API, endpoints: {}", endpoints.len());
         let shared = Arc::new(Shared {
             endpoints,
+            dialer,
+            key: settings.credentials.key()?,
             table_name: settings.table.clone(),
             layout: settings.layout(),
             eventual: settings.workload.eventual(),
@@ -94,7 +101,15 @@ impl Dynamodb {
         if let Some(partitions) = partitions {
             create["Partitions"] = partitions.into();
         }
+        let describe = json!({"TableName": table});
         match caller.call("CreateTable", &create).await {
+            // A key that cannot create tables may use an existing one.
+            Err(error) if error.kind.contains("AccessDenied") => {
+                caller
+                    .call("DescribeTable", &describe)
+                    .await
+                    .map_err(|_| Failure::refused(error.text))?;
+            }
             Err(error) if !error.kind.contains("ResourceInUse") => {
                 return Err(Failure::unavailable(error.text));
             }
@@ -102,7 +117,7 @@ impl Dynamodb {
         }
         let active = async {
             loop {
-                let answer = caller.call("DescribeTable", &json!({"TableName": table})).await;
+                let answer = caller.call("DescribeTable", &describe).await;
                 let answer = answer.map_err(|error| Failure::unavailable(error.text))?;
                 let description: Value =
                     serde_json::from_slice(&answer).map_err(Failure::refused)?;
@@ -126,15 +141,20 @@ impl Dynamodb {
     }
 
     pub(super) fn caller(&self, number: usize) -> DynamodbCaller {
-        DynamodbCaller { shared: self.shared.clone(), number, connection: None }
+        DynamodbCaller {
+            shared: self.shared.clone(),
+            number,
+            connection: None,
+            signer: Signer::default(),
+        }
     }
 }
 
 fn authority(endpoint: &str) -> Result<Authority, Failure> {
     let refused = |why: &str| Failure::usage(format!("--endpoints: {endpoint}: {why}"));
     let parts = endpoint.parse::<Uri>().map_err(|error| refused(&error.to_string()))?.into_parts();
-    if parts.scheme.is_some_and(|scheme| scheme.as_str() != "http") {
-        return Err(refused("only http:// is supported"));
+    if parts.scheme.is_some_and(|scheme| !["http", "https"].contains(&scheme.as_str())) {
+        return Err(refused("only http:// and https:// are supported"));
     }
     parts
         .authority
@@ -147,11 +167,17 @@ pub(in crate::bench) struct DynamodbCaller {
     shared: Arc<Shared>,
     number: usize,
     connection: Option<SendRequest<Full<Bytes>>>,
+    signer: Signer,
 }
 
 impl Clone for DynamodbCaller {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), number: self.number, connection: None }
+        Self {
+            shared: self.shared.clone(),
+            number: self.number,
+            connection: None,
+            signer: Signer::default(),
+        }
     }
 }
 
@@ -318,20 +344,24 @@ impl DynamodbCaller {
         let connection = match &mut self.connection {
             Some(connection) if !connection.is_closed() => connection,
             connection => {
-                let stream = TcpStream::connect(endpoint.as_str()).await?;
-                stream.set_nodelay(true)?;
+                let stream = self.shared.dialer.connect(endpoint.as_str()).await?;
                 let (sender, driver) = handshake(TokioIo::new(stream)).await?;
                 // The task ends when the sender is dropped.
                 tokio::spawn(driver);
                 connection.insert(sender)
             }
         };
+        let target = format!("{TARGET}.{operation}");
+        let (time, authorization) = match &self.shared.key {
+            Some(key) => self.signer.sign(key, endpoint.as_str(), &target, &body),
+            None => ("20260101T000000Z", CREDENTIALS.to_owned()),
+        };
         let request = Request::post("/")
             .header(header::HOST, endpoint.as_str())
             .header(header::CONTENT_TYPE, JSON)
-            .header("x-amz-target", format!("{TARGET}.{operation}"))
-            .header("x-amz-date", "20260101T000000Z")
-            .header(header::AUTHORIZATION, CREDENTIALS)
+            .header("x-amz-target", target)
+            .header("x-amz-date", time)
+            .header(header::AUTHORIZATION, authorization)
             .body(Full::new(body))?;
         connection.ready().await?;
         let answer = connection.send_request(request).await?;

@@ -78,7 +78,10 @@ impl EchoProcess {
     }
 
     pub(super) fn measured(&self) -> MeasuredProcesses {
-        MeasuredProcesses { pids: self.0.id().into_iter().collect(), admin: Vec::new() }
+        MeasuredProcesses {
+            pids: self.0.id().into_iter().collect(),
+            ..MeasuredProcesses::default()
+        }
     }
 }
 

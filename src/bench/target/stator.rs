@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use stator::{
-    AttributeValue, Client, Database, EncodedItem, GrpcTransport, Item, KeyType, OpenOptions,
-};
+use stator::{AttributeValue, Client, Database, EncodedItem, Item, KeyType, OpenOptions};
 use stator_model::api::{
     DeleteItem, GetItem, PutItem, Query, TransactAction, TransactWriteItems, UpdateItem,
 };
@@ -56,13 +54,23 @@ struct Embedded {
 impl Stator {
     /// Connects to a cluster.
     pub(super) async fn connect(settings: &Settings) -> Result<Self, Failure> {
-        let transport = GrpcTransport::builder()
+        let transport = settings
+            .credentials
+            .transport()?
             .endpoints(settings.endpoints.iter().cloned())
             .channels_per_node(settings.channels_per_endpoint())
             .lanes(!settings.grpc_only)
             .build()
             .map_err(Failure::usage)?;
-        let cluster = transport.describe_cluster().await.map_err(Failure::unavailable)?;
+        let cluster = match transport.describe_cluster().await.map_err(stator::Error::from) {
+            Ok(cluster) => cluster,
+            Err(error) if error.is_access_denied() => {
+                let client = Client::builder(transport).timeout(TIMEOUT).build();
+                return Self::with_table(client, settings, "stator".to_owned(), None).await;
+            }
+            Err(error) if error.is_unrecognized_client() => return Err(Failure::refused(error)),
+            Err(error) => return Err(Failure::unavailable(error)),
+        };
         // List all distinct versions, because nodes can differ during a rolling upgrade.
         let versions: BTreeSet<_> =
             cluster.nodes.iter().map(|node| node.version.as_str()).collect();
@@ -119,6 +127,10 @@ impl Stator {
         match create.send().await {
             Ok(_) => {}
             Err(error) if error.is_resource_in_use() => {}
+            // A key that cannot create tables may use an existing one.
+            Err(error) if error.is_access_denied() => {
+                client.wait_until_active(&table_name).await.map_err(|_| Failure::refused(error))?;
+            }
             Err(error) => return Err(Failure::refused(error)),
         }
         client.wait_until_active(&table_name).await.map_err(Failure::refused)?;

@@ -11,7 +11,8 @@ use super::plan::node_dir;
 use super::record::Record;
 use super::start::READY_TIMEOUT;
 use crate::cli::copies::list_nodes;
-use crate::cli::endpoints::{CLUSTER_DIR, Connection};
+use crate::cli::credentials::Credentials;
+use crate::cli::endpoints::{CLUSTER_DIR, Connection, Destination};
 use crate::cli::node;
 use crate::cli::output::{Failure, note, print};
 
@@ -68,8 +69,8 @@ async fn remove(dir: &Path, number: usize) -> Result<(), Failure> {
     control::connect(dir).await?;
     let record = read(dir)?;
     let endpoint = endpoint_of(&record, number)?.to_owned();
-    let connection =
-        Connection::new(record.endpoints, "cluster.json", RetryPolicy::default(), REQUEST_TIMEOUT)?;
+    let destination = Destination::of_cluster(dir, &record, Credentials::default());
+    let connection = Connection::new(destination, RetryPolicy::default(), REQUEST_TIMEOUT)?;
     let cluster = connection.describe_cluster().await?;
     // The cluster does not know a node that never joined, or that `stator node remove` has removed.
     let id = node::find_address(&cluster, &endpoint);

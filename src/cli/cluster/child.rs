@@ -17,9 +17,15 @@ use crate::cli::serve::{ReadyLine, RemovedLine};
 /// `stator serve`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 /// Environment variables that nodes do not inherit, because one value cannot be valid for all
-/// nodes.
-const NOT_PASSED_ON: [&str; 4] =
-    ["STATOR_CONFIG", "STATOR_ADVERTISE", "STATOR_JOIN", "STATOR_ZONE"];
+/// nodes, or because it is meant for commands.
+const NOT_PASSED_ON: [&str; 6] = [
+    "STATOR_CONFIG",
+    "STATOR_ADVERTISE",
+    "STATOR_JOIN",
+    "STATOR_ZONE",
+    "STATOR_AUDIT_LOG",
+    "STATOR_CERTS_DIR",
+];
 
 /// Environment variables that only the first node inherits, because two nodes cannot listen on the
 /// same address.
@@ -80,6 +86,9 @@ impl Child {
             .process_group(0);
         if let Some(dir) = &plan.temporary {
             command.arg("--cluster-dir").arg(dir);
+        }
+        if let Some(dir) = &plan.certs_dir {
+            command.arg("--certs-dir").arg(dir).arg("--insecure=false");
         }
         if rebuild {
             command.arg("--rebuild-engine");

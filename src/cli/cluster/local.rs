@@ -13,13 +13,17 @@ pub(super) fn command(dir: &Path) -> String {
     if dir == Path::new(CLUSTER_DIR) {
         return "stator cluster".to_owned();
     }
-    let dir = dir.display().to_string();
+    format!("stator cluster --dir {}", quoted(dir))
+}
+
+/// A path as an argument for a shell.
+pub(crate) fn quoted(path: &Path) -> String {
+    let path = path.display().to_string();
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-+:,@%".contains(letter);
-    let dir = match dir.chars().all(is_plain) {
-        true => dir,
-        false => format!("'{}'", dir.replace('\'', "'\\''")),
-    };
-    format!("stator cluster --dir {dir}")
+    match path.chars().all(is_plain) {
+        true => path,
+        false => format!("'{}'", path.replace('\'', "'\\''")),
+    }
 }
 
 /// Refuses the top-level or a `node-N` directory of a local cluster as a data directory. Only warns

@@ -4,6 +4,7 @@
 //! D/cluster.json       what the cluster is, and where its nodes are now: see `Record`
 //! D/lock               held (flock) by the supervisor
 //! D/control            the supervisor's socket, for `add-node` and `remove-node`
+//! D/certs/             with `--secure`, the certificates
 //! D/node-1/data/       the node's data directory
 //! D/node-1/node.log    the node's log
 //! ```
@@ -38,6 +39,7 @@ mod record;
 mod regions;
 mod restart;
 mod scheduling;
+mod secure;
 mod start;
 mod supervise;
 
@@ -46,7 +48,7 @@ use std::path::PathBuf;
 use stator_server::config::{ByteSize, EngineKind, PartialConfig};
 
 use self::change::Change;
-pub(super) use self::local::check_data_dir;
+pub(super) use self::local::{check_data_dir, quoted};
 use self::plan::Plan;
 pub(super) use self::plan::remove_temporary;
 use self::rebuild::RebuildTarget;
@@ -95,6 +97,12 @@ pub(crate) struct Cluster {
     /// Limit the memory of each node [default: 512MiB]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     memory: Option<ByteSize>,
+
+    /// Require TLS and access keys, with certificates that are created in DIR/certs
+    ///
+    /// This also works for an existing cluster. A secure cluster stays secure.
+    #[arg(long)]
+    secure: bool,
 
     /// Do not restart a node that dies
     #[arg(long)]
@@ -163,7 +171,7 @@ pub(crate) async fn run(cluster: Cluster) -> Result<(), Failure> {
         None => cluster.dir.clone().unwrap_or_else(|| PathBuf::from("stator-data")),
     };
     if !cluster.regions.is_empty() {
-        return regions::run(&dir, &cluster, stop).await;
+        return regions::run(&dir, cluster, stop).await;
     }
     let plan = Plan::new(&cluster, dir)?;
     if !cluster.json {

@@ -8,7 +8,7 @@ use rustix::fs::{FlockOperation, flock};
 use stator_server::config::{ByteSize, EngineKind, NodeConfig};
 
 use super::record::{self, Record};
-use super::{Cluster, ports};
+use super::{Cluster, ports, secure};
 use crate::cli::output::Failure;
 
 const NODES_DEFAULT: u16 = 3;
@@ -47,6 +47,7 @@ pub(super) struct NodePlan {
     pub(super) cluster_flag: Option<String>,
     pub(super) engine: EngineKind,
     pub(super) memory: Option<ByteSize>,
+    pub(super) certs_dir: Option<PathBuf>,
     /// The cluster's directory if it is temporary (`--temp`), otherwise `None`.
     pub(super) temporary: Option<PathBuf>,
     /// Whether to rebuild the node's engine from the other nodes.
@@ -69,7 +70,7 @@ impl Plan {
         // Ignore `cluster.json` if no node has data: it is left over from a failed first start.
         let found = found.filter(|record| record.numbers.iter().any(|it| has_data(&dir, *it)));
         let is_new = found.is_none();
-        let record = match found {
+        let mut record = match found {
             Some(record) => existing_record(options, &dir, record)?,
             None => new_record(options)?,
         };
@@ -77,6 +78,10 @@ impl Plan {
             target.check(&dir, &record.numbers, is_new)?;
         }
         let lock = lock(&dir)?;
+        if options.secure || record.is_secure() {
+            record.make_secure();
+            secure::prepare(&dir)?;
+        }
         let (memory, temporary) = (options.memory, options.temp);
         let rebuild = options.rebuild_engine.as_ref().map(|target| target.node);
         Ok(Self { dir, record, memory, is_new, rebuild, temporary, _lock: lock })
@@ -115,6 +120,7 @@ impl Plan {
                 },
                 engine: record.engine,
                 memory: self.memory,
+                certs_dir: record.certs_dir(&self.dir),
                 temporary: self.temporary.then(|| self.dir.clone()),
                 rebuild: self.rebuild == Some(number),
             }
@@ -207,7 +213,7 @@ fn refuse_foreign(dir: &Path) -> Result<(), Failure> {
     };
     for entry in entries {
         let name = entry.map_err(refused)?.file_name();
-        if name != LOCK && name != "lost+found" {
+        if name != LOCK && name != secure::CERTS && name != "lost+found" {
             return Err(Failure::refused(format!(
                 "invalid --dir {}: it was not created by `stator cluster`: it contains {} and no {}. Give an empty directory or a new \
                  name",

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use stator_server::config::{EngineKind, engine_name};
@@ -68,12 +68,29 @@ impl Record {
 
     /// Adds a node with the next number.
     pub(super) fn add(&mut self, port: u16) {
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        let scheme = if self.is_secure() { "https" } else { "http" };
+        let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
         self.last_number = self.last_number.saturating_add(1);
         self.numbers.push(self.last_number);
         self.endpoints.push(url(port));
         self.admin.push(url(port + 1));
         self.pids.push(None);
+    }
+
+    /// Whether the nodes require TLS. Their endpoints say so, which older programs refuse.
+    pub(super) fn is_secure(&self) -> bool {
+        self.endpoints.iter().any(|endpoint| endpoint.starts_with("https://"))
+    }
+
+    pub(super) fn make_secure(&mut self) {
+        for url in self.endpoints.iter_mut().chain(&mut self.admin).chain(&mut self.founders) {
+            *url = url.replacen("http://", "https://", 1);
+        }
+    }
+
+    /// The folder of certificates, if this is the record of a secure cluster in `dir`.
+    pub(crate) fn certs_dir(&self, dir: &Path) -> Option<PathBuf> {
+        self.is_secure().then(|| dir.join(super::secure::CERTS))
     }
 
     /// Deletes a node, unless it is the only one.
@@ -165,5 +182,5 @@ pub(super) fn replace(dir: &Path, name: &str, value: &impl Serialize) -> io::Res
 
 /// Returns the port of an endpoint that [`Record::new`] wrote.
 pub(super) fn port(endpoint: &str) -> Option<u16> {
-    endpoint.strip_prefix("http://127.0.0.1:")?.parse().ok()
+    crate::cli::node::address(endpoint).strip_prefix("127.0.0.1:")?.parse().ok()
 }

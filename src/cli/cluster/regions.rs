@@ -18,10 +18,10 @@ use stator_proto::v1::RegionDescription;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, ChildStdin, Command};
 
-use super::Cluster;
 use super::child::{SINGLE_NODE_VARIABLES, remove_variables};
 use super::plan::BASE_PORT_DEFAULT;
 use super::record::{Record, replace};
+use super::{Cluster, local, secure};
 use crate::cli::output::{Failure, print_error, print_status};
 use crate::cli::stop::Stop;
 
@@ -45,8 +45,13 @@ struct Running {
 
 impl Running {
     fn transport(&self) -> Result<GrpcTransport, Failure> {
-        let transport = GrpcTransport::builder().endpoints(self.endpoints()).build();
-        transport.map_err(Failure::refused)
+        let builder = GrpcTransport::builder().endpoints(self.endpoints());
+        let builder = self.certs_dir().into_iter().fold(builder, |it, dir| it.certs_dir(dir));
+        builder.build().map_err(Failure::refused)
+    }
+
+    fn certs_dir(&self) -> Option<&Path> {
+        self.ready["certs_dir"].as_str().map(Path::new)
     }
 
     async fn start(name: &str, at: u16, dir: &Path, options: &Cluster) -> Result<Self, Failure> {
@@ -74,6 +79,7 @@ impl Running {
             options.nodes.map(|nodes| format!("--nodes={nodes}")),
             options.engine.map(|engine| format!("--engine={engine}")),
             options.memory.map(|memory| format!("--memory={memory}")),
+            options.secure.then(|| "--secure".to_owned()),
             options.no_restart.then(|| "--no-restart".to_owned()),
             rebuild.map(|target| format!("--rebuild-engine={}", target.node)),
         ];
@@ -115,7 +121,7 @@ impl Running {
 }
 
 /// Runs the regions until the process is asked to stop, or one of them ends.
-pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result<(), Failure> {
+pub(super) async fn run(dir: &Path, options: Cluster, mut stop: Stop) -> Result<(), Failure> {
     if Record::read(dir).map_err(Failure::refused)?.is_some() {
         return Err(Failure::usage(format!(
             "{} contains a cluster without regions. Give another --dir for --regions",
@@ -129,6 +135,12 @@ pub(super) async fn run(dir: &Path, options: &Cluster, mut stop: Stop) -> Result
             "invalid --rebuild-engine {}: expected the region as well, as in {}/{}",
             target.node, options.regions[0], target.node
         )));
+    }
+    let is_secure = |name| matches!(Record::read(&dir.join(name)), Ok(Some(it)) if it.is_secure());
+    let options =
+        &Cluster { secure: options.secure || options.regions.iter().any(is_secure), ..options };
+    if options.secure {
+        secure::prepare_regions(dir, &options.regions)?;
     }
     let mut regions = Vec::new();
     let started = tokio::select! {
@@ -222,7 +234,9 @@ fn announce(dir: &Path, regions: &[Running], is_json: bool) {
     }
     print_status(format_args!("directory: {}\nready", dir.display()));
     for region in regions {
-        print_status(format_args!("{}: --endpoints {}", region.name, region.endpoints().join(",")));
+        let certs = region.certs_dir().map(|dir| format!(" --certs-dir {}", local::quoted(dir)));
+        let (endpoints, certs) = (region.endpoints().join(","), certs.unwrap_or_default());
+        print_status(format_args!("{}: --endpoints {endpoints}{certs}", region.name));
     }
     print_status(format_args!(
         "Stop the regions with Ctrl-C, or with `kill {}`",

@@ -1,7 +1,7 @@
 //! The supervisor: starts the nodes, adds and forgets nodes on request, and stops them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::plan::{NODES_MAX, NodePlan, Plan};
 use super::record::Record;
 use super::restart::{Event, keep_running};
 use super::start::{Start, advice};
-use super::{Cluster, ports};
+use super::{Cluster, local, ports, secure};
 use crate::cli::endpoints::CLUSTER_DIR;
 use crate::cli::output::{Failure, note, print_status};
 use crate::cli::stop::Stop;
@@ -31,6 +31,8 @@ struct ReadyLine<'a> {
     admin: &'a [String],
     pids: &'a [Option<u32>],
     dir: &'a Path,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certs_dir: Option<PathBuf>,
 }
 
 /// The state that the tasks of the nodes share.
@@ -199,15 +201,17 @@ impl Shared {
     /// Prints that the cluster is ready, and its addresses.
     fn announce(&self) {
         let record = self.record();
+        // Print absolute paths, because their reader may have another working directory.
+        let dir = secure::absolute(&self.plan.dir);
+        let certs_dir = record.certs_dir(&dir);
         if self.json {
             let line = ReadyLine {
                 ready: true,
                 endpoints: &record.endpoints,
                 admin: &record.admin,
                 pids: &record.pids,
-                // Print an absolute path, because the reading program may have another working
-                // directory.
-                dir: &std::path::absolute(&self.plan.dir).unwrap_or(self.plan.dir.clone()),
+                dir: &dir,
+                certs_dir,
             };
             // This fails only for a directory whose name is not UTF-8.
             return print_status(serde_json::to_string(&line).unwrap_or_default());
@@ -225,17 +229,22 @@ impl Shared {
         // the default one automatically.
         if self.plan.dir != Path::new(CLUSTER_DIR) {
             print_status(format_args!("export STATOR_ENDPOINTS={}", record.endpoints.join(",")));
+            if let Some(certs) = &certs_dir {
+                print_status(format_args!("export STATOR_CERTS_DIR={}", local::quoted(certs)));
+            }
         }
         print_status(format_args!(
             "Stop the cluster with Ctrl-C, or with `kill {}`",
             std::process::id()
         ));
-        if let Some(endpoint) = record.endpoints.first() {
+        if let Some((certs, endpoint)) = certs_dir.zip(record.endpoints.first()) {
+            print_status(secure::sdk_settings(&certs, endpoint));
+        } else if let Some(endpoint) = record.endpoints.first() {
             // The nodes inherit the environment of this process.
             let has_keys = aws::has_keys(serve::variables());
             print_status(format_args!(
                 "To list tables with the AWS CLI, run: {}",
-                aws::list_tables(endpoint, has_keys)
+                aws::list_tables(endpoint, has_keys, None)
             ));
         }
     }

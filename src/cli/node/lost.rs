@@ -22,6 +22,7 @@ pub(super) async fn remove(
     let names = list_nodes(nodes);
     let shown = request(None).await?;
     let warnings = incomplete_replicas(&shown).into_iter().chain(old_engines(cluster, &shown));
+    let warnings = warnings.chain(returning_keys(cluster, &shown));
     losses(&shown).into_iter().chain(warnings).try_for_each(print)?;
     if !is_confirmed {
         let question = Question {
@@ -52,6 +53,19 @@ fn incomplete_replicas(partitions: &[LostPartition]) -> Option<String> {
         "A remaining node may have old or partial data of the partitions that lose all items. This \
          command deletes it. To keep it, first stop each remaining node, copy its data directory, \
          and start it again."
+            .to_owned()
+    })
+}
+
+/// Warns that an older catalog undoes changes of keys and certificates (S9).
+fn returning_keys(
+    cluster: &DescribeClusterResponse,
+    partitions: &[LostPartition],
+) -> Option<String> {
+    let is_secure = cluster.nodes.iter().any(|node| node.security.is_some());
+    (is_secure && partitions.iter().any(|partition| partition.group == 0)).then(|| {
+        "Keys that were deleted, disabled or rotated may be valid again, and so may revoked \
+         certificates. Afterwards, check `stator key list`, and repeat recent revocations."
             .to_owned()
     })
 }

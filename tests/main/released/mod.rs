@@ -9,6 +9,7 @@ mod embedded;
 mod ports;
 mod program;
 mod surface;
+mod switch;
 mod upgrade;
 
 use std::path::{Path, PathBuf};

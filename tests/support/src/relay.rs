@@ -6,6 +6,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,22 +17,30 @@ const CONNECTIONS_MAX: usize = 256;
 
 /// One direction of traffic. It is open unless it is blocked.
 #[derive(Clone, Debug, Default)]
-pub struct Way(Arc<watch::Sender<usize>>);
+pub struct Way {
+    holds: Arc<watch::Sender<usize>>,
+    plain_bytes: Arc<AtomicU64>,
+}
 
 impl Way {
     /// Blocks the traffic until a matching call of `release`. Calls can be nested.
     pub fn hold(&self) {
-        self.0.send_modify(|holds| *holds += 1);
+        self.holds.send_modify(|holds| *holds += 1);
     }
 
     /// Undoes one `hold`. Traffic resumes when no holds remain.
     pub fn release(&self) {
-        self.0.send_modify(|holds| *holds = holds.saturating_sub(1));
+        self.holds.send_modify(|holds| *holds = holds.saturating_sub(1));
+    }
+
+    /// The bytes that have passed on connections without TLS.
+    pub fn plain_bytes(&self) -> u64 {
+        self.plain_bytes.load(Ordering::Relaxed)
     }
 
     async fn open(&self) {
         // `wait_for` cannot fail, because `self` keeps the channel's sender alive.
-        let _ = self.0.subscribe().wait_for(|holds| *holds == 0).await;
+        let _ = self.holds.subscribe().wait_for(|holds| *holds == 0).await;
     }
 }
 
@@ -88,6 +97,7 @@ async fn carry(from: TcpStream, to: TcpStream, there: Way, back: Way) {
 /// Forwards bytes until either end is closed, and then closes the other end.
 async fn pass(from: OwnedReadHalf, to: OwnedWriteHalf, way: Way) {
     let mut bytes = vec![0; 64 << 10];
+    let mut is_plain = None;
     loop {
         if from.readable().await.is_err() {
             return;
@@ -99,6 +109,10 @@ async fn pass(from: OwnedReadHalf, to: OwnedWriteHalf, way: Way) {
             Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => continue,
             Err(_) => return,
         };
+        // Both directions of TLS begin with a record of the handshake.
+        if *is_plain.get_or_insert(bytes[0] != 0x16) {
+            way.plain_bytes.fetch_add(count as u64, Ordering::Relaxed);
+        }
         let mut rest = &bytes[..count];
         while !rest.is_empty() {
             if to.writable().await.is_err() {

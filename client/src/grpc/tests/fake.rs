@@ -237,6 +237,12 @@ methods! {
         add_region: AddRegionRequest => AddRegionResponse;
         remove_region: RemoveRegionRequest => RemoveRegionResponse;
         verify_partition: VerifyPartitionRequest => VerifyPartitionResponse;
+        set_throughput_enforcement: SetThroughputEnforcementRequest => AdoptionResponse;
+        create_key: CreateKeyRequest => KeyResponse;
+        change_key: ChangeKeyRequest => KeyResponse;
+        list_keys: ListKeysRequest => ListKeysResponse;
+        revoke_certificate: RevokeCertificateRequest => AdoptionResponse;
+        require_tls: RequireTlsRequest => AdoptionResponse;
     }
     create_table: CreateTable, CreateTableRequest => CreateTableResponse;
     describe_table: DescribeTable, DescribeTableRequest => DescribeTableResponse;

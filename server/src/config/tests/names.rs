@@ -70,5 +70,5 @@ fn a_misspelt_variable_is_refused_with_a_suggestion() {
         let start = format!("environment: unknown setting STATOR_{wrong} (perhaps STATOR_{right})");
         assert!(line.starts_with(&start), "{line}");
     }
-    assert!(refusal("STATOR_TLS_KEY").contains("does not support encryption"));
+    assert!(refusal("STATOR_TLS_KEY").contains("set certs_dir"));
 }

@@ -10,6 +10,7 @@ use stator_model::codec::key_of_encoded;
 use stator_model::error::CancellationReason;
 use stator_model::key::Key;
 use stator_model::partiql::Plan;
+use stator_model::policy::Need;
 use stator_model::schema::KeySchema;
 use stator_model::{EncodedItem, Error, ErrorKind, Result};
 use stator_proto::json::Encoded;
@@ -20,6 +21,7 @@ use crate::context::CallContext;
 use crate::dynamodb::answer::Consumed;
 use crate::dynamodb::fields::Fields;
 use crate::dynamodb::unwritable;
+use crate::limits::throughput_exceeded;
 use crate::parts::NodeParts;
 
 /// The statements of a batch. An invalid one does not keep the others from running.
@@ -50,9 +52,9 @@ impl Batch {
         self.0.iter().flatten().any(Execution::is_read)
     }
 
-    /// The tables of the statements that can run.
-    pub(in crate::dynamodb) fn table_names(&self) -> Vec<&str> {
-        self.0.iter().flatten().map(Execution::table_name).collect()
+    /// The permissions for the statements that can run.
+    pub(in crate::dynamodb) fn needs(&self) -> Vec<Need<'_>> {
+        self.0.iter().flatten().map(Execution::need).collect()
     }
 
     /// Runs the statements concurrently and writes the answer.
@@ -138,8 +140,11 @@ async fn run<'a>(
     cx: &CallContext,
 ) -> Outcome<'a> {
     let mut space = node.admission.answer_space();
-    let cx = cx.for_a_part();
+    let (whole, cx) = (cx, cx.for_a_part());
     let (table_name, item) = match planned {
+        Ok(Planned { table_name, .. }) if cx.take_items(table_name, 1) == 0 => {
+            (Some(*table_name), Err(throughput_exceeded(false)))
+        }
         Ok(Planned { table_name, plan }) => {
             let answer = node.serve(&plan.request, &cx).await;
             let mut item = plan.answer(answer).map(|mut answer| answer.items.pop());
@@ -153,7 +158,9 @@ async fn run<'a>(
         }
         Err(error) => (None, Err(error.clone())),
     };
-    Outcome { table_name, item, consumed: cx.consumed_capacity(), _space: space }
+    let consumed = cx.consumed_capacity();
+    whole.include(&cx);
+    Outcome { table_name, item, consumed, _space: space }
 }
 
 /// Replaces items that exceed the answer's limit with errors. The first item is always returned, so

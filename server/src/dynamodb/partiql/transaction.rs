@@ -3,6 +3,7 @@
 use stator_model::api::{Answer, Request, TransactGetItems, TransactWriteItems};
 use stator_model::error::{CancellationCode, CancellationReason};
 use stator_model::partiql::{TransactPlan, TransactStatement};
+use stator_model::policy::Need;
 use stator_model::{AttributeValue, Error, ErrorKind, Result};
 
 use crate::catalog::table::Table;
@@ -51,8 +52,8 @@ impl Transaction {
         self.elements.iter().all(|element| element.statement.is_read())
     }
 
-    pub(in crate::dynamodb) fn table_names(&self) -> Vec<&str> {
-        self.elements.iter().map(|element| element.statement.table_name()).collect()
+    pub(in crate::dynamodb) fn needs(&self) -> Vec<Need<'_>> {
+        self.elements.iter().map(|element| element.statement.need()).collect()
     }
 
     /// Runs the transaction and writes the answer.

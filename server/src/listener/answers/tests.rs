@@ -43,7 +43,9 @@ fn writes_are_answered_up_to_twice_the_share() {
 fn conns<const N: usize>(global: &Arc<AnswerBudget>) -> [Arc<ConnectionState>; N] {
     let limits = ConnectionLimits::new(N, global.metrics.clone(), global.clone());
     let read = budget::RequestBudget::new(0, global.metrics.clone());
-    [(); N].map(|()| limits.enter(budget::ConnectionBudget::of_connection(&read)))
+    [(); N].map(|()| {
+        limits.enter(budget::ConnectionBudget::of_connection(&read), [127, 0, 0, 1].into())
+    })
 }
 
 #[test]

@@ -6,8 +6,8 @@ use stator_proto::v1;
 use stator_proto::v1::stator_server::Stator;
 use tonic::{Response, Status};
 
+use super::ClientService;
 use super::pages::{Next, Pages};
-use super::{CLIENT, ClientService};
 use crate::membership::description::{describe_cluster, describe_routes};
 use crate::membership::operations::set_node_state;
 
@@ -29,7 +29,7 @@ macro_rules! methods {
                     &self,
                     request: tonic::Request<v1::$request>,
                 ) -> Result<Response<v1::$response>, Status> {
-                    self.answer::<api::$operation>(CLIENT, request).await
+                    self.answer::<api::$operation>(request).await
                 }
             )?)*
 
@@ -81,7 +81,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::DescribeRoutesRequest>,
             ) -> Result<Response<v1::DescribeRoutesResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(async move {
                         describe_routes(&node.membership, &message.table_name, cx).await
                     })
@@ -93,7 +93,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::AddRegionRequest>,
             ) -> Result<Response<v1::AddRegionResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(node.regions.add_region(message, cx))
                 })
                 .await
@@ -103,7 +103,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::RemoveRegionRequest>,
             ) -> Result<Response<v1::RemoveRegionResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(node.regions.remove_region(message, cx))
                 })
                 .await
@@ -113,7 +113,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::ListRegionsRequest>,
             ) -> Result<Response<v1::ListRegionsResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, _, cx| {
+                self.answer_other(request, |node, _, cx| {
                     Box::pin(node.regions.list_regions(cx))
                 })
                 .await
@@ -124,7 +124,7 @@ macro_rules! methods {
                 request: tonic::Request<v1::DescribeClusterRequest>,
             ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
                 let permit = self.description_permit();
-                self.answer_other(CLIENT, request, |node, _, cx| {
+                self.answer_other(request, |node, _, cx| {
                     Box::pin(async move {
                         let _permit = permit(node)?;
                         Ok(describe_cluster(&node.membership, cx).await)
@@ -138,7 +138,7 @@ macro_rules! methods {
                 request: tonic::Request<v1::SetNodeStateRequest>,
             ) -> Result<Response<v1::SetNodeStateResponse>, Status> {
                 let permit = self.description_permit();
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(async move {
                         let _permit = permit(node)?;
                         set_node_state(&node.membership, message, cx).await
@@ -152,7 +152,7 @@ macro_rules! methods {
                 request: tonic::Request<v1::RemoveLostNodesRequest>,
             ) -> Result<Response<v1::RemoveLostNodesResponse>, Status> {
                 let permit = self.description_permit();
-                self.answer_other(CLIENT, request, |node, message, _| {
+                self.answer_other(request, |node, message, _| {
                     Box::pin(async move {
                         let _permit = permit(node)?;
                         node.recovery.remove_lost_nodes(message).await
@@ -165,7 +165,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::SetClusterCopiesRequest>,
             ) -> Result<Response<v1::SetClusterCopiesResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(node.tables.set_cluster_copies(message, cx))
                 })
                 .await
@@ -175,8 +175,68 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::SetTableCopiesRequest>,
             ) -> Result<Response<v1::SetTableCopiesResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(node.tables.set_table_copies(message, cx))
+                })
+                .await
+            }
+
+            async fn set_throughput_enforcement(
+                &self,
+                request: tonic::Request<v1::SetThroughputEnforcementRequest>,
+            ) -> Result<Response<v1::AdoptionResponse>, Status> {
+                self.answer_other(request, |node, message, cx| {
+                    Box::pin(node.access.set_throughput_enforcement(message, cx))
+                })
+                .await
+            }
+
+            async fn create_key(
+                &self,
+                request: tonic::Request<v1::CreateKeyRequest>,
+            ) -> Result<Response<v1::KeyResponse>, Status> {
+                self.answer_other(request, |node, message, cx| {
+                    Box::pin(node.access.create_key(message, cx))
+                })
+                .await
+            }
+
+            async fn change_key(
+                &self,
+                request: tonic::Request<v1::ChangeKeyRequest>,
+            ) -> Result<Response<v1::KeyResponse>, Status> {
+                self.answer_other(request, |node, message, cx| {
+                    Box::pin(node.access.change_key(message, cx))
+                })
+                .await
+            }
+
+            async fn list_keys(
+                &self,
+                request: tonic::Request<v1::ListKeysRequest>,
+            ) -> Result<Response<v1::ListKeysResponse>, Status> {
+                self.answer_other(request, |node, _, cx| {
+                    Box::pin(node.access.list_keys(cx))
+                })
+                .await
+            }
+
+            async fn revoke_certificate(
+                &self,
+                request: tonic::Request<v1::RevokeCertificateRequest>,
+            ) -> Result<Response<v1::AdoptionResponse>, Status> {
+                self.answer_other(request, |node, message, cx| {
+                    Box::pin(node.access.revoke_certificate(message, cx))
+                })
+                .await
+            }
+
+            async fn require_tls(
+                &self,
+                request: tonic::Request<v1::RequireTlsRequest>,
+            ) -> Result<Response<v1::AdoptionResponse>, Status> {
+                self.answer_other(request, |node, _, cx| {
+                    Box::pin(node.access.require_tls(cx))
                 })
                 .await
             }
@@ -185,7 +245,7 @@ macro_rules! methods {
                 &self,
                 request: tonic::Request<v1::VerifyPartitionRequest>,
             ) -> Result<Response<v1::VerifyPartitionResponse>, Status> {
-                self.answer_other(CLIENT, request, |node, message, cx| {
+                self.answer_other(request, |node, message, cx| {
                     Box::pin(node.verify.verify_partition(GroupId(message.group), cx))
                 })
                 .await

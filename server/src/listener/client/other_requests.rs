@@ -1,45 +1,80 @@
-//! The operation and the table of each gRPC request that has no typed form.
+//! The operation and the subject of each gRPC request that has no typed form.
 
 use std::time::Duration;
 
 use stator_model::api::OperationKind;
 use stator_proto::v1;
+use stator_proto::v1::change_key_request::Change;
 
 use super::OtherRequest;
 use crate::verify::VERIFY_TIME_MAX;
 
 macro_rules! other_requests {
-    ($($message:ident: $kind:ident, |$it:pat_param| $table:expr;)*) => { $(
+    ($(
+        $message:ident: $kind:ident, |$it:pat_param| {
+            $(table: $table:expr;)? $(sender: $sender:expr;)? $(detail: $detail:expr;)?
+        }
+    )*) => { $(
         impl OtherRequest for v1::$message {
             const KIND: OperationKind = OperationKind::$kind;
 
-            fn table_name(&self) -> Option<&str> {
+            $(fn table_name(&self) -> Option<&str> {
                 let $it = self;
-                $table
-            }
+                Some($table)
+            })?
+
+            $(fn sender(&self) -> Option<&str> {
+                let $it = self;
+                Some($sender)
+            })?
+
+            $(fn detail(&self) -> String {
+                let $it = self;
+                $detail
+            })?
         }
     )* };
 }
 
 other_requests! {
-    DescribeRoutesRequest: DescribeRoutes, |it| Some(&it.table_name);
-    SetTableCopiesRequest: SetTableCopies, |it| Some(&it.table_name);
-    ShareTableRequest: ShareTable, |it| Some(&it.table_name);
-    DescribeClusterRequest: DescribeCluster, |_| None;
-    ListRegionsRequest: ListRegions, |_| None;
-    AddRegionRequest: AddRegion, |_| None;
-    RemoveRegionRequest: RemoveRegion, |_| None;
-    MeetRequest: Meet, |_| None;
-    SetNodeStateRequest: SetNodeState, |_| None;
-    RemoveLostNodesRequest: RemoveLostNodes, |_| None;
-    SetClusterCopiesRequest: SetClusterCopies, |_| None;
+    DescribeRoutesRequest: DescribeRoutes, |it| { table: &it.table_name; }
+    SetTableCopiesRequest: SetTableCopies, |it| { table: &it.table_name; }
+    ShareTableRequest: ShareTable, |it| { table: &it.table_name; sender: &it.region_name; }
+    DescribeClusterRequest: DescribeCluster, |_| {}
+    ListRegionsRequest: ListRegions, |_| {}
+    AddRegionRequest: AddRegion, |it| { detail: format!("region {}", it.region_name); }
+    RemoveRegionRequest: RemoveRegion, |it| { detail: format!("region {}", it.region_name); }
+    MeetRequest: Meet, |it| { sender: &it.from.as_ref()?.region_name; }
+    SetNodeStateRequest: SetNodeState, |it| {
+        detail: format!("node {}: {:?}", it.node_id, it.state());
+    }
+    RemoveLostNodesRequest: RemoveLostNodes, |it| {
+        detail: format!("nodes {:?}, confirmed: {}", it.node_ids, it.is_confirmed);
+    }
+    SetClusterCopiesRequest: SetClusterCopies, |it| { detail: format!("{} copies", it.copies); }
+    SetThroughputEnforcementRequest: SetThroughputEnforcement, |it| {
+        detail: format!("enforced: {}", it.is_enforced);
+    }
+    CreateKeyRequest: CreateKey, |it| { detail: format!("key {}", it.name); }
+    ChangeKeyRequest: ChangeKey, |it| { detail: format!("key {}: {}", it.name, verb(it)); }
+    ListKeysRequest: ListKeys, |_| {}
+    RevokeCertificateRequest: RevokeCertificate, |it| { detail: format!("serial {}", it.serial); }
+    RequireTlsRequest: RequireTls, |_| {}
 }
 
 impl OtherRequest for v1::VerifyPartitionRequest {
     const KIND: OperationKind = OperationKind::VerifyPartition;
     const TIME_MAX: Option<Duration> = Some(VERIFY_TIME_MAX);
+}
 
-    fn table_name(&self) -> Option<&str> {
-        None
+const fn verb(request: &v1::ChangeKeyRequest) -> &'static str {
+    match request.change {
+        Some(Change::IsEnabled(true)) => "enable",
+        Some(Change::IsEnabled(false)) => "disable",
+        Some(Change::RotateWithinMs(_)) => "rotate",
+        Some(Change::Policy(_)) => "set the policy",
+        Some(Change::Rate(_)) => "set the rate",
+        Some(Change::Delete(_)) => "delete",
+        None => "nothing",
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio_stream::Stream;
 use tonic::{Response, Status};
 
-use super::{CLIENT, ClientService, add_request_id, call, refusal, timeout};
+use super::{ClientService, add_request_id, call, refusal, timeout};
 use crate::admission::{Limit, overloaded};
 use crate::context::CallContext;
 use crate::entry::Entry;
@@ -70,7 +70,7 @@ impl ClientService {
         let (metadata, extensions, message) = request.into_parts();
         let conn = extensions.get::<Arc<ConnectionState>>().cloned();
         let timeout = timeout(&metadata);
-        let cx = self.context(CLIENT, &metadata);
+        let cx = self.context(&extensions, &metadata)?;
         let bytes = O::request_bytes(&message);
         let level = message.capacity_level();
         let level = level.map_err(|error| refusal(&error, &cx, &metadata))?;
@@ -92,11 +92,12 @@ impl ClientService {
         // gone or does not read.
         let (entry, page_reads) = (self.entry.clone(), self.page_reads.clone());
         let (metadata, request_id) = (Arc::new(metadata), cx.request_id.clone());
+        let caller = cx.caller.clone();
         let outgoing = Arc::new(Outgoing::stream(permits, kept.flatten()));
         let pages = outgoing.clone();
         let stream = futures::stream::unfold(Some(request), move |left| {
             let (entry, page_reads) = (entry.clone(), page_reads.clone());
-            let (next, request_id) = (next.clone(), request_id.clone());
+            let (next, request_id, caller) = (next.clone(), request_id.clone(), caller.clone());
             let (metadata, conn, pages) = (metadata.clone(), conn.clone(), pages.clone());
             let progress = pages.clone();
             async move {
@@ -110,7 +111,7 @@ impl ClientService {
                     let conn = conn.as_deref();
                     let mut pause = WATCH_PAUSE;
                     let page = loop {
-                        let cx = entry.context(CLIENT, request_id.clone(), timeout);
+                        let cx = entry.context(caller.clone(), request_id.clone(), timeout);
                         let cx = cx.with_message_bytes_max(answer_bytes_max(&metadata));
                         let cx = cx.with_capacity(level);
                         match page(&entry, &page_reads, conn, &mut request, &next, bytes, &cx).await
@@ -222,6 +223,9 @@ async fn page<O: WireOperation + Clone>(
 
 /// Whether an error is temporary, so that the page can be read later.
 fn is_temporary(error: &Error) -> bool {
-    use ErrorKind::{DeadlineExceeded, Throttling, Unavailable};
-    matches!(error.kind(), Throttling | Unavailable | DeadlineExceeded)
+    use ErrorKind::{DeadlineExceeded, ProvisionedThroughputExceeded, Throttling, Unavailable};
+    matches!(
+        error.kind(),
+        Throttling | ProvisionedThroughputExceeded | Unavailable | DeadlineExceeded
+    )
 }

@@ -20,6 +20,18 @@ use crate::testing::replace_host;
 /// A timeout that no test reaches.
 const LONG: Duration = Duration::from_secs(600);
 
+const CLIENT: Caller = Caller::Remote(
+    crate::context::Identity::Anonymous,
+    std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
+);
+
+/// A call as admission control passes it on.
+fn of_client<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.extensions_mut().insert(CLIENT);
+    request
+}
+
 fn parse(text: &str) -> Option<Duration> {
     let mut metadata = MetadataMap::new();
     metadata.insert("grpc-timeout", text.parse().expect("text"));
@@ -52,7 +64,7 @@ async fn a_call_ends_shortly_before_its_timeout() {
             metadata.insert("grpc-timeout", text.parse().expect("text"));
         }
         let now = node.inner.clock.monotonic_ns();
-        let cx = service.context(CLIENT, &metadata);
+        let cx = service.context(of_client(()).extensions(), &metadata).expect("a caller");
         // Also return the elapsed time, as a tolerance.
         (cx.deadline_ns - now, node.inner.clock.monotonic_ns() - now)
     };
@@ -89,7 +101,7 @@ async fn concurrent_cluster_descriptions_are_limited() {
     let node = Node::embedded(NodeConfig::default(), true).await.expect("a node in memory");
     let inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
     let service = ClientService::new(node.entry.clone());
-    let describe = || service.describe_cluster(tonic::Request::new(v1::DescribeClusterRequest {}));
+    let describe = || service.describe_cluster(of_client(v1::DescribeClusterRequest {}));
     // The catalog does not answer, so all admitted calls are in flight at the same time.
     let received = futures::future::join_all((0..20).map(|_| describe())).await;
     let refused: Vec<_> = received.into_iter().filter_map(Result::err).collect();
@@ -132,7 +144,7 @@ async fn a_call_to_a_silent_leader_gets_a_deadline_error() {
     let node = Node::embedded(config, true).await.expect("a node in memory");
     let _inbox = replace_host(&node, CATALOG_GROUP, Arc::default());
     let service = ClientService::new(node.entry.clone());
-    let mut request = tonic::Request::new(v1::ListTablesRequest::default());
+    let mut request = of_client(v1::ListTablesRequest::default());
     request.metadata_mut().insert("grpc-timeout", "100m".parse().expect("text"));
     request.metadata_mut().insert(REQUEST_ID, "mine".parse().expect("text"));
     let answer = tokio::time::timeout(LONG / 10, service.list_tables(request)).await;
@@ -194,7 +206,7 @@ fn query_of(table: &str, conn: Option<&Arc<ConnectionState>>) -> tonic::Request<
         expression_attribute_values: [(":a".to_owned(), AttributeValue::from("a"))].into(),
         ..Query::default()
     };
-    let mut request = tonic::Request::new(query.into());
+    let mut request = of_client(query.into());
     if let Some(conn) = conn {
         request.extensions_mut().insert(conn.clone());
     }
@@ -217,8 +229,11 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
     let limits =
         ConnectionLimits::new(9, metrics.clone(), answers::AnswerBudget::new(0, metrics.clone()));
     let read = budget::RequestBudget::new(0, metrics.clone());
-    let conns: Vec<_> =
-        (0..3).map(|_| limits.enter(budget::ConnectionBudget::of_connection(&read))).collect();
+    let conns: Vec<_> = (0..3)
+        .map(|_| {
+            limits.enter(budget::ConnectionBudget::of_connection(&read), [127, 0, 0, 1].into())
+        })
+        .collect();
 
     // Block all query threads: the streams reserve space for their pages, or wait for it.
     let threads = u32::try_from(node.inner.config.query_threads).expect("a few");
@@ -245,7 +260,7 @@ async fn streams_leave_space_for_other_answers_and_all_progress() {
     for _ in 0..10 {
         let get =
             api::GetItem { table_name: "songs".into(), key: artist_a(), ..Default::default() };
-        let mut request = tonic::Request::new(v1::GetItemRequest::from(get));
+        let mut request = of_client(v1::GetItemRequest::from(get));
         request.extensions_mut().insert(conns[2].clone());
         unread.push(service.get_item(request).await.expect("there is enough space"));
     }

@@ -8,7 +8,6 @@ use stator_proto::metadata::ANSWER_BYTES_DEFAULT;
 use stator_proto::operation::Effect;
 
 use super::coding::Coding;
-use crate::admission::Limit;
 use crate::context::Caller;
 use crate::dynamodb::{Call, ClientInfo, Refusal, Region};
 use crate::entry::Entry;
@@ -59,24 +58,20 @@ pub(super) struct Exchange<'a> {
 /// A request whose signature is verified and whose body is read.
 pub(super) struct Decoded {
     call: Call,
-    key: Option<Arc<str>>,
+    caller: Caller,
     body_bytes: usize,
 }
 
 impl Exchange<'_> {
-    /// Reads a body that is not compressed. `key` is the access key that has signed it, which
-    /// makes the connection a client's.
-    pub(super) fn decode(&self, key: Option<Arc<str>>, body: &[u8]) -> Result<Decoded, Refusal> {
-        if key.is_some() && self.conn.is_some_and(|conn| !conn.admit_as_client()) {
-            return Err(Limit::Connection.refuse(self.entry.metrics()).into());
-        }
+    /// Reads a body that is not compressed.
+    pub(super) fn decode(&self, caller: Caller, body: &[u8]) -> Result<Decoded, Refusal> {
         let call = Call::read(self.head.text("x-amz-target"), body)?;
-        Ok(Decoded { call, key, body_bytes: body.len() })
+        Ok(Decoded { call, caller, body_bytes: body.len() })
     }
 
     pub(super) async fn run(&self, decoded: &Decoded) -> Result<Answer, Refusal> {
-        let Decoded { call, key, body_bytes } = decoded;
-        let cx = self.entry.context(Caller::Client(key.clone()), self.id.clone(), None);
+        let Decoded { call, caller, body_bytes } = decoded;
+        let cx = self.entry.context(caller.clone(), self.id.clone(), None);
         // An answer grows as JSON, and must fit into memory. SDKs ask for the remaining items.
         let cx = cx.with_message_bytes_max(ANSWER_BYTES_DEFAULT).with_capacity(call.capacity);
         let signed_for = call.has_arns().then(|| signature::region(self.head)).flatten();

@@ -22,7 +22,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use super::QUICK_MAX;
 use super::call::{Answer, Exchange, json_type};
 use super::connection::IDLE_AFTER;
-use crate::dynamodb::Refusal;
+use super::signer::{Signer, is_open};
 use crate::entry::Entry;
 use crate::listener::budget::GrowingBuffer;
 use crate::listener::connections::ConnectionState;
@@ -136,7 +136,6 @@ struct Served<'a> {
 impl Served<'_> {
     async fn requests(&mut self, input: &mut Vec<u8>) -> io::Result<Stop> {
         let mut idle = pin!(sleep(IDLE_AFTER));
-        let has_keys = self.entry.verifier().has_keys();
         // Both belong to the request that is arriving.
         let (mut deadline, mut reserved) = (None, None);
         loop {
@@ -149,7 +148,11 @@ impl Served<'_> {
             let needed = match parse(input, &mut space) {
                 Parsed::Other => return Ok(Stop::NotPlain),
                 Parsed::Partial => BUFFER_BYTES,
-                Parsed::Plain(_) if !has_keys && !self.conn.admit_as_client() => {
+                Parsed::Plain(_) if is_open(self.entry) && !self.conn.admit_as_client() => {
+                    return Ok(Stop::NotPlain);
+                }
+                // A long body takes memory, so hyper first looks up a stranger's key.
+                Parsed::Plain(plain) if plain.body.end > BUFFER_BYTES && self.is_stranger() => {
                     return Ok(Stop::NotPlain);
                 }
                 Parsed::Plain(plain) if plain.body.end > input.len() => plain.body.end,
@@ -182,6 +185,10 @@ impl Served<'_> {
                 Ok(read) => _ = read?,
             }
         }
+    }
+
+    fn is_stranger(&self) -> bool {
+        self.entry.access().is_required() && self.conn.waits()
     }
 
     /// Reads the start of the next request. Returns a [`Stop`] if the connection is idle or closed,
@@ -219,10 +226,9 @@ impl Served<'_> {
         let (id, now_ms) = (entry.request_ids().make_long(), entry.clock().wall_ms());
         let conn = Some(&self.conn);
         let exchange = Exchange { entry, conn, head, id: &id, json: Some(plain.json) };
-        let opened = entry.verifier().open(head, body, now_ms);
-        let decoded = opened
-            .map_err(Refusal::from)
-            .and_then(|it| exchange.decode(it.key, it.joined.as_deref().unwrap_or(body)));
+        let decoded = Signer::of(entry, &self.conn, head)
+            .and_then(|signer| signer.verify(entry, &self.conn, head, body))
+            .and_then(|it| exchange.decode(it.caller, it.joined.as_deref().unwrap_or(body)));
         let mut answer = match &decoded {
             Ok(decoded) => exchange.run(decoded).await.unwrap_or_else(|it| exchange.refused(&it)),
             Err(refusal) => exchange.refused(refusal),
@@ -246,7 +252,7 @@ impl Served<'_> {
             // This also shows that the client is still reading.
             drop(answer.held.as_mut().map(|held| held.split(written)));
         }
-        Ok(())
+        self.connection.flush().await
     }
 }
 

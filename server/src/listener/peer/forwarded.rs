@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use prost::Message as _;
 use stator_consensus::{GroupId, NodeId};
-use stator_machine::net::TcpStream;
+use stator_machine::socket::Socket;
 use stator_model::api::ReturnConsumedCapacity;
 use stator_model::error::Retry;
 use stator_model::{Error, ErrorKind};
@@ -29,14 +29,15 @@ impl PeerService {
     /// Serves a lane, which must start with the ticket of a stream that this node has accepted.
     pub(in crate::listener) async fn serve_lane(
         self,
-        mut stream: TcpStream,
+        mut stream: Socket,
         conn: Arc<ConnectionState>,
     ) {
         let Some(peers) = self.node.peers.clone() else { return };
         let ticket = read_ticket(&self.node.state, &mut stream).await;
         let sender = ticket.and_then(|ticket| peers.tickets.find(ticket));
         if let Some(sender) = sender.filter(|_| conn.admit_as_peer()) {
-            lane::serve(ForwardLane { service: self, peers, sender }, stream, conn).await;
+            lane::serve(ForwardLane { service: self, peers, sender }, FORWARD_HELLO, stream, conn)
+                .await;
         }
     }
 
@@ -128,7 +129,6 @@ struct ForwardLane {
 impl LaneService for ForwardLane {
     // Clients must not block nodes. The limits of frames and of connections bound the memory.
     const IS_OF_CLIENT: bool = false;
-    const HELLO: [u8; 8] = FORWARD_HELLO;
     const CALLS_MAX: usize = FORWARDS_MAX;
     type Answer = wire::ForwardResponse;
 

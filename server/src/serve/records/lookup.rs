@@ -84,8 +84,10 @@ impl Service {
         cx: &CallContext,
         prepare: impl Fn(&Table) -> Result<T>,
     ) -> Result<(Arc<Table>, T)> {
-        let if_open =
-            |table: &Table| if table.record.is_open() { prepare(table) } else { Err(no_table()) };
+        let if_open = |table: &Table| {
+            cx.check_pin(&table.record)?;
+            if table.record.is_open() { prepare(table) } else { Err(no_table()) }
+        };
         self.prepare_with(self.table_for(name, cx).await?, cx, if_open).await
     }
 

@@ -55,6 +55,7 @@ async fn leader_of(homes: &[u64]) -> (Node, Inbox<HostEvent>) {
             data: real.data.clone(),
             host: host.clone(),
             compared: stator_replicas::comparison::Compared::default(),
+            deferred: Default::default(),
             feeds: Default::default(),
             locks: Arc::default(),
         }));

@@ -1,0 +1,3 @@
+//! The policies of access keys.
+#![no_main]
+stator_fuzz::target!(policies);

@@ -1,0 +1,145 @@
+//! Resources, and patterns with the wildcards `*` and `?`.
+
+use std::fmt;
+
+use super::Effect;
+use crate::stream::table_arn;
+use crate::{Error, Result};
+
+/// What an action is performed on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource<'a> {
+    /// The cluster as a whole. Only the resource `*` matches it.
+    Cluster,
+    /// The table with this name. For a listing, the name is `*`.
+    Table(&'a str),
+    /// A table's index.
+    Index(&'a str, &'a str),
+    /// The streams of a table.
+    Stream(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    /// The name of the resource's table.
+    #[must_use]
+    pub const fn table_name(self) -> Option<&'a str> {
+        match self {
+            Self::Cluster => None,
+            Self::Table(name) | Self::Index(name, _) | Self::Stream(name) => Some(name),
+        }
+    }
+
+    pub(super) const fn of(table: &'a str, index: Option<&'a str>) -> Self {
+        match index {
+            Some(index) => Self::Index(table, index),
+            None => Self::Table(table),
+        }
+    }
+
+    /// Calls `use_them` with the parts between the slashes in the resource's ARN.
+    fn with_segments<T>(self, use_them: impl FnOnce(&[&str]) -> T) -> T {
+        match self {
+            Self::Cluster => use_them(&[]),
+            Self::Table(table) => use_them(&["table", table]),
+            Self::Index(table, index) => use_them(&["table", table, "index", index]),
+            Self::Stream(table) => use_them(&["table", table, "stream", "*"]),
+        }
+    }
+}
+
+/// Writes the ARN.
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.with_segments(|segments| match segments {
+            [_, rest @ ..] => f.write_str(&table_arn(&rest.join("/"))),
+            [] => f.write_str("*"),
+        })
+    }
+}
+
+/// A `Resource` of a statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ResourcePattern {
+    All,
+    /// What follows the account in an ARN.
+    Path(String),
+}
+
+impl ResourcePattern {
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        if text == "*" {
+            return Ok(Self::All);
+        }
+        let refused = |why: &str| Err(Error::validation(format!("the resource {text:?} {why}")));
+        if text.contains("${") {
+            return refused("has a variable, which is not supported");
+        }
+        let parts: Vec<_> = text.splitn(6, ':').collect();
+        let ["arn", _, "dynamodb", _, _, path] = parts[..] else {
+            return refused("is invalid: expected * or arn:aws:dynamodb:*:*:table/NAME");
+        };
+        let is_name = |name: &str| {
+            let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.*?".contains(&byte);
+            !name.is_empty() && name.bytes().all(is_valid)
+        };
+        match path.split('/').collect::<Vec<_>>()[..] {
+            ["*"] => {}
+            ["table", table] | ["table", table, "*"] | ["table", table, "stream", "*"]
+                if is_name(table) => {}
+            ["table", table, "index", index] if is_name(table) && is_name(index) => {}
+            ["table", _, "stream", label] if label != "*" => {
+                return refused(
+                    "has the label of a stream, which is not supported: write stream/*",
+                );
+            }
+            _ => {
+                return refused(
+                    "is not supported: expected table/NAME, table/NAME/index/NAME or \
+                     table/NAME/stream/*",
+                );
+            }
+        }
+        Ok(Self::Path(path.to_owned()))
+    }
+
+    /// In IAM a wildcard also matches slashes, so `table/*_test` covers the index `by_test` of every
+    /// table. A `Deny` does the same. In an `Allow`, only a `*` at the end matches slashes.
+    pub(super) fn matches(&self, resource: Resource<'_>, effect: Effect) -> bool {
+        let Self::Path(path) = self else { return true };
+        resource.with_segments(|segments| match effect {
+            _ if segments.is_empty() => false,
+            Effect::Deny => matches(path, &segments.join("/")),
+            Effect::Allow => {
+                let mut rest = segments.iter();
+                path.split('/').all(|part| rest.next().is_some_and(|it| matches(part, it)))
+                    && (rest.len() == 0 || path.ends_with('*'))
+            }
+        })
+    }
+}
+
+/// Whether all of `text` matches `pattern`, in which `*` stands for any characters and `?` for one.
+pub(super) fn matches(pattern: &str, text: &str) -> bool {
+    let (mut pattern, mut text) = (pattern.chars(), text.chars());
+    // Where to continue if the last `*` has to cover one more character.
+    let mut after_star = None;
+    loop {
+        let expected = pattern.next();
+        if expected == Some('*') {
+            if pattern.as_str().is_empty() {
+                return true;
+            }
+            after_star = Some((pattern.clone(), text.clone()));
+            continue;
+        }
+        match (expected, text.next(), &mut after_star) {
+            (None, None, _) => return true,
+            (Some(expected), Some(found), _) if expected == '?' || expected == found => {}
+            (_, Some(_), Some((rest, covered))) => {
+                covered.next();
+                (pattern, text) = (rest.clone(), covered.clone());
+            }
+            _ => return false,
+        }
+    }
+}

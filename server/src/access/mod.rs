@@ -1,0 +1,230 @@
+//! Who a caller is: by its access key, or by its certificate. `entry` decides what it may do.
+//!
+//! - `keyring`: the keys that this node accepts. `refresh`: reads them from the catalog.
+//! - `keys`: creates and changes keys. `changes`: revokes certificates, switches to TLS, and makes
+//!   all nodes adopt a change.
+//!
+//! # Invariants
+//! - Recognizing a caller never reads the catalog (S9).
+//! - Without a list of keys, a node that requires TLS accepts no key. An empty list never means
+//!   that everybody is accepted (S8).
+
+mod changes;
+mod keyring;
+mod keys;
+mod refresh;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use stator_model::policy::{Action, Decision, Need, Resource};
+use stator_model::{Error, ErrorKind, Result};
+use stator_proto::access::Token;
+
+pub(crate) use self::keyring::Key;
+use self::keyring::Keyring;
+use crate::audit::{AuditLog, Event, Line};
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
+use crate::context::Identity;
+use crate::dir::DataDir;
+use crate::errors::unavailable;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::security::{Origin, Security, Transport};
+use crate::serve::Service;
+
+/// The keys and certificates that a node accepts, and its audit log.
+pub(crate) struct AccessControl {
+    pub(crate) security: Option<Arc<Security>>,
+    pub(crate) audit: Option<AuditLog>,
+    pub(crate) keyring: Keyring,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) dir: Option<Arc<DataDir>>,
+}
+
+fn unrecognized(text: impl Into<String>) -> Error {
+    Error::new(ErrorKind::UnrecognizedClient, text)
+}
+
+/// DynamoDB's error for a key that is unknown, disabled or wrong.
+pub(crate) fn invalid_key() -> Error {
+    unrecognized("The security token included in the request is invalid.")
+}
+
+/// The error for an anonymous caller.
+pub(crate) fn missing_key() -> Error {
+    unrecognized("The request has neither an access key nor an administrator's certificate")
+}
+
+/// DynamoDB's error for a request that a policy does not allow.
+pub(crate) fn denied(identity: &Identity, need: &Need<'_>, decision: &Decision<'_>) -> Error {
+    let Need { action, resource, .. } = need;
+    let user = match identity {
+        Identity::Key(key) => format!("arn:aws:iam::000000000000:user/{}", key.name),
+        other => other.to_string(),
+    };
+    let why = match decision {
+        Decision::Denied => "with an explicit deny in an identity-based policy".to_owned(),
+        _ => format!("because no identity-based policy allows the {action} action"),
+    };
+    let text = format!(
+        "User: {user} is not authorized to perform: {action} on resource: {resource} {why}"
+    );
+    Error::new(ErrorKind::AccessDenied, text)
+}
+
+impl AccessControl {
+    /// Whether the node refuses connections without TLS, and anonymous callers.
+    pub(crate) fn is_required(&self) -> bool {
+        self.security.as_ref().is_some_and(|security| security.is_required())
+    }
+
+    /// Whether the node waits for its first list of keys.
+    pub(crate) fn lacks_keys(&self) -> bool {
+        self.is_required() && !self.keyring.is_loaded()
+    }
+
+    /// Recognizes the caller of gRPC, a lane or the admin port. A key goes before a certificate.
+    ///
+    /// # Errors
+    /// `UnrecognizedClientException`, or `Unavailable` if the node has not read the keys yet.
+    pub(crate) fn recognize(&self, origin: Origin<'_>, token: Option<&Token>) -> Result<Identity> {
+        if self.security.is_none() {
+            return Ok(Identity::Anonymous);
+        }
+        self.check_transport(origin)?;
+        let refused = |error| self.refuse(origin.address, None, error);
+        match (token, origin.certified()) {
+            (Some(token), _) => match self.key(token.id(), origin.address)? {
+                Some(key) if key.has_secret(token.secret()) => Ok(key.identity()),
+                Some(key) => Err(self.refuse(origin.address, Some(&key), invalid_key())),
+                None => Err(refused(self.unknown_key())),
+            },
+            (None, Some(identity)) => Ok(identity.clone()),
+            (None, _) if self.is_required() => Err(refused(missing_key())),
+            (None, _) => Ok(Identity::Anonymous),
+        }
+    }
+
+    /// Checks that a caller may use the service for nodes (S6).
+    ///
+    /// # Errors
+    /// It has no valid certificate of a node of this cluster, and the node requires one.
+    pub(crate) fn recognize_node(&self, origin: Origin<'_>) -> Result<()> {
+        self.check_transport(origin)?;
+        if self.is_required() && !matches!(origin.certified(), Some(Identity::Node(_))) {
+            let error = unrecognized("The caller has no certificate of a node of this cluster");
+            return Err(self.refuse(origin.address, None, error));
+        }
+        Ok(())
+    }
+
+    /// Refuses a connection that lacks the required TLS, or has an invalid certificate.
+    ///
+    /// # Errors
+    /// `UnrecognizedClientException`.
+    pub(crate) fn check_transport(&self, origin: Origin<'_>) -> Result<()> {
+        let why = match origin.transport {
+            Transport::Refused(why) => format!("The caller's certificate {why}"),
+            Transport::Plain if self.is_required() => {
+                "This node requires TLS: connect with https://, or with --certs-dir".to_owned()
+            }
+            _ => return Ok(()),
+        };
+        Err(self.refuse(origin.address, None, unrecognized(why)))
+    }
+
+    /// Looks up the key that a caller names. `None` if the catalog has no key with this id.
+    ///
+    /// # Errors
+    /// The key is disabled, or this id of it has ended.
+    pub(crate) fn key(&self, id: &str, address: IpAddr) -> Result<Option<Arc<Key>>> {
+        match self.keyring.get(id) {
+            Some(key) if !key.is_valid(self.clock.as_ref()) => {
+                Err(self.refuse(address, Some(&key), invalid_key()))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// The key with this id, if it is valid now.
+    pub(crate) fn valid_key(&self, id: &str) -> Option<Arc<Key>> {
+        self.keyring.get(id).filter(|key| key.is_valid(self.clock.as_ref()))
+    }
+
+    /// Checks that a caller may read the metrics, which name tables.
+    ///
+    /// # Errors
+    /// `AccessDeniedException`, or the errors of [`AccessControl::recognize`].
+    pub(crate) fn authorize_metrics(
+        &self,
+        origin: Origin<'_>,
+        token: Option<&Token>,
+    ) -> Result<()> {
+        let identity = self.recognize(origin, token)?;
+        let need = Need::new(Action::READ_METRICS, Resource::Cluster);
+        let policy = match &identity {
+            Identity::Key(name) => self.valid_key(&name.id).ok_or_else(invalid_key)?.policy.clone(),
+            Identity::Region(_) => Arc::default(),
+            _ => return Ok(()),
+        };
+        let error = match policy.decide(need.action, need.resource) {
+            Decision::Allowed => return Ok(()),
+            refused => denied(&identity, &need, &refused),
+        };
+        self.metrics.access.denied.inc();
+        let caller = identity.to_string();
+        let line = Line::new(&caller, origin.address, "ReadMetrics", error.message(), "denied");
+        self.record(Event::Refusal, &line);
+        Err(error)
+    }
+
+    /// Writes a line to the audit log, if the node has one.
+    pub(crate) fn record(&self, event: Event, line: &Line<'_>) {
+        if let Some(audit) = &self.audit {
+            audit.write(event, line, self.clock.wall_ms());
+        }
+    }
+
+    /// The error for an id that is not in the list.
+    pub(crate) fn unknown_key(&self) -> Error {
+        if self.keyring.is_loaded() {
+            return invalid_key();
+        }
+        unavailable("The node has not read the access keys yet: try again in a few seconds")
+    }
+
+    /// Records that a caller was not recognized, and returns the error.
+    pub(crate) fn refuse(&self, address: IpAddr, claimed: Option<&Key>, error: Error) -> Error {
+        if error.kind() == ErrorKind::UnrecognizedClient {
+            self.record_refusal(address, claimed, error.message());
+        }
+        error
+    }
+
+    /// Counts a caller that was not recognized. An unknown id is not logged: it may be a secret in
+    /// the wrong place.
+    pub(crate) fn record_refusal(&self, address: IpAddr, claimed: Option<&Key>, why: &str) {
+        self.metrics.access.unrecognized.inc();
+        let caller = claimed.map_or_else(|| "unknown".to_owned(), |key| key.identity().to_string());
+        self.record(Event::Refusal, &Line::new(&caller, address, "", why, "unrecognized"));
+    }
+
+    /// The node's certificates.
+    ///
+    /// # Errors
+    /// `ValidationException` if it has none.
+    pub(crate) fn secure(&self) -> Result<&Arc<Security>> {
+        self.security.as_ref().ok_or_else(|| {
+            Error::validation(
+                "Keys and TLS need certificates: start the nodes with --certs-dir, or run \
+                 `stator cluster --secure`",
+            )
+        })
+    }
+}

@@ -1,0 +1,220 @@
+//! The audit log: a line of JSON for each change, each refusal and, on request, each use of items.
+//!
+//! # Invariants
+//! - A line has no values of items, no secrets, and no text that a stranger has chosen.
+//! - No request waits for the log. A line that finds the queue full is counted, and the next line
+//!   has the count. Refusals and items never take the room that changes need.
+
+mod file;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::JoinHandle;
+
+use serde::Serialize;
+
+use self::file::RotatedFile;
+use crate::config::NodeConfig;
+use crate::errors::{StartError, refused};
+use crate::metrics::Metrics;
+
+/// The most bytes that wait for the file. Half of them are reserved for changes.
+const QUEUE_BYTES_MAX: usize = 8 << 20;
+/// The most lines a second about refusals, so that a flood cannot rotate the log away quickly.
+const REFUSALS_MAX: u64 = 100;
+
+/// Why a line is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// A request to change tables, keys, nodes or regions.
+    Change,
+    /// A caller was not recognized, or was denied.
+    Refusal,
+    /// A request for items.
+    Items,
+}
+
+/// The contents of a line.
+#[derive(Debug, Serialize)]
+pub(crate) struct Line<'a> {
+    pub(crate) caller: &'a str,
+    pub(crate) address: IpAddr,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) request_id: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) operation: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tables: Vec<&'a str>,
+    /// The key, node or region that the request is about, or why it was refused.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    pub(crate) detail: &'a str,
+    pub(crate) result: &'a str,
+}
+
+impl<'a> Line<'a> {
+    /// A line without tables.
+    pub(crate) const fn new(
+        caller: &'a str,
+        address: IpAddr,
+        operation: &'a str,
+        detail: &'a str,
+        result: &'a str,
+    ) -> Self {
+        Self { caller, address, request_id: "", operation, tables: Vec::new(), detail, result }
+    }
+}
+
+#[derive(Serialize)]
+struct Stamped<'a> {
+    time: String,
+    #[serde(flatten)]
+    line: &'a Line<'a>,
+    /// The lines that were lost since the last one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost_before: Option<u64>,
+}
+
+/// The audit log of a node. Dropping it writes the queued lines.
+pub(crate) struct AuditLog {
+    pub(crate) has_items: bool,
+    queue: Option<Sender<(Event, Vec<u8>)>>,
+    writer: Option<JoinHandle<()>>,
+    counts: Arc<Counts>,
+    /// A second since the Unix epoch in the upper bits, and its refusals in the lower 16.
+    refusals: AtomicU64,
+}
+
+struct Counts {
+    queued_bytes: AtomicUsize,
+    lost: AtomicU64,
+    metrics: Arc<Metrics>,
+}
+
+impl Counts {
+    fn lose(&self) {
+        self.lost.fetch_add(1, Relaxed);
+        self.metrics.access.lost_audit_lines.inc();
+    }
+}
+
+impl AuditLog {
+    /// Opens the node's log, if it has one.
+    ///
+    /// # Errors
+    /// The file cannot be opened.
+    pub(crate) fn open(
+        config: &NodeConfig,
+        metrics: &Arc<Metrics>,
+    ) -> Result<Option<Self>, StartError> {
+        let Some(path) = &config.audit_log else { return Ok(None) };
+        let failed =
+            |error| refused(format!("cannot open audit_log = {}: {error}", path.display()));
+        let file = RotatedFile::open(path, config.audit_budget.bytes()).map_err(failed)?;
+        let (queued_bytes, lost) = Default::default();
+        let counts = Arc::new(Counts { queued_bytes, lost, metrics: metrics.clone() });
+        let ((queue, lines), shared) = (channel(), counts.clone());
+        let thread = std::thread::Builder::new().name("audit".into());
+        let writer = thread.spawn(move || write_lines(file, &lines, &shared)).map_err(failed)?;
+        Ok(Some(Self {
+            has_items: config.audit_items,
+            queue: Some(queue),
+            writer: Some(writer),
+            counts,
+            refusals: AtomicU64::new(0),
+        }))
+    }
+
+    /// Queues a line.
+    pub(crate) fn write(&self, event: Event, line: &Line<'_>, now_ms: u64) {
+        let room = if event == Event::Change { QUEUE_BYTES_MAX } else { QUEUE_BYTES_MAX / 2 };
+        if self.counts.queued_bytes.load(Relaxed) >= room
+            || event == Event::Refusal && !self.admits_refusal(now_ms / 1000)
+        {
+            return self.counts.lose();
+        }
+        let time = jiff::Timestamp::from_millisecond(now_ms.cast_signed()).unwrap_or_default();
+        let lost_before = Some(self.counts.lost.swap(0, Relaxed)).filter(|lost| *lost > 0);
+        let stamped = Stamped { time: format!("{time:.3}"), line, lost_before };
+        // Texts and numbers always serialize.
+        let mut bytes = serde_json::to_vec(&stamped).unwrap_or_default();
+        bytes.push(b'\n');
+        self.counts.queued_bytes.fetch_add(bytes.len(), Relaxed);
+        if self.queue.as_ref().is_none_or(|queue| queue.send((event, bytes)).is_err()) {
+            self.counts.lose();
+        }
+    }
+
+    fn admits_refusal(&self, second: u64) -> bool {
+        let next = |state: u64| match state.checked_sub(second << 16) {
+            Some(count) if count < REFUSALS_MAX => Some(state + 1),
+            Some(count) if count < 1 << 16 => None,
+            _ => Some((second << 16) + 1),
+        };
+        self.refusals.fetch_update(Relaxed, Relaxed, next).is_ok()
+    }
+}
+
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        drop(self.queue.take());
+        drop(self.writer.take().map(JoinHandle::join));
+    }
+}
+
+/// Writes lines until the queue is closed. Changes are synced.
+fn write_lines(mut file: RotatedFile, lines: &Receiver<(Event, Vec<u8>)>, counts: &Counts) {
+    let mut is_failing = false;
+    while let Ok((event, line)) = lines.recv() {
+        let written = file.append(&line, event == Event::Change);
+        counts.queued_bytes.fetch_sub(line.len(), Relaxed);
+        match &written {
+            Ok(()) => _ = counts.metrics.access.audit_lines.inc(),
+            Err(_) if is_failing => counts.lose(),
+            Err(error) => {
+                tracing::error!(%error, "cannot write the audit log");
+                counts.lose();
+            }
+        }
+        is_failing = written.is_err();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::ByteSize;
+
+    #[test]
+    fn the_log_stays_within_its_budget_and_counts_the_refusals_that_it_leaves_out() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let (path, budget) = (dir.path().join("audit.log"), ByteSize::new(50_000));
+        let config = NodeConfig {
+            audit_log: Some(path.clone()),
+            audit_budget: budget,
+            ..Default::default()
+        };
+        let metrics = Arc::new(Metrics::new(1, 0));
+        let log = AuditLog::open(&config, &metrics).expect("opened").expect("a log");
+        let line = |detail| Line {
+            tables: vec!["a\nb"],
+            ..Line::new("client", [127, 0, 0, 1].into(), "", detail, "ok")
+        };
+        (0..1000).for_each(|_| log.write(Event::Items, &line(""), 0));
+        (0..130).for_each(|_| log.write(Event::Refusal, &line(""), 5000));
+        log.write(Event::Refusal, &line("last"), 6000);
+        drop(log);
+        let files = std::fs::read_dir(dir.path()).expect("listed").flatten();
+        let sizes: Vec<_> = files.map(|file| file.metadata().expect("a file").len()).collect();
+        assert_eq!(sizes.len(), 5);
+        assert!((40_000..=budget.bytes()).contains(&sizes.iter().sum()), "{sizes:?}");
+        assert_eq!(
+            std::fs::read_to_string(&path).expect("read").lines().last(),
+            Some(
+                r#"{"time":"1970-01-01T00:00:06.000Z","caller":"client","address":"127.0.0.1","tables":["a\nb"],"detail":"last","result":"ok","lost_before":30}"#
+            )
+        );
+        assert_eq!(metrics.access.lost_audit_lines.get(), 30);
+    }
+}

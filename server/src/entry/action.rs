@@ -1,0 +1,75 @@
+//! What a request is about to do.
+
+use stator_model::Request;
+use stator_model::api::{Access, Memory, OperationKind};
+use stator_model::policy::Need;
+
+/// What a request is about to do.
+pub(crate) struct Action<'a> {
+    /// The operation that the caller has named.
+    pub(crate) kind: OperationKind,
+    /// What this request reads or writes. A statement may do less than its operation can.
+    pub(crate) access: Access,
+    pub(crate) memory: Memory,
+    /// The size of the request's message.
+    pub(crate) bytes: usize,
+    pub(crate) scope: Scope<'a>,
+}
+
+/// What a request is about.
+pub(crate) enum Scope<'a> {
+    Request(&'a Request),
+    /// Statements of PartiQL.
+    Statements(Vec<Need<'a>>),
+    Other(Subject<'a>),
+}
+
+/// What an operation without a typed request is about.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Subject<'a> {
+    pub(crate) table: Option<&'a str>,
+    /// The region that the request claims to come from.
+    pub(crate) sender: Option<&'a str>,
+    /// For the audit log, such as the key that the request changes.
+    pub(crate) detail: &'a str,
+}
+
+impl<'a> Action<'a> {
+    /// The action of a typed request.
+    pub(crate) const fn of(request: &'a Request, bytes: usize) -> Self {
+        Self::new(request.kind(), Scope::Request(request), bytes)
+    }
+
+    pub(crate) const fn new(kind: OperationKind, scope: Scope<'a>, bytes: usize) -> Self {
+        Self { kind, access: kind.access(), memory: kind.memory(), bytes, scope }
+    }
+
+    /// The names of all tables that the request uses.
+    pub(crate) fn table_names(&self) -> Vec<&'a str> {
+        match &self.scope {
+            Scope::Request(request) => request.table_names(),
+            Scope::Statements(needs) => {
+                needs.iter().filter_map(|need| need.resource.table_name()).collect()
+            }
+            Scope::Other(subject) => Vec::from_iter(subject.table),
+        }
+    }
+
+    /// All permissions that the request needs.
+    pub(crate) fn needs(&self) -> Vec<Need<'a>> {
+        match &self.scope {
+            Scope::Request(request) => request.needs(),
+            Scope::Statements(needs) => needs.clone(),
+            Scope::Other(subject) => vec![self.kind.need(subject.table)],
+        }
+    }
+
+    /// The region that the request claims to come from.
+    pub(crate) fn sender(&self) -> Option<&'a str> {
+        match &self.scope {
+            Scope::Request(Request::MergeItems(merge)) => Some(&merge.region_name),
+            Scope::Other(subject) => subject.sender,
+            _ => None,
+        }
+    }
+}

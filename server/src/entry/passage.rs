@@ -1,0 +1,152 @@
+//! The steps around a request from the network: its permissions and limits before it runs, its
+//! charge and its line in the audit log afterwards.
+
+use stator_model::api::{Access, OperationKind};
+use stator_model::policy::Resource;
+use stator_model::{Error, ErrorKind, Result};
+
+use super::action::{Action, Scope};
+use super::permissions::{Pending, authorize};
+use crate::admission::Permit;
+use crate::audit::{Event, Line};
+use crate::context::{CallContext, Caller, Identity};
+use crate::metrics::Outcome;
+use crate::parts::NodeParts;
+
+/// A line names at most so many tables, and so many bytes of each text. Valid requests have less.
+const TABLES_MAX: usize = 100;
+const TEXT_BYTES_MAX: usize = 800;
+
+/// One request. Dropping it records the request, so a caller that hangs up is recorded too.
+pub(super) struct Passage<'a, 'r> {
+    node: &'a NodeParts,
+    action: &'a Action<'r>,
+    cx: &'a CallContext,
+    identity: &'a Identity,
+    /// Why the caller was refused, if it was for lack of a permission.
+    refusal: Option<Error>,
+    /// `None` while the request runs.
+    pub(super) outcome: Option<Outcome>,
+}
+
+impl<'a, 'r> Passage<'a, 'r> {
+    /// Adds to a new context what the steps will need.
+    pub(super) fn prepare(node: &NodeParts, cx: CallContext) -> CallContext {
+        let Caller::Remote(identity, _) = &cx.caller else { return cx };
+        let cx = if matches!(identity, Identity::Key(_)) { cx.with_pins() } else { cx };
+        if node.limits.enforces_throughput() { cx.charged() } else { cx }
+    }
+
+    /// `None` if the caller is not on the network, or if the node uses none of these steps.
+    pub(super) fn new(
+        node: &'a NodeParts,
+        action: &'a Action<'r>,
+        cx: &'a CallContext,
+    ) -> Option<Self> {
+        let Caller::Remote(identity, _) = &cx.caller else { return None };
+        let is_needed = node.access.security.is_some()
+            || node.access.audit.is_some()
+            || node.config.anonymous_rate > 0
+            || cx.is_charged();
+        is_needed.then_some(Self { node, action, cx, identity, refusal: None, outcome: None })
+    }
+
+    /// Checks the permissions and the limits, and reserves capacity.
+    pub(super) async fn admit(&mut self) -> Result<Permit> {
+        let Self { node, action, .. } = *self;
+        let pending = authorize(node, self.identity, action);
+        let pending = pending.inspect_err(|error| self.refuse(error))?;
+        let permit = node.admission.admit(action.memory, action.bytes)?;
+        if pending.is_some() || self.is_charged() {
+            Box::pin(self.admit_with_tables(pending)).await?;
+        }
+        Ok(permit)
+    }
+
+    /// The checks that have to look up tables.
+    async fn admit_with_tables(&mut self, pending: Option<Pending>) -> Result<()> {
+        let Self { node, action, cx, .. } = *self;
+        if let Some(pending) = pending {
+            pending.decide(node, action, cx).await.inspect_err(|error| self.refuse(error))?;
+        }
+        if !self.is_charged() {
+            return Ok(());
+        }
+        use OperationKind::{BatchExecuteStatement, BatchGetItem, BatchWriteItem};
+        let is_batch = matches!(action.kind, BatchGetItem | BatchWriteItem | BatchExecuteStatement);
+        let resources: Vec<Resource<'_>> = action.needs().iter().map(|it| it.resource).collect();
+        node.limits.admit_items(&resources, (action.access.writes(), is_batch), cx).await
+    }
+
+    fn uses_items(&self) -> bool {
+        matches!(self.action.access, Access::ReadItems | Access::WriteItems)
+            && self.action.kind != OperationKind::MergeItems
+    }
+
+    fn is_charged(&self) -> bool {
+        self.cx.is_charged() && self.uses_items()
+    }
+
+    fn refuse(&mut self, error: &Error) {
+        let metrics = &self.node.metrics.access;
+        match error.kind() {
+            ErrorKind::AccessDenied => metrics.denied.inc(),
+            ErrorKind::UnrecognizedClient => metrics.unrecognized.inc(),
+            _ => return,
+        };
+        self.refusal = Some(error.clone());
+    }
+
+    /// Why the request gets a line in the audit log, if it does.
+    fn event(&self, has_items: bool) -> Option<Event> {
+        match self.action.access {
+            _ if self.refusal.is_some() => Some(Event::Refusal),
+            // Regions repeat their lists all the time. Their listener records what they change.
+            _ if self.action.kind == OperationKind::ShareTable => None,
+            Access::ChangeTables | Access::ChangeCluster => Some(Event::Change),
+            _ => (has_items && self.uses_items()).then_some(Event::Items),
+        }
+    }
+}
+
+impl Drop for Passage<'_, '_> {
+    fn drop(&mut self) {
+        let Self { node, action, cx, .. } = *self;
+        if self.is_charged() {
+            node.limits.charge(action.access.writes(), cx);
+        }
+        let (Some(audit), Caller::Remote(_, address)) = (&node.access.audit, &cx.caller) else {
+            return;
+        };
+        let Some(event) = self.event(audit.has_items) else { return };
+        let mut tables: Vec<_> = action.table_names().into_iter().map(shortened).collect();
+        tables.sort_unstable();
+        tables.dedup();
+        tables.truncate(TABLES_MAX);
+        let (result, detail) = match (&self.refusal, &action.scope) {
+            (Some(error), _) if error.kind() == ErrorKind::AccessDenied => {
+                ("denied", error.message())
+            }
+            (Some(error), _) => ("unrecognized", error.message()),
+            (None, scope) => (
+                self.outcome.map_or("abandoned", Outcome::name),
+                if let Scope::Other(subject) = scope { subject.detail } else { "" },
+            ),
+        };
+        let line = Line {
+            caller: &self.identity.to_string(),
+            address: *address,
+            request_id: &cx.request_id,
+            operation: action.kind.name(),
+            tables,
+            detail: shortened(detail),
+            result,
+        };
+        audit.write(event, &line, node.clock.wall_ms());
+    }
+}
+
+fn shortened(text: &str) -> &str {
+    let end = text.char_indices().map(|(at, _)| at).find(|at| *at >= TEXT_BYTES_MAX);
+    &text[..end.unwrap_or(text.len())]
+}

@@ -1,0 +1,135 @@
+//! Decides whether a caller may make a request (S2).
+//!
+//! The decision needs only the request, so a denial is the same whether its table exists or not.
+//! Only a permission for some partition keys, and that of a region, look up tables afterwards.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use stator_model::api::OperationKind;
+use stator_model::policy::{Decision, KeyPattern, Need};
+use stator_model::{AttributeValue, Error, ErrorKind, Result};
+
+use super::action::Action;
+use super::regions::{authorize_region, is_only_for_regions};
+use crate::access::{Key, denied, invalid_key, missing_key};
+use crate::context::{CallContext, Identity};
+use crate::parts::NodeParts;
+
+/// A decision that depends on tables.
+pub(super) enum Pending {
+    LeadingKeys(Arc<Key>),
+    Region(Arc<str>),
+}
+
+/// Decides as far as the request alone allows, and counts it against its caller's rate.
+///
+/// # Errors
+/// `AccessDeniedException`, `UnrecognizedClientException` or `ThrottlingException`.
+pub(super) fn authorize(
+    node: &NodeParts,
+    identity: &Identity,
+    action: &Action<'_>,
+) -> Result<Option<Pending>> {
+    match identity {
+        Identity::Key(name) => {
+            // The key may have been disabled since its lane or its stream began (S9).
+            let key = node.access.valid_key(&name.id).ok_or_else(invalid_key)?;
+            if key.rate > 0 {
+                node.limits.admit_request(&name.name, key.rate)?;
+            }
+            let mut has_conditions = false;
+            for need in action.needs() {
+                match key.policy.decide(need.action, need.resource) {
+                    Decision::Allowed => {}
+                    Decision::ForKeys(_) => has_conditions = true,
+                    refused => return Err(denied(identity, &need, &refused)),
+                }
+            }
+            Ok(has_conditions.then_some(Pending::LeadingKeys(key)))
+        }
+        Identity::Region(name) => Ok(Some(Pending::Region(name.clone()))),
+        Identity::Administrator(_) if is_only_for_regions(action.kind) => {
+            Err(denied(identity, &action.kind.need(None), &Decision::NotAllowed))
+        }
+        // Only DynamoDB's API accepts the keys of a file.
+        Identity::Administrator(_) | Identity::Node(_) | Identity::FileKey(_) => Ok(None),
+        Identity::Anonymous => authorize_anonymous(node, action.kind).map(|()| None),
+    }
+}
+
+fn authorize_anonymous(node: &NodeParts, kind: OperationKind) -> Result<()> {
+    use OperationKind::{ChangeKey, CreateKey, ListKeys, RequireTls, RevokeCertificate};
+    if node.config.anonymous_rate > 0 {
+        node.limits.admit_request("", node.config.anonymous_rate)?;
+    }
+    let Some(security) = &node.access.security else { return Ok(()) };
+    // A key that a stranger creates during the switch would outlast it.
+    let is_for_administrators =
+        matches!(kind, CreateKey | ChangeKey | ListKeys | RevokeCertificate | RequireTls);
+    if security.is_required() || is_for_administrators {
+        return Err(missing_key());
+    }
+    node.metrics.access.anonymous.inc();
+    Ok(())
+}
+
+impl Pending {
+    /// Looks up the tables, and decides.
+    ///
+    /// # Errors
+    /// `AccessDeniedException`, or the catalog does not answer.
+    pub(super) async fn decide(
+        self,
+        node: &NodeParts,
+        action: &Action<'_>,
+        cx: &CallContext,
+    ) -> Result<()> {
+        let key = match self {
+            Self::Region(name) => return authorize_region(node, &name, action, cx).await,
+            Self::LeadingKeys(key) => key,
+        };
+        for need in action.needs() {
+            if let Decision::ForKeys(lists) = key.policy.decide(need.action, need.resource) {
+                let refusal = || denied(&key.identity(), &need, &Decision::NotAllowed);
+                check_keys(node, &need, &lists, refusal, cx).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that all partition keys of a request match one of the lists.
+async fn check_keys(
+    node: &NodeParts,
+    need: &Need<'_>,
+    lists: &[&[KeyPattern]],
+    refusal: impl Fn() -> Error,
+    cx: &CallContext,
+) -> Result<()> {
+    let name = need.resource.table_name().ok_or_else(&refusal)?;
+    let table = match node.service.table(name, cx).await {
+        Err(error) if error.kind() == ErrorKind::ResourceNotFound => return Err(refusal()),
+        table => table?,
+    };
+    let keys = need.keys.leading(table.schema(), &table.global_indexes()).ok_or_else(&refusal)?;
+    let texts: Vec<_> = keys.iter().map(as_text).collect::<Option<_>>().ok_or_else(&refusal)?;
+    let covers = |list: &&[KeyPattern]| texts.iter().all(|it| list.iter().any(|p| p.matches(it)));
+    if !lists.iter().any(covers) {
+        return Err(refusal());
+    }
+    cx.pin_table(name, table.record.id);
+    Ok(())
+}
+
+/// A key as a policy writes it.
+fn as_text(value: &AttributeValue) -> Option<Cow<'_, str>> {
+    match value {
+        AttributeValue::S(text) => Some(text.into()),
+        AttributeValue::N(number) => Some(number.to_string().into()),
+        AttributeValue::B(bytes) => Some(STANDARD.encode(bytes).into()),
+        _ => None,
+    }
+}

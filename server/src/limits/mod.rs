@@ -1,0 +1,92 @@
+//! Rate limits: the rate of a key, and the provisioned throughput of tables (S12).
+//!
+//! The node that a client calls admits a request while its buckets have tokens. It charges tables
+//! afterwards, with the measured capacity, so a bucket can go into debt.
+//!
+//! - `buckets`: the token buckets, without IO. `sharing`: reports their use to the catalog's leader.
+//! - `throughput`: the buckets of tables and indexes. `batches`: returns what does not fit as
+//!   unprocessed.
+//!
+//! Forwarded requests, replication and expiry are never charged.
+
+mod batches;
+mod buckets;
+mod sharing;
+mod throughput;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use stator_model::error::Retry;
+use stator_model::{Error, ErrorKind, Result};
+use tokio::sync::Notify;
+
+pub(crate) use self::batches::{get_allowed, write_allowed};
+use self::buckets::{Pools, Shares, Size};
+use self::throughput::ProvisionedCache;
+pub(crate) use self::throughput::throughput_exceeded;
+use crate::catalog::state::Catalog;
+use crate::clock::Clock;
+use crate::config::NodeConfig;
+use crate::metrics::Metrics;
+use crate::peers::Peers;
+use crate::routing::Router;
+use crate::serve::Service;
+
+/// The rate limits of a node.
+pub(crate) struct Limits {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) peers: Option<Arc<Peers>>,
+    pub(crate) service: Arc<Service>,
+    pub(crate) state: LimitState,
+}
+
+/// What the limits remember.
+#[derive(Default)]
+pub(crate) struct LimitState {
+    shares: Mutex<Shares>,
+    /// The buckets of the whole cluster, while this node leads the catalog.
+    pools: Mutex<Pools>,
+    provisioned: ProvisionedCache,
+    /// Notified when a bucket is used.
+    used: Notify,
+}
+
+impl Limits {
+    /// Whether tables are limited to their provisioned throughput.
+    pub(crate) fn enforces_throughput(&self) -> bool {
+        self.config.enforces_throughput || self.catalog.enforces_throughput()
+    }
+
+    /// Counts a request of a key that may send `rate` a second. It can save one second of them.
+    ///
+    /// # Errors
+    /// `ThrottlingException` if the key is over its rate.
+    pub(crate) fn admit_request(&self, key_name: &str, rate: u32) -> Result<()> {
+        let size = Size { rate: rate.into(), capacity: rate.into() };
+        let now_ns = self.clock.monotonic_ns();
+        let mut shares = lock(&self.state.shares);
+        let share = shares.open(format!("key/{key_name}"), size, size.capacity, now_ns);
+        let is_admitted = share.level() > 0.0;
+        share.take(if is_admitted { 1.0 } else { 0.0 });
+        drop(shares);
+        self.state.used.notify_one();
+        if is_admitted {
+            return Ok(());
+        }
+        self.metrics.access.over_rate.inc();
+        let what = format!("Rate of requests exceeds the allowed {rate} per second");
+        Err(Error::new(ErrorKind::Throttling, what).with_retry(Retry::After(RETRY_AFTER)))
+    }
+}
+
+/// The pause that a refused caller is advised to make.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,98 @@
+//! Who has signed a request. The key is looked up before the body is read (S4).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::access::Key;
+use crate::admission::Limit;
+use crate::context::{Caller, Identity};
+use crate::dynamodb::Refusal;
+use crate::entry::Entry;
+use crate::listener::connections::ConnectionState;
+use crate::request_head::RequestHead;
+use crate::security::Transport;
+use crate::signature::{self, Denial, Opened};
+
+/// Whether the node serves requests without a valid signature.
+pub(super) fn is_open(entry: &Entry) -> bool {
+    !entry.verifier().has_keys() && !entry.access().is_required()
+}
+
+/// The key that a request names, before its signature is verified.
+pub(super) struct Signer {
+    /// `None` unless the key is the catalog's.
+    key: Option<Arc<Key>>,
+}
+
+/// A request whose signature is verified.
+pub(super) struct Verified {
+    pub(super) caller: Caller,
+    /// The body without its framing, if it was sent as `aws-chunked`.
+    pub(super) joined: Option<Bytes>,
+}
+
+impl Signer {
+    /// Looks up the key.
+    ///
+    /// # Errors
+    /// The node has certificates, and no body could make it accept the request.
+    pub(super) fn of(
+        entry: &Entry,
+        conn: &ConnectionState,
+        head: &RequestHead<'_>,
+    ) -> Result<Self, Refusal> {
+        let (access, origin) = (entry.access(), conn.origin());
+        if access.security.is_none() {
+            return Ok(Self { key: None });
+        }
+        access.check_transport(origin)?;
+        let refused = |denial| recorded(entry, conn, None, denial);
+        let key = match signature::key_id(head).map_err(refused)? {
+            None if access.is_required() => return Err(refused(Denial::missing())),
+            Some(id) if !entry.verifier().has_key(&id) => match access.key(&id, origin.address)? {
+                None if access.is_required() => {
+                    return Err(access.refuse(origin.address, None, access.unknown_key()).into());
+                }
+                // During the switch to TLS, clients keep working with their old credentials.
+                key => key,
+            },
+            _ => None,
+        };
+        Ok(Self { key })
+    }
+
+    /// Whether [`Signer::verify`] has to hash the body.
+    pub(super) fn hashes_body(&self, entry: &Entry) -> bool {
+        self.key.is_some() || entry.verifier().has_keys()
+    }
+
+    /// Verifies the signature, which makes the connection a client's.
+    ///
+    /// # Errors
+    /// The signature is invalid, or the node has too many connections.
+    pub(super) fn verify(
+        &self,
+        entry: &Entry,
+        conn: &ConnectionState,
+        head: &RequestHead<'_>,
+        body: &[u8],
+    ) -> Result<Verified, Refusal> {
+        let (origin, key) = (conn.origin(), self.key.as_deref());
+        let signed_by = (key.map(|it| &it.signing), matches!(origin.transport, Transport::Tls(_)));
+        let opened = entry.verifier().open(signed_by, head, body, entry.clock().wall_ms());
+        let Opened { key: id, joined } = opened.map_err(|it| recorded(entry, conn, key, it))?;
+        if id.is_some() && !conn.admit_as_client() {
+            return Err(Limit::Connection.refuse(entry.metrics()).into());
+        }
+        let identity = key.map(Key::identity).or(id.map(Identity::FileKey));
+        let caller = Caller::Remote(identity.unwrap_or(Identity::Anonymous), origin.address);
+        Ok(Verified { caller, joined })
+    }
+}
+
+/// Records a denial by its name alone, because its text can repeat the request.
+fn recorded(entry: &Entry, conn: &ConnectionState, key: Option<&Key>, denial: Denial) -> Refusal {
+    entry.access().record_refusal(conn.origin().address, key, denial.exception);
+    denial.into()
+}

@@ -1,0 +1,175 @@
+//! Writes a folder of certificates.
+//!
+//! ```text
+//! D/ca.crt, ca.key            the authority
+//! D/cluster.secret            the secret behind the access keys
+//! D/admin.crt, admin.key      the first administrator
+//! D/node.crt, node.key        a node on this machine
+//! D/HOST/                     all that the node on HOST needs
+//! D/admin-NAME/               all that another administrator needs
+//! ```
+//! Only the owner can read a folder, a private key or the secret.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use stator_tls::files::{ADMIN, AUTHORITY, NODE, Pair, REGIONS, SECRET};
+use stator_tls::{Authority, Certificate, ClusterSecret, Issued, Role};
+
+use crate::cli::output::Failure;
+
+/// How long a new authority is valid.
+pub(in crate::cli) const AUTHORITY_DAYS: u16 = 3653;
+/// Each node's certificate is also valid for these, for commands on its own machine.
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// A folder with an authority.
+pub(in crate::cli) struct Folder<'a> {
+    dir: &'a Path,
+    authority: Authority,
+    /// The end of the certificates that it issues.
+    expires_ms: u64,
+    /// Whether the authority was created just now.
+    pub(super) is_new: bool,
+}
+
+/// The file of a certificate that was asked for.
+pub(in crate::cli) struct Written {
+    pub(super) file: PathBuf,
+    /// Whether it existed, and was left as it is.
+    pub(super) is_kept: bool,
+}
+
+impl<'a> Folder<'a> {
+    /// Reads the authority in `dir`, or creates one. It issues certificates for `days`.
+    pub(in crate::cli) fn open(dir: &'a Path, days: u16) -> Result<Self, Failure> {
+        let after = |days: u16| stator_machine::wall_ms() + u64::from(days) * 86_400_000;
+        let is_new = !AUTHORITY.certificate(dir).exists() && !AUTHORITY.key(dir).exists();
+        let authority = if is_new {
+            let (authority, issued) =
+                Authority::create(after(AUTHORITY_DAYS)).map_err(Failure::refused)?;
+            write_pair(dir, AUTHORITY, &issued)?;
+            authority
+        } else {
+            let advice =
+                "Only the folder with the authority's ca.crt and ca.key can create certificates.";
+            Authority::load(dir).map_err(|error| Failure::refused(error).and(advice))?
+        };
+        if !dir.join(SECRET).exists() {
+            let secret = ClusterSecret::generate().map_err(Failure::refused)?;
+            write(&dir.join(SECRET), secret.as_bytes(), PRIVATE)?;
+        }
+        Ok(Self { dir, authority, expires_ms: after(days), is_new })
+    }
+
+    /// Adds the certificate of a node, in a subfolder unless it has no `names`. A renewal keeps the
+    /// names of the old certificate.
+    pub(in crate::cli) fn add_node(
+        &self,
+        names: &[String],
+        renews: bool,
+    ) -> Result<Written, Failure> {
+        let dir = names.first().map_or_else(|| self.dir.to_owned(), |name| self.dir.join(name));
+        let old =
+            Certificate::read(&NODE.certificate(&dir)).unwrap_or_default().into_iter().take(1);
+        let mut hosts = names.to_vec();
+        for host in old.flat_map(|it| it.hosts).chain(LOOPBACK.map(str::to_owned)) {
+            if !hosts.contains(&host) {
+                hosts.push(host);
+            }
+        }
+        self.add(&dir, Role::Node, &hosts[0], &hosts, renews)
+    }
+
+    /// Adds the certificate of an administrator, in a subfolder unless it is the first one.
+    pub(in crate::cli) fn add_admin(
+        &self,
+        name: Option<&str>,
+        renews: bool,
+    ) -> Result<Written, Failure> {
+        let dir =
+            name.map_or_else(|| self.dir.to_owned(), |it| self.dir.join(format!("admin-{it}")));
+        self.add(&dir, Role::Admin, name.unwrap_or("admin"), &[], renews)
+    }
+
+    fn add(
+        &self,
+        dir: &Path,
+        role: Role,
+        name: &str,
+        hosts: &[String],
+        renews: bool,
+    ) -> Result<Written, Failure> {
+        let pair = if role == Role::Node { NODE } else { ADMIN };
+        let file = pair.certificate(dir);
+        if file.exists() && !renews {
+            return Ok(Written { file, is_kept: true });
+        }
+        if dir != self.dir {
+            copy(&AUTHORITY.certificate(self.dir), &AUTHORITY.certificate(dir), PUBLIC)?;
+            if role == Role::Node {
+                copy(&self.dir.join(SECRET), &dir.join(SECRET), PRIVATE)?;
+            }
+        }
+        let issued = self.authority.issue(role, name, hosts, self.expires_ms);
+        write_pair(dir, pair, &issued.map_err(Failure::refused)?)?;
+        Ok(Written { file, is_kept: false })
+    }
+}
+
+/// Makes the nodes that use the folder `dir` trust the region whose folder is `other`.
+pub(in crate::cli) fn trust_region(dir: &Path, name: &str, other: &Path) -> Result<(), Failure> {
+    copy(&AUTHORITY.certificate(other), &dir.join(REGIONS).join(format!("{name}.crt")), PUBLIC)
+}
+
+/// The certificates in a folder and its subfolders, without the copies of its authority.
+pub(super) fn certificate_files(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let list = |dir: &Path| -> io::Result<Vec<PathBuf>> {
+        let mut paths =
+            fs::read_dir(dir)?.map(|it| Ok(it?.path())).collect::<io::Result<Vec<_>>>()?;
+        paths.retain(|path| {
+            path.file_name().is_some_and(|it| !it.as_encoded_bytes().starts_with(b"."))
+        });
+        paths.sort();
+        Ok(paths)
+    };
+    let top = list(dir).map_err(|error| failure(dir, &error))?;
+    let below = top.iter().flat_map(|path| list(path).unwrap_or_default());
+    let below = below.filter(|file| *file != AUTHORITY.certificate(file.parent().unwrap_or(dir)));
+    let files = top.iter().cloned().chain(below);
+    Ok(files
+        .filter(|file| file.extension().is_some_and(|it| it == "crt") && file.is_file())
+        .collect())
+}
+
+fn write_pair(dir: &Path, pair: Pair, issued: &Issued) -> Result<(), Failure> {
+    write(&pair.key(dir), issued.key.as_bytes(), PRIVATE)?;
+    write(&pair.certificate(dir), issued.certificate.as_bytes(), PUBLIC)
+}
+
+fn copy(from: &Path, to: &Path, mode: u32) -> Result<(), Failure> {
+    write(to, &fs::read(from).map_err(|error| failure(from, &error))?, mode)
+}
+
+/// Replaces a file atomically, because a node may be reading it.
+fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Failure> {
+    let dir = path.parent().unwrap_or(path);
+    let attempt = || {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
+        file.write_all(bytes)?;
+        file.as_file().set_permissions(Permissions::from_mode(mode))?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        fs::File::open(dir)?.sync_all()
+    };
+    attempt().map_err(|error| failure(path, &error))
+}
+
+fn failure(path: &Path, error: &io::Error) -> Failure {
+    Failure::refused(format!("{}: {error}", path.display()))
+}

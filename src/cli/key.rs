@@ -1,0 +1,179 @@
+//! `stator key`: the access keys in the catalog.
+
+mod grant;
+mod show;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use stator_client::{ErrorKind, ModelError};
+use stator_proto::v1::KeyResponse;
+
+use self::grant::Grant;
+use self::show::{SecretFile, print_key, print_keys, print_new};
+use super::copies::list_nodes;
+use super::endpoints::{Connection, Endpoints};
+use super::output::{Failure, Format, Output, note};
+
+/// Create and change the access keys of a secure cluster
+///
+/// One key works for AWS's SDKs, the Rust client and these commands. Each change takes effect
+/// within two seconds, also on open connections.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Key {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Create a key, and print its secret once
+    #[command(group = clap::ArgGroup::new("permissions").args(["role", "policy"]).required(true))]
+    Create {
+        #[command(flatten)]
+        key: Named,
+        #[command(flatten)]
+        grant: Grant,
+        #[command(flatten)]
+        save: Save,
+    },
+    /// List the keys
+    List(Common),
+    /// Show a key and its policy
+    Show(Named),
+    /// Replace the permissions or the rate of a key
+    #[command(group = clap::ArgGroup::new("change").args(["role", "policy", "rate"]).required(true).multiple(true))]
+    Update {
+        #[command(flatten)]
+        key: Named,
+        #[command(flatten)]
+        grant: Grant,
+    },
+    /// Give a key a new id and secret
+    Rotate {
+        #[command(flatten)]
+        key: Named,
+        /// Keep the old secret valid for this long, as in 15m or 7d; 0s ends it at once
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = stator_server::config::parse_duration)]
+        grace: Duration,
+        #[command(flatten)]
+        save: Save,
+    },
+    /// Refuse a key until it is enabled again
+    Disable(Named),
+    /// Accept a disabled key again
+    Enable(Named),
+    /// Delete a key for good
+    Delete(Named),
+}
+
+#[derive(Debug, clap::Args)]
+struct Common {
+    #[command(flatten)]
+    output: Output,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+#[derive(Debug, clap::Args)]
+struct Named {
+    /// Name of the key
+    name: String,
+    #[command(flatten)]
+    common: Common,
+}
+
+#[derive(Debug, clap::Args)]
+struct Save {
+    /// Write the key to this new file instead of printing its secret; the file works as --key-file
+    /// and as AWS_SHARED_CREDENTIALS_FILE
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+}
+
+pub(crate) async fn run(key: Key) -> Result<(), Failure> {
+    let common = match &key.command {
+        Command::List(common) => common,
+        Command::Create { key, .. } | Command::Update { key, .. } | Command::Rotate { key, .. } => {
+            &key.common
+        }
+        Command::Show(key)
+        | Command::Disable(key)
+        | Command::Enable(key)
+        | Command::Delete(key) => &key.common,
+    };
+    let (connection, is_json) = (common.endpoints.connect()?, common.output.json(Format::Text));
+    let transport = &connection.transport;
+    let list = async || transport.list_keys().await.map_err(|error| failure(&connection, error));
+    let changed = |result: Result<KeyResponse, ModelError>| {
+        let answer = result.map_err(|error| failure(&connection, error))?;
+        warn_of_unconfirmed(&answer.unconfirmed_node_ids);
+        Ok::<_, Failure>(answer)
+    };
+    let (answer, done) = match key.command {
+        Command::List(_) => return print_keys(&list().await?, is_json),
+        Command::Show(Named { name, .. }) => {
+            let found = list().await?.into_iter().find(|key| key.name == name);
+            let missing = || {
+                Failure::refused(format!(
+                    "There is no key {name}: `stator key list` shows the keys"
+                ))
+            };
+            return print_key(&found.ok_or_else(missing)?, is_json);
+        }
+        Command::Create { key, grant, save } => {
+            let policy = grant.policy()?.unwrap_or_default();
+            let file = save.save.map(SecretFile::create).transpose()?;
+            let created = transport.create_key(&key.name, &policy, grant.rate.unwrap_or(0)).await;
+            return print_new(changed(created)?, file, is_json);
+        }
+        Command::Rotate { key, grace, save } => {
+            let file = save.save.map(SecretFile::create).transpose()?;
+            return print_new(
+                changed(transport.rotate_key(&key.name, grace).await)?,
+                file,
+                is_json,
+            );
+        }
+        Command::Update { key, grant } => {
+            let mut answer = KeyResponse::default();
+            if let Some(policy) = grant.policy()? {
+                answer = changed(transport.set_key_policy(&key.name, &policy).await)?;
+            }
+            if let Some(rate) = grant.rate {
+                answer = changed(transport.set_key_rate(&key.name, rate).await)?;
+            }
+            (answer, "updated")
+        }
+        Command::Disable(key) => {
+            (changed(transport.set_key_enabled(&key.name, false).await)?, "disabled")
+        }
+        Command::Enable(key) => {
+            (changed(transport.set_key_enabled(&key.name, true).await)?, "enabled")
+        }
+        Command::Delete(key) => (changed(transport.delete_key(&key.name).await)?, "deleted"),
+    };
+    show::print_change(answer, done, is_json)
+}
+
+fn failure(connection: &Connection, error: ModelError) -> Failure {
+    if error.kind() == ErrorKind::ResourceNotFound {
+        return Failure::refused(error.message());
+    }
+    if stator_client::Error::from(error.clone()).is_uncertain() {
+        let advice =
+            "The change may have been made, or may be made yet: check with `stator key list`.";
+        return Failure::uncertain(format!("{error}\n{advice}"));
+    }
+    connection.cluster_failure(error)
+}
+
+/// Names the nodes that have not adopted a change.
+pub(super) fn warn_of_unconfirmed(nodes: &[u64]) {
+    if !nodes.is_empty() {
+        note(format_args!(
+            "WARNING: not confirmed by {}. A node that runs but cannot reach the others keeps its old rules until it can.",
+            list_nodes(nodes)
+        ));
+    }
+}

@@ -1,0 +1,194 @@
+//! The life of a key, and where its secret may not appear (S8, S9, S11).
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use futures::TryStreamExt as _;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use stator::api::{GetItem, ListTables};
+use stator::{AccessKey, Item};
+use stator_proto::access::{Access, Token};
+use stator_proto::lane::{Kind, caller::Lane};
+use stator_proto::v1;
+use stator_test_support::process::{PATIENCE, eventually, signal};
+use stator_test_support::secure::{dialer, exchange};
+
+use super::{Secure, client_of, exception, key_in, request, until};
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_is_created_rotated_and_deleted_and_its_secret_is_stored_nowhere() {
+    let cluster = Secure::start(
+        1,
+        &[("STATOR_AUDIT_ITEMS", "true"), ("STATOR_LOG_FILTER", "info,stator=trace")],
+    );
+    cluster.table("music", "");
+    let works =
+        async |key: &AccessKey| cluster.client(key).scan().table_name("music").send().await.is_ok();
+    let first = cluster.key("app --role read-write --table music*");
+    assert!(cluster.run("key create app --role read").refused(1).contains("exists already"));
+    let put = cluster.client(&first).put_item().table_name("music").item("id", "a-private-value");
+    put.send().await.expect("written");
+
+    cluster.run("key rotate app --save second").ok();
+    let second = AccessKey::from_file(cluster.dir.path().join("second")).expect("a key");
+    assert!(works(&first).await && works(&second).await);
+    assert!(cluster.run("key rotate app --save second").refused(1).contains("File exists"));
+    assert_eq!(cluster.run("scan music --key-file second").lines().len(), 1);
+    assert!(cluster.run("key list --key-file second").refused(1).contains("stator:ManageKeys"));
+    fs::create_dir(cluster.dir.path().join(".aws")).expect("created");
+    let profile = fs::read_to_string(cluster.dir.path().join("second")).expect("read");
+    fs::write(cluster.dir.path().join(".aws/credentials"), profile.replace("default", "app"))
+        .expect("written");
+    assert!(cluster.run("table delete music --yes --profile app").refused(1).contains("user/app"));
+    cluster.run("table create music-bench --key pk:S --wait").ok();
+    for target in ["grpc", "dynamodb"] {
+        let options = "--records 10 --seconds 1 --warmup 0 --clients 1 --rate 20 --json out.json";
+        cluster
+            .run(&format!("bench --target {target} --table music-bench --profile app {options}"))
+            .ok();
+    }
+
+    let third = key_in(&cluster.run("key rotate app --grace 0s --output json").json());
+    assert!(!works(&first).await && !works(&second).await && works(&third).await);
+    cluster.run("key update app --role stream --rate 500").ok();
+    assert!(!works(&third).await);
+    let shown = cluster.run("key show app --output json").json();
+    assert_eq!((&shown["access_key_id"], &shown["rate"]), (&json!(third.id()), &json!(500)));
+    let printed =
+        cluster.run("key list").ok() + &cluster.run("key show app").ok() + &shown.to_string();
+    cluster.run("dump music --out music.dump").ok();
+    // Without keys, the cluster is not open.
+    cluster.run("key delete app").ok();
+    assert_eq!(
+        exception(&cluster.call(&third, "ListTables", &json!({})).await),
+        "UnrecognizedClientException"
+    );
+    assert!(client_of(cluster.transport(0)).execute(ListTables::default()).await.is_err());
+
+    let audit = || cluster.file("data/audit.log");
+    assert!(eventually(|| audit().contains("neither an access key")));
+    let lines: Vec<Value> =
+        audit().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    for (caller, operation, subject, result) in [
+        ("admin:admin#", "CreateTable", "music", "ok"),
+        ("admin:admin#", "CreateKey", "app", "ok"),
+        ("admin:admin#", "ChangeKey", "app", "ok"),
+        ("key:app", "PutItem", "music", "ok"),
+        ("key:app", "DeleteTable", "music", "denied"),
+    ] {
+        let is_it = |line: &Value| {
+            line["caller"].as_str().is_some_and(|it| it.starts_with(caller))
+                && [&line["operation"], &line["result"]] == [operation, result]
+                && format!("{}{}", line["tables"], line["detail"]).contains(subject)
+        };
+        assert!(lines.iter().any(is_it), "{operation}: {}", audit());
+    }
+    assert!(!audit().contains("a-private-value"));
+
+    let node = cluster.dir.path().join("stator-data/node-1");
+    let mut texts = vec![printed, cluster.metrics().await];
+    texts.extend(files(&node).iter().filter_map(|it| fs::read(it).ok()).map(|mut bytes| {
+        // Most of a log's segment is still empty.
+        bytes.truncate(1 << 20);
+        String::from_utf8_lossy(&bytes).into_owned()
+    }));
+    let shared = fs::read_to_string(cluster.certs.join("cluster.secret")).expect("read");
+    for secret in [first.secret(), second.secret(), third.secret(), shared.trim()] {
+        assert!(texts.iter().all(|text| !text.contains(secret)));
+    }
+    assert!(texts.iter().any(|text| text.contains(third.id())));
+    let certs =
+        ["", "ca.key", "node.key", "admin.key", "cluster.secret"].map(|it| cluster.certs.join(it));
+    let others =
+        ["second", "music.dump", "stator-data/node-1/data", "stator-data/node-1/data/audit.log"];
+    for path in others.map(|it| cluster.dir.path().join(it)).iter().chain(&certs) {
+        assert_eq!(path.metadata().expect("it exists").permissions().mode() & 0o077, 0, "{path:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
+    let cluster = Secure::start(3, &[]);
+    cluster.table("music", "--stream NEW_IMAGE");
+    cluster.run(r#"item put music --item {"id":"a"}"#).ok();
+    let key = cluster.key("app --role read,stream");
+    let access = Access::new(dialer(&cluster.certs, false), Token::new(key.id(), key.secret()));
+    let lane = Lane::open_with(&cluster.addresses[1], &access).await.expect("a lane");
+    let is_served = async || {
+        let key = Item::from([("id".to_owned(), "a".into())]);
+        let get = GetItem { table_name: "music".into(), key, ..GetItem::default() };
+        let reply = lane.call(get.into(), PATIENCE, "test").await;
+        reply.is_ok_and(|reply| reply.is_some_and(|reply| reply.kind == Kind::Answer))
+    };
+    assert!(is_served().await);
+    let endpoint = format!("http://{}", cluster.addresses[1]).parse().expect("an endpoint");
+    let channel = stator_proto::channel::Channel::connect_lazy_with(endpoint, &access);
+    let watch = v1::WatchRequest { table_name: "music".into(), ..Default::default() };
+    let pages = v1::stator_client::StatorClient::new(channel).watch(watch).await.expect("a stream");
+    let mut pages = pages.into_inner();
+    assert_eq!(pages.message().await.expect("a page").map(|page| page.items.len()), Some(1));
+
+    cluster.run("key disable app").ok();
+    assert!(!is_served().await);
+    let ended = tokio::time::timeout(PATIENCE, pages.try_collect::<Vec<_>>()).await;
+    let status = ended.expect("it ends").expect_err("refused");
+    assert!(status.message().contains("security token"), "{status}");
+    cluster.run("key enable app").ok();
+    assert!(is_served().await);
+
+    // A node that misses the change is named, and catches up by itself.
+    signal(cluster.pid(2), Signal::STOP);
+    let first = format!("--endpoints {} --certs-dir stator-data/certs", cluster.addresses[0]);
+    let mut answer = Value::Null;
+    assert!(eventually(|| {
+        let result = cluster.run(&format!("key disable app --output json {first}"));
+        answer = serde_json::from_str(&result.out).unwrap_or_default();
+        result.err.contains("not confirmed by node 3")
+    }));
+    assert_eq!(answer["unconfirmed_nodes"], json!([3]));
+    signal(cluster.pid(2), Signal::CONT);
+    let list = async || cluster.call_at(2, &key, "ListTables", &json!({})).await;
+    until("refused", async || exception(&list().await) == "UnrecognizedClientException").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_administrator_recovers_a_catalog_without_a_quorum() {
+    let cluster = Secure::start(3, &[]);
+    let key = cluster.key("app --role admin");
+    cluster.run("admin verify").ok();
+    let first = format!("--endpoints {} --certs-dir stator-data/certs", cluster.addresses[0]);
+    [1, 2].into_iter().for_each(|node| signal(cluster.pid(node), Signal::STOP));
+    // After its restart, the first node has no list of keys. That does not mean "open".
+    signal(cluster.pid(0), Signal::KILL);
+    let tls = dialer(&cluster.certs, false);
+    until("restarted", async || {
+        !stator_test_support::process::runs(cluster.pid(0))
+            && tls.connect(&cluster.addresses[0]).await.is_ok()
+    })
+    .await;
+    let answer =
+        exchange(&tls, &cluster.addresses[0], &request(&key, "ListTables", &json!({}), "close"))
+            .await;
+    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+
+    let remove = || cluster.run(&format!("node remove 2 3 --lost --yes {first}"));
+    let mut printed = String::new();
+    let is_removed = eventually(|| {
+        let result = remove();
+        printed += &(result.out + &result.err);
+        result.code == Some(0)
+    });
+    [1, 2].into_iter().for_each(|node| signal(cluster.pid(node), Signal::CONT));
+    assert!(is_removed && printed.contains("may be valid again"), "{printed}");
+    until("served", async || {
+        exception(&cluster.call(&key, "ListTables", &json!({})).await).is_empty()
+    })
+    .await;
+}

@@ -1,0 +1,108 @@
+//! The rate of a key, and provisioned throughput (S12). Only the upper bounds are checked here: a
+//! busy machine cannot break them.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use stator::{AccessKey, ErrorKind, LocalOptions};
+use stator_machine::socket::Dialer;
+use stator_test_support::secure::exchange;
+
+use super::{Secure, body_of, client_of, exception, request};
+
+const EXCEEDED: &str = "ProvisionedThroughputExceededException";
+
+fn provisioned(units: u32) -> Value {
+    json!({
+        "TableName": "small",
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "ProvisionedThroughput": {"ReadCapacityUnits": units, "WriteCapacityUnits": units},
+    })
+}
+
+/// Writes through three nodes, each by another protocol, until each has refused often and `least`
+/// has passed. Returns the number of writes that were served.
+async fn overload(cluster: &Secure, key: &AccessKey, refusal: ErrorKind, least: Duration) -> f64 {
+    let transport = |node| cluster.transport(node).access_key(key.clone());
+    let clients = [client_of(transport(1).lanes(false)), client_of(transport(2))];
+    let (begun, mut served, mut refused) = (Instant::now(), 0.0, [0; 3]);
+    while refused.iter().any(|count| *count < 5) || begun.elapsed() < least {
+        assert!(
+            begun.elapsed() < least + Duration::from_secs(60),
+            "{served} served, {refused:?} refused"
+        );
+        let put = json!({"TableName": "small", "Item": {"id": {"S": "hot"}}});
+        let mut errors = vec![exception(&cluster.call(key, "PutItem", &put).await).to_owned()];
+        for client in &clients {
+            let written = client.put_item().table_name("small").item("id", "hot").send().await;
+            errors.push(written.err().map(|it| it.kind().name().to_owned()).unwrap_or_default());
+        }
+        for (error, refused) in errors.iter().zip(&mut refused) {
+            served += f64::from(error.is_empty());
+            *refused += u32::from(error == refusal.name());
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    served
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_nodes_together_keep_to_a_rate() {
+    const RATE: f64 = 5.0;
+    let cluster = Secure::start(3, &[]);
+    let (free, slow) =
+        (cluster.key("free --role admin"), cluster.key("slow --role admin --rate 5"));
+    assert_eq!(cluster.run("admin throughput").ok(), "ignore\n");
+    cluster.run("admin throughput enforce").ok();
+    assert!(cluster.run("status").ok().contains("limited to their provisioned throughput"));
+    let created = Instant::now();
+    assert_eq!(exception(&cluster.call(&free, "CreateTable", &provisioned(5)).await), "");
+    cluster.client(&free).wait_until_active("small").await.expect("active");
+    // Each node may first spend what the table has saved. They repay that afterwards.
+    let least = 3 * created.elapsed().max(Duration::from_secs(1));
+    let served = overload(&cluster, &free, ErrorKind::ProvisionedThroughputExceeded, least).await;
+    let allowed = RATE * (created.elapsed().as_secs_f64() + 1.0);
+    assert!((RATE..=1.1 * allowed + 3.0).contains(&served), "{served} of {allowed}");
+
+    cluster.run("admin throughput ignore").ok();
+    let begun = Instant::now();
+    let served = overload(&cluster, &slow, ErrorKind::Throttling, Duration::from_secs(3)).await;
+    let allowed = RATE * (begun.elapsed().as_secs_f64() + 1.0);
+    assert!((RATE..=1.1 * allowed + 3.0).contains(&served), "{served} of {allowed}");
+    let client = cluster.client(&free);
+    for _ in 0..50 {
+        client.put_item().table_name("small").item("id", "hot").send().await.expect("no limit");
+    }
+    assert!(!cluster.metrics().await.contains("stator_limited_requests_total{limit=\"rate\"} 0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_for_tests_throttles_on_request() {
+    let key = AccessKey::new("any", "any").expect("valid");
+    let call = async |server: &stator::LocalServer, operation, body: &Value| {
+        let (address, text) =
+            (&server.endpoint()["http://".len()..], request(&key, operation, body, "close"));
+        body_of(&exchange(&Dialer::default(), address, &text).await)
+    };
+    let puts = (0..25).map(|id| json!({"PutRequest": {"Item": {"id": {"S": id.to_string()}, "text": {"S": "x".repeat(100_000)}}}}));
+    let batch = json!({"RequestItems": {"small": puts.collect::<Value>()}});
+    for is_enforced in [false, true] {
+        let server =
+            LocalOptions::new().enforce_throughput(is_enforced).start().await.expect("starts");
+        call(&server, "CreateTable", &provisioned(1)).await;
+        let answer = call(&server, "BatchWriteItem", &batch).await;
+        let left = answer["UnprocessedItems"]["small"].as_array().map_or(0, Vec::len);
+        assert_eq!((exception(&answer), (1..25).contains(&left)), ("", is_enforced), "{left}");
+        let answer = call(&server, "BatchWriteItem", &batch).await;
+        assert_eq!(exception(&answer), if is_enforced { EXCEEDED } else { "" });
+        let count = call(&server, "Scan", &json!({"TableName": "small", "Limit": 1})).await;
+        assert_eq!(count["Count"], 1, "reads have units of their own");
+    }
+    let server = LocalOptions::new().rate(1).start().await.expect("starts");
+    let list = json!({});
+    super::until("throttled", async || {
+        exception(&call(&server, "ListTables", &list).await) == "ThrottlingException"
+    })
+    .await;
+}

@@ -1,0 +1,97 @@
+//! What a policy lets through, in a table that tenants share (S1, S2).
+
+use serde_json::{Value, json};
+
+use super::{Secure, exception};
+
+const DENIED: &str = "AccessDeniedException";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_reaches_only_its_own_items() {
+    let cluster = Secure::start(1, &[]);
+    cluster.table("shared", "--stream KEYS_ONLY");
+    let key = cluster.key_with(
+        "tenant",
+        &json!([
+            {
+                "Effect": "Allow",
+                "Action": "dynamodb:*",
+                "Resource": "arn:aws:dynamodb:us-west-2:123456789012:table/shared*",
+                "Condition": {"ForAllValues:StringLike": {"dynamodb:LeadingKeys": ["acme#*"]}},
+            },
+            {"Effect": "Deny", "Action": "dynamodb:DeleteItem", "Resource": "*"},
+        ]),
+    );
+    let requests = |ids: [&str; 2]| -> Vec<(&str, Value)> {
+        let keys = ids.map(|id| json!({"id": {"S": id}}));
+        let one = json!({"TableName": "shared", "Key": keys[1], "Item": keys[1]});
+        let each = |wrap: &dyn Fn(&Value) -> Value| keys.iter().map(wrap).collect::<Value>();
+        let select = |key: &Value| json!({"Statement": "SELECT * FROM shared WHERE id = ?", "Parameters": [key["id"]]});
+        vec![
+            ("PutItem", one.clone()),
+            ("GetItem", one.clone()),
+            ("UpdateItem", one),
+            (
+                "Query",
+                json!({"TableName": "shared", "KeyConditionExpression": "id = :a", "ExpressionAttributeValues": {":a": keys[1]["id"]}}),
+            ),
+            ("BatchGetItem", json!({"RequestItems": {"shared": {"Keys": keys}}})),
+            (
+                "BatchWriteItem",
+                json!({"RequestItems": {"shared": each(&|key| json!({"PutRequest": {"Item": key}}))}}),
+            ),
+            (
+                "TransactGetItems",
+                json!({"TransactItems": each(&|key| json!({"Get": {"TableName": "shared", "Key": key}}))}),
+            ),
+            (
+                "TransactWriteItems",
+                json!({"TransactItems": each(&|key| json!({"Put": {"TableName": "shared", "Item": key}}))}),
+            ),
+            ("ExecuteStatement", select(&keys[1])),
+            ("BatchExecuteStatement", json!({"Statements": each(&select)})),
+            ("ExecuteTransaction", json!({"TransactStatements": each(&select)})),
+        ]
+    };
+    for (ids, expected) in [(["acme#1", "acme#2"], ""), (["acme#1", "rival#1"], DENIED)] {
+        for (operation, body) in requests(ids) {
+            let answer = cluster.call(&key, operation, &body).await;
+            assert_eq!(exception(&answer), expected, "{operation}: {answer}");
+        }
+    }
+    let own = json!({"id": {"S": "acme#1"}});
+    for (operation, body) in [
+        ("Scan", json!({"TableName": "shared"})),
+        ("DeleteTable", json!({"TableName": "shared"})),
+        ("DeleteItem", json!({"TableName": "shared", "Key": own})),
+        ("ExecuteStatement", json!({"Statement": "SELECT * FROM shared"})),
+        (
+            "ExecuteStatement",
+            json!({"Statement": "SELECT * FROM shared WHERE id = 'acme#1' OR n = 1"}),
+        ),
+        (
+            "ExecuteStatement",
+            json!({"Statement": "SELECT * FROM shared WHERE id IN ['acme#1', 'rival#1']"}),
+        ),
+        ("ExecuteStatement", json!({"Statement": "INSERT INTO shared VALUE {'id': 'rival#1'}"})),
+        // A missing table looks like a forbidden one.
+        ("GetItem", json!({"TableName": "shared-missing", "Key": own})),
+        ("GetItem", json!({"TableName": "missing", "Key": own})),
+    ] {
+        assert_eq!(exception(&cluster.call(&key, operation, &body).await), DENIED, "{body}");
+    }
+    let client = cluster.client(&key);
+    let get = |id| client.get_item().table_name("shared").key("id", id).send();
+    assert!(get("acme#1").await.expect("allowed").item.is_some());
+    assert!(get("rival#1").await.expect_err("denied").is_access_denied());
+    let watched = client.watch("shared", stator::WatchFrom::Items).next().await;
+    assert!(watched.expect_err("denied").is_access_denied());
+    assert_eq!(cluster.run("scan shared").lines().len(), 2);
+
+    let policy = json!({"Statement": {"Effect": "Allow", "Action": "dynamodb:GetItem", "Resource": "*",
+        "Condition": {"ForAllValues:StringEquals": {"dynamodb:Attributes": ["id"]}}}});
+    std::fs::write(cluster.dir.path().join("policy.json"), format!("\u{feff}{policy}"))
+        .expect("written");
+    let error = cluster.run("key create other --policy policy.json").refused(2);
+    assert!(error.contains("\"dynamodb:Attributes\" is not supported"), "{error}");
+}

@@ -1,0 +1,72 @@
+//! Certificates and TLS, by rustls.
+//!
+//! - [`ClientTls`]: the client's side. [`files`]: the folder of certificates.
+//! - With the feature `node`: `NodeTls` accepts connections and opens those to other nodes,
+//!   `Authority` issues certificates, and `ClusterSecret` derives the secrets of access keys.
+//!
+//! # Invariants
+//! - Every configuration names its provider of cryptography. So this crate neither needs nor sets
+//!   the default provider of the process (S3).
+//! - No error and no `Debug` output contains a private key or a secret.
+
+#[cfg(feature = "node")]
+mod authority;
+#[cfg(feature = "node")]
+mod certificate;
+mod client;
+pub mod files;
+#[cfg(feature = "node")]
+mod node;
+#[cfg(feature = "node")]
+mod secret;
+#[cfg(all(test, feature = "node"))]
+mod tests;
+#[cfg(feature = "node")]
+mod verifiers;
+
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
+
+use rustls::crypto::CryptoProvider;
+
+pub use self::client::ClientTls;
+#[cfg(feature = "node")]
+pub use self::{
+    authority::{Authority, Issued},
+    certificate::{Certificate, Role},
+    node::{Accepted, NodeTls, Presented, Remote},
+    secret::{ClusterSecret, are_equal, new_key_id},
+};
+
+static PROVIDER: LazyLock<Arc<CryptoProvider>> =
+    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+
+/// The name of HTTP/2 in the negotiation of protocols. Lanes use it too.
+const H2: &[u8] = b"h2";
+const HTTP_1: &[u8] = b"http/1.1";
+
+/// Why a certificate or a key cannot be read, used or created. The text names the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Error(String);
+
+impl Error {
+    fn new(why: impl fmt::Display) -> Self {
+        Self(why.to_string())
+    }
+
+    fn of_file(file: &Path, why: impl fmt::Display) -> Self {
+        Self(format!("{}: {why}", file.display()))
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// A result whose error is [`Error`].
+pub type Result<T, E = Error> = std::result::Result<T, E>;
