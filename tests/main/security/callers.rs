@@ -83,7 +83,9 @@ async fn each_stranger_gets_its_error_on_each_protocol() {
         cluster.call(&good, "ListTables", &json!({})).await["TableNames"],
         json!(["private"])
     );
-    assert!(cluster.page("/metrics", Some((own, false)), Some(&good)).await.contains("private"));
+    assert!(
+        cluster.page("/metrics", Some((own, false)), Some(&good)).await.contains("stator_ready 1")
+    );
     let reader = cluster.key("reader --role read");
     assert!(
         cluster

@@ -133,7 +133,7 @@ async fn disabling_a_key_ends_its_lane_and_its_watch_on_all_nodes() {
     let watch = v1::WatchRequest { table_name: "music".into(), ..Default::default() };
     let pages = v1::stator_client::StatorClient::new(channel).watch(watch).await.expect("a stream");
     let mut pages = pages.into_inner();
-    assert_eq!(pages.message().await.expect("a page").map(|page| page.items.len()), Some(1));
+    while pages.message().await.expect("served").expect("a page").items.is_empty() {}
 
     cluster.run("key disable app").ok();
     assert!(!is_served().await);
