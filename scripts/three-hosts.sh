@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 if [[ ${1-} != --inside ]]; then
   # shellcheck source=scripts/sdks/install.sh
   source scripts/sdks/install.sh
-  install_python awscli awscli
+  install_python awscli awscli==1.46.3
   if [ -z "${STATOR-}" ]; then
     cargo build --bin stator
     STATOR=$PWD/target/debug/stator

@@ -22,7 +22,16 @@ class Secure(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.dir = cls.enterClassContext(tempfile.TemporaryDirectory())
-        options = "cluster --secure --json --parent-pipe --base-port 0 --nodes 1".split()
+        options = [
+            "cluster",
+            "--secure",
+            "--json",
+            "--parent-pipe",
+            "--base-port",
+            "0",
+            "--nodes",
+            "1",
+        ]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
         cluster = subprocess.Popen([STATOR, *options], cwd=cls.dir, **pipes)
         ready = json.loads(cls.enterClassContext(cluster).stdout.readline())
