@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures what security costs on three nodes, and compares that with the targets.
 
-A plain and a secure cluster take turns of one second. Then a caller is measured alone, and beside
+A plain and a secure cluster take turns of two seconds. Then a caller is measured alone, and beside
 another one that sends ten times the rate of its key. Prints the medians of the rounds' ratios.
 """
 
@@ -20,7 +20,7 @@ from compare.processes import Failure, run, wait_until_idle
 
 RECORDS = 100_000
 # The rate of the throttled key, and that of its neighbour.
-RATE = 500
+RATE = 200
 
 
 def compare(
@@ -45,7 +45,7 @@ def compare(
 
 def beside(quiet: Bench, noisy: Bench) -> Sample:
     # A refused client pauses for 10 ms, so the rate needs many of them.
-    flood = Load("get", RECORDS, seconds=4, rate=10 * RATE, clients=128)
+    flood = Load("get", RECORDS, seconds=4, rate=10 * RATE)
     with ThreadPoolExecutor() as pool:
         flooding = pool.submit(noisy.measure, flood)
         sample = quiet.measure(Load("get", RECORDS, seconds=2, warmup=1, rate=RATE))
@@ -57,7 +57,7 @@ def beside(quiet: Bench, noisy: Bench) -> Sample:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", metavar="PROGRAM", type=lambda it: Path(it).absolute())
-    parser.add_argument("--rounds", type=int, default=10)
+    parser.add_argument("--rounds", type=int, default=8)
     options = parser.parse_args()
     program, rounds = options.program, options.rounds
     with (
@@ -79,7 +79,7 @@ def main() -> None:
         wait_until_idle()
         for workload in ["get", "put"]:
             for name, protocol in [("HTTP", stator.Nodes.http), ("client", stator.Nodes.client)]:
-                load = Load(workload, RECORDS)
+                load = Load(workload, RECORDS, seconds=2, warmup=1)
                 first = partial(protocol(plain).measure, load)
                 second = partial(with_key(protocol(secure)).measure, load)
                 compare(f"{workload}, {name} (at least 0.8x)", first, second, "rate", rounds)

@@ -9,10 +9,13 @@ use serde_json::{Value, json};
 use stator_tls::{Certificate, Role};
 
 use self::folder::{Folder, Written};
-use super::endpoints::Endpoints;
+use super::endpoints::{CLUSTER_DIR, Endpoints};
 use super::key::warn_of_unconfirmed;
 use super::number;
 use super::output::{Failure, Format, Output, note, print, print_columns, time};
+
+/// The default folder.
+const DIR: &str = "certs";
 
 /// Create, show and revoke certificates, and switch a running cluster to TLS
 #[derive(Debug, clap::Args)]
@@ -26,6 +29,8 @@ enum Command {
     Create(Create),
     Show(Show),
     /// Make the cluster refuse the certificate of a node or an administrator, for good
+    ///
+    /// The certificate may also be that of a node in another region. Each region has its own list.
     Revoke {
         /// File of the certificate, or its serial number
         #[arg(value_name = "FILE|SERIAL")]
@@ -52,7 +57,7 @@ struct Create {
     hosts: Vec<Host>,
 
     /// Write to this folder
-    #[arg(long, value_name = "DIR", default_value = "certs")]
+    #[arg(long, value_name = "DIR", default_value = DIR, env = "STATOR_CERTS_DIR", hide_env_values = true)]
     certs_dir: PathBuf,
 
     /// Create a certificate for another administrator, in the subfolder admin-NAME
@@ -72,15 +77,9 @@ struct Create {
 /// Show the certificates in a folder and its subfolders
 #[derive(Debug, clap::Args)]
 struct Show {
-    /// Read this folder
-    #[arg(
-        long,
-        value_name = "DIR",
-        default_value = "certs",
-        env = "STATOR_CERTS_DIR",
-        hide_env_values = true
-    )]
-    certs_dir: PathBuf,
+    /// Read this folder [default: ./certs, or else that of the cluster in ./stator-data]
+    #[arg(long, value_name = "DIR", env = "STATOR_CERTS_DIR", hide_env_values = true)]
+    certs_dir: Option<PathBuf>,
 
     #[command(flatten)]
     output: Output,
@@ -187,8 +186,11 @@ impl Create {
 
 impl Show {
     fn run(self) -> Result<(), Failure> {
+        let usual = [Path::new(DIR).to_owned(), Path::new(CLUSTER_DIR).join(DIR)];
+        let dir = self.certs_dir.or_else(|| usual.into_iter().find(|dir| dir.exists()));
+        let dir = dir.unwrap_or_else(|| DIR.into());
         let mut found = Vec::new();
-        for file in folder::certificate_files(&self.certs_dir)? {
+        for file in folder::certificate_files(&dir)? {
             let certificates = Certificate::read(&file).map_err(Failure::refused)?;
             found.extend(certificates.into_iter().map(|it| (file.display().to_string(), it)));
         }

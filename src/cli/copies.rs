@@ -47,7 +47,12 @@ pub(super) fn to_json(table: &TableCopies) -> Value {
 pub(super) async fn read(connection: &Connection, table_id: u32) -> Option<TableCopies> {
     let cluster = connection.transport.describe_cluster().await;
     let cluster = cluster
-        .map_err(|error| note(format_args!("the number of copies is unknown: {error}")))
+        .map_err(|error| match error.kind() {
+            stator_client::ErrorKind::AccessDenied => {
+                note("the number of copies needs the role monitor");
+            }
+            _ => note(format_args!("the number of copies is unknown: {error}")),
+        })
         .ok()?;
     let copies = require_complete(cluster.copies.as_ref()).map_err(note).ok()?;
     copies.tables.iter().find(|table| table.table_id == table_id).cloned()

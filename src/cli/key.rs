@@ -48,6 +48,9 @@ enum Command {
         key: Named,
         #[command(flatten)]
         grant: Grant,
+        /// Give the roles for all tables; --role needs this or --table
+        #[arg(long, requires = "role", conflicts_with = "table")]
+        all_tables: bool,
     },
     /// Give a key a new id and secret
     Rotate {
@@ -135,7 +138,12 @@ pub(crate) async fn run(key: Key) -> Result<(), Failure> {
                 is_json,
             );
         }
-        Command::Update { key, grant } => {
+        Command::Update { key, grant, all_tables } => {
+            if grant.is_for_all_tables() && !all_tables {
+                return Err(Failure::usage(
+                    "--role replaces the key's tables too: add --table or --all-tables",
+                ));
+            }
             let mut answer = KeyResponse::default();
             if let Some(policy) = grant.policy()? {
                 answer = changed(transport.set_key_policy(&key.name, &policy).await)?;

@@ -73,7 +73,7 @@ pub enum Remote {
     /// A node or an administrator of this cluster.
     Own(Role, Certificate),
     /// A node of the region with this name.
-    Region(String),
+    Region(String, Certificate),
     /// Its certificate is refused. The text completes the sentence "The certificate ...".
     Refused(String),
 }
@@ -179,10 +179,12 @@ impl NodeTls {
             Ok((role, certificate)) => return Remote::Own(role, certificate),
             Err(why) => why,
         };
-        let is_node =
-            |trusted: &Trusted| matches!(trusted.check(&presented.0), Ok((Role::Node, _)));
-        let region = self.regions.iter().find(|(_, trusted)| is_node(trusted));
-        region.map_or(Remote::Refused(why), |(name, _)| Remote::Region(name.clone()))
+        let region =
+            self.regions.iter().find_map(|(name, trusted)| match trusted.check(&presented.0) {
+                Ok((Role::Node, certificate)) => Some(Remote::Region(name.clone(), certificate)),
+                _ => None,
+            });
+        region.unwrap_or(Remote::Refused(why))
     }
 }
 

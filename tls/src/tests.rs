@@ -89,7 +89,8 @@ async fn a_certificate_gives_its_role_only_in_its_own_cluster() {
     assert_eq!(remote(None).await, Ok(Remote::Unnamed));
     assert!(matches!(remote(Some((NODE, &own))).await, Ok(Remote::Own(Role::Node, _))));
     assert!(matches!(remote(Some((ADMIN, &own))).await, Ok(Remote::Own(Role::Admin, _))));
-    assert_eq!(remote(Some((NODE, &region))).await, Ok(Remote::Region("west".into())));
+    let of_region = remote(Some((NODE, &region))).await;
+    assert!(matches!(of_region, Ok(Remote::Region(name, _)) if name == "west"));
     let unknown = Ok(Remote::Refused("is from an unknown authority".into()));
     for identity in [(ADMIN, &region), (NODE, &stranger), (ADMIN, &stranger)] {
         assert_eq!(remote(Some(identity)).await, unknown);

@@ -19,7 +19,8 @@ pub enum Role {
 }
 
 /// `ListTables` takes effect only if the role is for all tables.
-const DESCRIBE: &str = "DescribeTable DescribeTimeToLive ListTables ListTagsOfResource";
+const DESCRIBE: &str =
+    "DescribeContinuousBackups DescribeTable DescribeTimeToLive ListTables ListTagsOfResource";
 const READ: &str = "BatchGetItem ConditionCheckItem GetItem PartiQLSelect Query Scan";
 const WRITE: &str =
     "BatchWriteItem DeleteItem PartiQLDelete PartiQLInsert PartiQLUpdate PutItem UpdateItem";
@@ -48,6 +49,8 @@ pub fn policy_of_roles(roles: &[Role], tables: &[String]) -> String {
         }
         Role::Admin => allow("*".into(), &resources),
     };
-    let statements: Value = roles.iter().map(statement).collect();
+    // SDKs that discover endpoints call this before anything else.
+    let discovery = allow("dynamodb:DescribeEndpoints".into(), &"*".into());
+    let statements: Value = roles.iter().map(statement).chain([discovery]).collect();
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }

@@ -70,6 +70,10 @@ pub(crate) fn denied(identity: &Identity, need: &Need<'_>, decision: &Decision<'
     };
     let why = match decision {
         Decision::Denied => "with an explicit deny in an identity-based policy".to_owned(),
+        Decision::ForKeys(_) => format!(
+            "because no identity-based policy allows the {action} action for this request: it must \
+             be valid, and use only partition keys that dynamodb:LeadingKeys allows"
+        ),
         _ => format!("because no identity-based policy allows the {action} action"),
     };
     let text = format!(
@@ -101,7 +105,10 @@ impl AccessControl {
         let refused = |error| self.refuse(origin.address, None, error);
         match (token, origin.certified()) {
             (Some(token), _) => match self.key(token.id(), origin.address)? {
-                Some(key) if key.has_secret(token.secret()) => Ok(key.identity()),
+                Some(key) if key.has_secret(token.secret()) => {
+                    self.count_if_plain(origin);
+                    Ok(key.identity())
+                }
                 Some(key) => Err(self.refuse(origin.address, Some(&key), invalid_key())),
                 None => Err(refused(self.unknown_key())),
             },
@@ -111,13 +118,24 @@ impl AccessControl {
         }
     }
 
+    /// Counts a request with a key that the switch to TLS will refuse. The entry counts those
+    /// without one.
+    pub(crate) fn count_if_plain(&self, origin: Origin<'_>) {
+        if self.security.is_some() && *origin.transport == Transport::Plain {
+            self.metrics.access.insecure.inc();
+        }
+    }
+
     /// Checks that a caller may use the service for nodes (S6).
     ///
     /// # Errors
-    /// It has no valid certificate of a node of this cluster, and the node requires one.
+    /// It has no valid certificate of a node of this cluster. Only a plain connection needs none
+    /// during the switch to TLS, which ends that connection and its lanes.
     pub(crate) fn recognize_node(&self, origin: Origin<'_>) -> Result<()> {
         self.check_transport(origin)?;
-        if self.is_required() && !matches!(origin.certified(), Some(Identity::Node(_))) {
+        if *origin.transport != Transport::Plain
+            && !matches!(origin.certified(), Some(Identity::Node(_)))
+        {
             let error = unrecognized("The caller has no certificate of a node of this cluster");
             return Err(self.refuse(origin.address, None, error));
         }
@@ -171,6 +189,10 @@ impl AccessControl {
         let policy = match &identity {
             Identity::Key(name) => self.valid_key(&name.id).ok_or_else(invalid_key)?.policy.clone(),
             Identity::Region(_) => Arc::default(),
+            Identity::Anonymous if self.security.is_some() => {
+                self.metrics.access.insecure.inc();
+                return Ok(());
+            }
             _ => return Ok(()),
         };
         let error = match policy.decide(need.action, need.resource) {

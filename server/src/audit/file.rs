@@ -20,11 +20,14 @@ impl RotatedFile {
         Ok(Self { path: path.to_owned(), bytes_max: budget / FILES, open: Some(open(path)?) })
     }
 
+    /// False for a pipe, a terminal or a link such as `/dev/stdout`, which are not rotated.
+    pub(super) fn is_regular(&self) -> bool {
+        self.path.symlink_metadata().is_ok_and(|found| found.is_file())
+    }
+
     pub(super) fn append(&mut self, line: &[u8], is_synced: bool) -> io::Result<()> {
         let (mut file, mut bytes) = self.open.take().map_or_else(|| open(&self.path), Ok)?;
-        // A pipe or a terminal is neither rotated nor synced.
-        let is_file = |file: &File| file.metadata().is_ok_and(|found| found.is_file());
-        if bytes > 0 && bytes + line.len() as u64 > self.bytes_max && is_file(&file) {
+        if bytes > 0 && bytes + line.len() as u64 > self.bytes_max && self.is_regular() {
             self.rotate()?;
             (file, bytes) = open(&self.path)?;
         }
@@ -32,7 +35,7 @@ impl RotatedFile {
             let _ = file.set_len(bytes);
             return Err(error);
         }
-        if is_synced && is_file(&file) {
+        if is_synced {
             file.sync_data()?;
         }
         self.open = Some((file, bytes + line.len() as u64));

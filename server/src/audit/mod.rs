@@ -4,6 +4,7 @@
 //! - A line has no values of items, no secrets, and no text that a stranger has chosen.
 //! - No request waits for the log. A line that finds the queue full is counted, and the next line
 //!   has the count. Refusals and items never take the room that changes need.
+//! - Changes are also written to a file of their own, so that no flood can rotate them away.
 
 mod file;
 
@@ -24,6 +25,9 @@ use crate::metrics::Metrics;
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 /// The most lines a second about refusals, so that a flood cannot rotate the log away quickly.
 const REFUSALS_MAX: u64 = 100;
+
+/// The copy of the changes gets one part in so many of the budget.
+const CHANGES_SHARE: u64 = 5;
 
 /// Why a line is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,12 +115,18 @@ impl AuditLog {
         let Some(path) = &config.audit_log else { return Ok(None) };
         let failed =
             |error| refused(format!("cannot open audit_log = {}: {error}", path.display()));
-        let file = RotatedFile::open(path, config.audit_budget.bytes()).map_err(failed)?;
+        let (budget, mut copy) = (config.audit_budget.bytes(), path.clone().into_os_string());
+        let file = RotatedFile::open(path, budget - budget / CHANGES_SHARE).map_err(failed)?;
+        copy.push(".changes");
+        let changes =
+            file.is_regular().then(|| RotatedFile::open(copy.as_ref(), budget / CHANGES_SHARE));
+        let changes = changes.transpose().map_err(failed)?;
         let (queued_bytes, lost) = Default::default();
         let counts = Arc::new(Counts { queued_bytes, lost, metrics: metrics.clone() });
         let ((queue, lines), shared) = (channel(), counts.clone());
         let thread = std::thread::Builder::new().name("audit".into());
-        let writer = thread.spawn(move || write_lines(file, &lines, &shared)).map_err(failed)?;
+        let writer =
+            thread.spawn(move || write_lines(file, changes, &lines, &shared)).map_err(failed)?;
         Ok(Some(Self {
             has_items: config.audit_items,
             queue: Some(queue),
@@ -164,10 +174,18 @@ impl Drop for AuditLog {
 }
 
 /// Writes lines until the queue is closed. Changes are synced.
-fn write_lines(mut file: RotatedFile, lines: &Receiver<(Event, Vec<u8>)>, counts: &Counts) {
+fn write_lines(
+    mut file: RotatedFile,
+    mut changes: Option<RotatedFile>,
+    lines: &Receiver<(Event, Vec<u8>)>,
+    counts: &Counts,
+) {
     let mut is_failing = false;
     while let Ok((event, line)) = lines.recv() {
-        let written = file.append(&line, event == Event::Change);
+        let mut written = file.append(&line, false);
+        if let Some(changes) = changes.as_mut().filter(|_| event == Event::Change) {
+            written = changes.append(&line, true).and(written);
+        }
         counts.queued_bytes.fetch_sub(line.len(), Relaxed);
         match &written {
             Ok(()) => _ = counts.metrics.access.audit_lines.inc(),
@@ -201,14 +219,17 @@ mod tests {
             tables: vec!["a\nb"],
             ..Line::new("client", [127, 0, 0, 1].into(), "", detail, "ok")
         };
+        log.write(Event::Change, &line("kept"), 0);
         (0..1000).for_each(|_| log.write(Event::Items, &line(""), 0));
         (0..130).for_each(|_| log.write(Event::Refusal, &line(""), 5000));
         log.write(Event::Refusal, &line("last"), 6000);
         drop(log);
         let files = std::fs::read_dir(dir.path()).expect("listed").flatten();
         let sizes: Vec<_> = files.map(|file| file.metadata().expect("a file").len()).collect();
-        assert_eq!(sizes.len(), 5);
-        assert!((40_000..=budget.bytes()).contains(&sizes.iter().sum()), "{sizes:?}");
+        assert_eq!(sizes.len(), 6);
+        let changes = std::fs::read_to_string(dir.path().join("audit.log.changes")).expect("read");
+        assert!(changes.contains("kept") && changes.lines().count() == 1, "{changes}");
+        assert!((32_000..=budget.bytes()).contains(&sizes.iter().sum()), "{sizes:?}");
         assert_eq!(
             std::fs::read_to_string(&path).expect("read").lines().last(),
             Some(

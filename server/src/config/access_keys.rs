@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::{Arc, RwLock};
 
 use super::ConfigError;
 
@@ -36,7 +37,37 @@ pub(crate) struct AccessKey {
     pub(crate) secret: String,
     /// Requests with a temporary key contain this token.
     pub(crate) session_token: Option<String>,
+    pub(crate) last_derived: DerivedKey,
 }
+
+/// The key that was last derived from a secret, and its scope: a day and a region. It does not
+/// count in comparisons.
+#[derive(Clone, Default)]
+pub(crate) struct DerivedKey(Arc<RwLock<(String, [u8; 32])>>);
+
+impl DerivedKey {
+    pub(crate) fn get(&self, scope: &str, derive: impl FnOnce() -> [u8; 32]) -> [u8; 32] {
+        if let Ok(last) = self.0.read()
+            && last.0 == scope
+            && !scope.is_empty()
+        {
+            return last.1;
+        }
+        let key = derive();
+        if let Ok(mut last) = self.0.write() {
+            *last = (scope.to_owned(), key);
+        }
+        key
+    }
+}
+
+impl PartialEq for DerivedKey {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for DerivedKey {}
 
 /// Shows only the key ids, so that secrets never appear in logs.
 impl fmt::Debug for AccessKeys {
@@ -65,7 +96,7 @@ impl AccessKeys {
 
     /// A list with one key.
     pub(crate) fn one(id: String, secret: String) -> Self {
-        Self([(id, AccessKey { secret, session_token: None })].into())
+        Self([(id, AccessKey { secret, ..AccessKey::default() })].into())
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&AccessKey> {
@@ -207,7 +238,7 @@ impl AccessKeys {
         match (value(ID_VARIABLE), value(SECRET_VARIABLE)) {
             (None, None) => Ok(()),
             (Some(id), Some(secret)) => {
-                let key = AccessKey { secret, session_token: None };
+                let key = AccessKey { secret, ..AccessKey::default() };
                 self.insert(id, key).or_else(refused)
             }
             (Some(_), None) => refused(format!("{ID_VARIABLE} needs {SECRET_VARIABLE} as well")),

@@ -85,7 +85,7 @@ pub struct PartialConfig {
         default_missing_value = "true", value_parser = parse::<bool>))]
     pub audit_items: Option<bool>,
 
-    /// Limit the disk space of the audit log and its four older files; at least 1MiB [default:
+    /// Limit the disk space of the audit log and its older files; at least 1MiB [default:
     /// 100MiB]
     #[cfg_attr(feature = "cli", arg(long, value_name = "SIZE", value_parser = parse::<ByteSize>))]
     pub audit_budget: Option<ByteSize>,

@@ -166,12 +166,16 @@ impl Call {
         let scope = match &self.work {
             Work::Request(request) => return Action::of(request, body_bytes),
             Work::Constant(_) | Work::Endpoints => about(None),
+            Work::Table(call) if call.creates_tags() => {
+                let name = Some(call.request.table_name());
+                Scope::Needs(vec![self.kind.need(name), OperationKind::TagResource.need(name)])
+            }
             Work::Table(call) if call.request.kind() == self.kind => Scope::Request(&call.request),
             Work::Table(call) => about(Some(call.request.table_name())),
             Work::Policy(call) => about(Some(&call.table_name)),
-            Work::Statement(statement) => Scope::Statements(vec![statement.need()]),
-            Work::Statements(batch) => Scope::Statements(batch.needs()),
-            Work::Transaction(transaction) => Scope::Statements(transaction.needs()),
+            Work::Statement(statement) => Scope::Needs(vec![statement.need()]),
+            Work::Statements(batch) => Scope::Needs(batch.needs()),
+            Work::Transaction(transaction) => Scope::Needs(transaction.needs()),
         };
         // A statement that writes may become an update.
         let is_update = self.access() == Access::WriteItems;

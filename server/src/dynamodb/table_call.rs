@@ -39,6 +39,11 @@ enum Change {
 }
 
 impl TableCall {
+    /// Whether it creates a table with tags.
+    pub(super) fn creates_tags(&self) -> bool {
+        matches!(&self.change, Change::Create(options) if !options.tags.is_empty())
+    }
+
     /// Parses a request on a single table. Returns `None` if the operation is of another kind.
     ///
     /// # Errors

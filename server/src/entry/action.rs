@@ -19,8 +19,8 @@ pub(crate) struct Action<'a> {
 /// What a request is about.
 pub(crate) enum Scope<'a> {
     Request(&'a Request),
-    /// Statements of PartiQL.
-    Statements(Vec<Need<'a>>),
+    /// Statements of PartiQL, or a request with options that need permissions of their own.
+    Needs(Vec<Need<'a>>),
     Other(Subject<'a>),
 }
 
@@ -48,7 +48,7 @@ impl<'a> Action<'a> {
     pub(crate) fn table_names(&self) -> Vec<&'a str> {
         match &self.scope {
             Scope::Request(request) => request.table_names(),
-            Scope::Statements(needs) => {
+            Scope::Needs(needs) => {
                 needs.iter().filter_map(|need| need.resource.table_name()).collect()
             }
             Scope::Other(subject) => Vec::from_iter(subject.table),
@@ -59,7 +59,7 @@ impl<'a> Action<'a> {
     pub(crate) fn needs(&self) -> Vec<Need<'a>> {
         match &self.scope {
             Scope::Request(request) => request.needs(),
-            Scope::Statements(needs) => needs.clone(),
+            Scope::Needs(needs) => needs.clone(),
             Scope::Other(subject) => vec![self.kind.need(subject.table)],
         }
     }

@@ -1,6 +1,8 @@
 //! The steps around a request from the network: its permissions and limits before it runs, its
 //! charge and its line in the audit log afterwards.
 
+use std::time::Duration;
+
 use stator_model::api::{Access, OperationKind};
 use stator_model::policy::Resource;
 use stator_model::{Error, ErrorKind, Result};
@@ -15,7 +17,13 @@ use crate::parts::NodeParts;
 
 /// A line names at most so many tables, and so many bytes of each text. Valid requests have less.
 const TABLES_MAX: usize = 100;
+/// The text of a denial names the table that it is about.
+const REFUSED_TABLES_MAX: usize = 3;
 const TEXT_BYTES_MAX: usize = 800;
+
+/// A caller over its limit gets its error this late, so that it cannot keep the node busy by
+/// retrying at once.
+const LIMIT_PAUSE: Duration = Duration::from_millis(10);
 
 /// One request. Dropping it records the request, so a caller that hangs up is recorded too.
 pub(super) struct Passage<'a, 'r> {
@@ -54,20 +62,44 @@ impl<'a, 'r> Passage<'a, 'r> {
     /// Checks the permissions and the limits, and reserves capacity.
     pub(super) async fn admit(&mut self) -> Result<Permit> {
         let Self { node, action, .. } = *self;
-        let pending = authorize(node, self.identity, action);
-        let pending = pending.inspect_err(|error| self.refuse(error))?;
-        let permit = node.admission.admit(action.memory, action.bytes)?;
-        if pending.is_some() || self.is_charged() {
-            Box::pin(self.admit_with_tables(pending)).await?;
+        let decided = match authorize(node, self.identity, action) {
+            Ok(None) if !self.is_charged() => {
+                return node.admission.admit(action.memory, action.bytes);
+            }
+            decided => decided,
+        };
+        Box::pin(self.admit_slowly(decided)).await
+    }
+
+    async fn admit_slowly(&mut self, decided: Result<Option<Pending>>) -> Result<Permit> {
+        let Self { node, action, cx, .. } = *self;
+        let error = match decided {
+            Ok(pending) => {
+                let permit = node.admission.admit(action.memory, action.bytes)?;
+                let Err(error) = self.admit_with_tables(pending).await else { return Ok(permit) };
+                error
+            }
+            Err(error) => error,
+        };
+        self.refuse(&error);
+        if matches!(error.kind(), ErrorKind::Throttling | ErrorKind::ProvisionedThroughputExceeded)
+        {
+            tokio::time::sleep(LIMIT_PAUSE.min(cx.left(node.clock.monotonic_ns()) / 4)).await;
         }
-        Ok(permit)
+        Err(error)
     }
 
     /// The checks that have to look up tables.
-    async fn admit_with_tables(&mut self, pending: Option<Pending>) -> Result<()> {
+    async fn admit_with_tables(&self, pending: Option<Pending>) -> Result<()> {
         let Self { node, action, cx, .. } = *self;
+        // Only a valid request has a limited number of tables. Its handler refuses any other.
+        if let Scope::Request(request) = action.scope
+            && let Err(error) = request.validate()
+        {
+            return if pending.is_some() { Err(error) } else { Ok(()) };
+        }
         if let Some(pending) = pending {
-            pending.decide(node, action, cx).await.inspect_err(|error| self.refuse(error))?;
+            pending.decide(node, action, cx).await?;
         }
         if !self.is_charged() {
             return Ok(());
@@ -122,7 +154,7 @@ impl Drop for Passage<'_, '_> {
         let mut tables: Vec<_> = action.table_names().into_iter().map(shortened).collect();
         tables.sort_unstable();
         tables.dedup();
-        tables.truncate(TABLES_MAX);
+        tables.truncate(if self.refusal.is_some() { REFUSED_TABLES_MAX } else { TABLES_MAX });
         let (result, detail) = match (&self.refusal, &action.scope) {
             (Some(error), _) if error.kind() == ErrorKind::AccessDenied => {
                 ("denied", error.message())

@@ -72,7 +72,7 @@ fn authorize_anonymous(node: &NodeParts, kind: OperationKind) -> Result<()> {
     if security.is_required() || is_for_administrators {
         return Err(missing_key());
     }
-    node.metrics.access.anonymous.inc();
+    node.metrics.access.insecure.inc();
     Ok(())
 }
 
@@ -93,7 +93,7 @@ impl Pending {
         };
         for need in action.needs() {
             if let Decision::ForKeys(lists) = key.policy.decide(need.action, need.resource) {
-                let refusal = || denied(&key.identity(), &need, &Decision::NotAllowed);
+                let refusal = || denied(&key.identity(), &need, &Decision::ForKeys(Vec::new()));
                 check_keys(node, &need, &lists, refusal, cx).await?;
             }
         }

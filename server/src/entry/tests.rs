@@ -18,7 +18,6 @@ use stator_proto::access::{self, Token};
 use stator_proto::lane::caller::Lane;
 use stator_proto::operation::encode_request;
 use stator_proto::peer::v1 as wire;
-use stator_proto::policy::{Role, policy_of_roles};
 use stator_proto::v1;
 use stator_test_support::secure::{Signed, certificates, client_folder, dialer, exchange};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -64,7 +63,9 @@ impl Guarded {
         for request in [Request::from(new_table("songs")), put.into()] {
             node.call(&request, "test".into(), Some(PATIENCE)).await.expect("done");
         }
-        let policy = policy_of_roles(&[Role::Admin], &["more".to_owned()]);
+        let more = "arn:aws:dynamodb:*:*:table/more*";
+        let policy =
+            json!({"Statement": {"Effect": "Allow", "Action": "*", "Resource": more}}).to_string();
         let request = v1::CreateKeyRequest { name: "narrow".into(), policy, rate: 0 };
         let cx = node.inner.service.background_context(PATIENCE);
         let made = node.inner.access.create_key(request, &cx).await.expect("a key");

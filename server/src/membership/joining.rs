@@ -76,7 +76,11 @@ pub(crate) async fn ask_to_join(
                     if failed.is_invalid
                         || failed.error.kind() == ErrorKind::UnrecognizedClient =>
                 {
-                    return Err(format!("{member} refuses this node: {}", failed.message));
+                    let why = match failed.message.contains("requires TLS") {
+                        true => "it requires TLS: give --certs-dir, and leave out --insecure",
+                        false => &failed.message,
+                    };
+                    return Err(format!("{member} refuses this node: {why}"));
                 }
                 Ok(Err(failed)) => why = format!("{member}: {}", failed.message),
                 Err(error) => why = error,

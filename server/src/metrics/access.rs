@@ -9,7 +9,7 @@ use super::{Level, Registration};
 pub(crate) struct AccessMetrics {
     pub(crate) unrecognized: Counter,
     pub(crate) denied: Counter,
-    pub(crate) anonymous: Counter,
+    pub(crate) insecure: Counter,
     pub(crate) over_rate: Counter,
     pub(crate) over_throughput: Counter,
     pub(crate) audit_lines: Counter,
@@ -35,9 +35,9 @@ impl AccessMetrics {
                 "Requests refused for lack of TLS, a valid key or a valid certificate",
             ),
             denied: t.counter("denied_requests", "Requests that their caller may not make"),
-            anonymous: t.counter(
-                "anonymous_requests",
-                "Requests without a key or a certificate, served during the switch to TLS",
+            insecure: t.counter(
+                "insecure_requests",
+                "Requests without TLS or without a key, served during the switch to TLS",
             ),
             over_rate,
             over_throughput,

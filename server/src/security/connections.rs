@@ -91,7 +91,9 @@ impl Security {
     fn identify(&self, presented: &Presented) -> Transport {
         Transport::Tls(match self.tls().identify(presented) {
             Remote::Unnamed => None,
-            Remote::Own(_, certificate) if self.is_revoked(&certificate.serial) => {
+            Remote::Own(_, certificate) | Remote::Region(_, certificate)
+                if self.is_revoked(&certificate.serial) =>
+            {
                 return Transport::Refused("is revoked".to_owned());
             }
             Remote::Own(role, certificate) => {
@@ -101,7 +103,7 @@ impl Security {
                     Role::Admin => Identity::Administrator(name),
                 })
             }
-            Remote::Region(name) => Some(Identity::Region(name.into())),
+            Remote::Region(name, _) => Some(Identity::Region(name.into())),
             Remote::Refused(why) => return Transport::Refused(why),
         })
     }

@@ -154,7 +154,7 @@ impl Security {
             first_expiring_file: file.strip_prefix(&self.dir).unwrap_or(file).display().to_string(),
             first_expiry_ms,
             plain_connections: Arc::strong_count(&self.plain) as u64 - 1,
-            anonymous_requests: metrics.access.anonymous.get(),
+            insecure_requests: metrics.access.insecure.get(),
             problems: problems.values().cloned().collect(),
             trusted_regions: tls.regions().map(str::to_owned).collect(),
             secret_fingerprint: self.secret.fingerprint(),

@@ -49,7 +49,8 @@ impl<'a> Authorization<'a> {
         }
         let (algorithm, rest) = header.split_once(' ').unwrap_or((header, ""));
         let [mut credential, mut signature, mut signed_headers] = [None; 3];
-        for part in rest.split([',', ' ']).filter(|part| !part.is_empty()) {
+        for part in rest.split(',').flat_map(|part| part.split(' ')).filter(|part| !part.is_empty())
+        {
             let (name, value) = part.split_once('=').ok_or_else(|| {
                 Denial::incomplete(format!(
                     "'{part}' not a valid key=value pair (missing equal-sign) in Authorization header: '{header}'."

@@ -8,6 +8,9 @@ use crate::request_head::RequestHead;
 /// The characters to percent-encode: all except letters, digits and `-_.~`.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
+/// The canonical requests of SDKs fit into this.
+const USUAL_BYTES: usize = 512;
+
 /// How a client has signed the header `Host`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Host {
@@ -23,14 +26,17 @@ pub(super) fn request(
     hash: &str,
     host: Host,
 ) -> Option<Vec<u8>> {
-    let names = || signed_headers.split(';');
-    if names().zip(names().skip(1)).any(|(one, next)| one >= next) {
-        return None;
+    let mut text = Vec::with_capacity(USUAL_BYTES);
+    for line in [head.method, head.path, &query(head.query)] {
+        text.extend_from_slice(line.as_bytes());
+        text.push(b'\n');
     }
-    let query = query(head.query);
-    let mut text = format!("{}\n{}\n{query}\n", head.method, head.path).into_bytes();
-    for name in names() {
-        text.extend(name.bytes());
+    let mut previous = None;
+    for name in signed_headers.split(';') {
+        if previous.replace(name).is_some_and(|previous| previous >= name) {
+            return None;
+        }
+        text.extend_from_slice(name.as_bytes());
         text.push(b':');
         let mut is_first = true;
         // HTTP/2 sends the host in `:authority` instead of a `Host` header.
@@ -44,7 +50,10 @@ pub(super) fn request(
         }
         text.push(b'\n');
     }
-    text.extend(format!("\n{signed_headers}\n{hash}").bytes());
+    for line in [signed_headers, hash] {
+        text.push(b'\n');
+        text.extend_from_slice(line.as_bytes());
+    }
     Some(text)
 }
 
@@ -56,7 +65,7 @@ fn without_port(host: &[u8]) -> &[u8] {
 
 /// Adds the value of a header. Several spaces become one, and those at both ends are removed.
 fn push_trimmed(text: &mut Vec<u8>, value: &[u8]) {
-    let words = value.split(|byte| b" \t".contains(byte)).filter(|word| !word.is_empty());
+    let words = value.split(|byte| matches!(byte, b' ' | b'\t')).filter(|word| !word.is_empty());
     for (at, word) in words.enumerate() {
         if at > 0 {
             text.push(b' ');
@@ -68,6 +77,9 @@ fn push_trimmed(text: &mut Vec<u8>, value: &[u8]) {
 /// Returns the canonical query string: the parameters sorted and uniformly percent-encoded, without
 /// `X-Amz-Signature` itself.
 fn query(query: &str) -> String {
+    if query.is_empty() {
+        return String::new();
+    }
     let encode = |text: &str| {
         let bytes: Vec<u8> = percent_decode_str(text).collect();
         percent_encode(&bytes, ENCODED).to_string()

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use jiff::tz::Offset;
 use sha2::{Digest, Sha256};
 
 use self::authorization::Authorization;
@@ -161,6 +161,12 @@ fn open(
 /// # Errors
 /// The signature is incomplete.
 pub(crate) fn key_id<'a>(head: &RequestHead<'a>) -> Result<Option<Cow<'a, str>>, Denial> {
+    // All SDKs begin like this. `open` reads the rest, and accepts only the key that it is given.
+    let usual =
+        head.text("authorization").and_then(|it| it.strip_prefix("AWS4-HMAC-SHA256 Credential="));
+    if let Some((id, _)) = usual.and_then(|credential| credential.split_once('/')) {
+        return Ok(Some(id.into()));
+    }
     Ok(Authorization::read(head)?.and_then(|it| credential_part(it.credential, 0)))
 }
 
@@ -188,11 +194,12 @@ fn verify(
 ) -> Result<(Arc<str>, Chain), Denial> {
     let time = &*authorization.time;
     check_time(time, authorization.valid_for, now_ms)?;
-    if !authorization.signed_headers.split(';').any(|name| name.eq_ignore_ascii_case("host")) {
+    let signed_names = || authorization.signed_headers.as_bytes().split(|byte| *byte == b';');
+    if !signed_names().any(|name| name.eq_ignore_ascii_case(b"host")) {
         return Err(unsigned("'Host' or ':authority'"));
     }
     // `X-Amz-Target` must be signed, because it selects the operation.
-    if !authorization.signed_headers.split(';').any(|name| name == "x-amz-target") {
+    if !signed_names().any(|name| name == b"x-amz-target") {
         return Err(unsigned("'X-Amz-Target'"));
     }
     if authorization.algorithm != ALGORITHM {
@@ -209,7 +216,8 @@ fn verify(
         Form::Whole => hex(&Sha256::digest(body)),
         _ => head.text(CONTENT_HASH).unwrap_or_default().to_owned(),
     };
-    let signing_key = credential.signing_key(&key.secret);
+    let signing_key =
+        key.last_derived.get(credential.scope, || credential.signing_key(&key.secret));
     let signature = unhex(&authorization.signature).ok_or_else(Denial::mismatch)?;
     let is_signed = |host| {
         let request = canonical::request(head, &authorization.signed_headers, &hash, host);
@@ -241,15 +249,28 @@ fn unsigned(header: &str) -> Denial {
     Denial::invalid(format!("{header} must be a 'SignedHeader' in the AWS Authorization."))
 }
 
+/// Reads the format [`TIME`]. `strptime` would take as long as the signature's hashes.
+fn parse_time(text: &str) -> Option<Timestamp> {
+    let bytes =
+        <&[u8; 16]>::try_from(text.as_bytes()).ok().filter(|it| it[8] == b'T' && it[15] == b'Z')?;
+    let two = |at: usize| {
+        let digit = |byte: u8| byte.is_ascii_digit().then(|| (byte - b'0').cast_signed());
+        Some(10 * digit(bytes[at])? + digit(bytes[at + 1])?)
+    };
+    let year = 100 * i16::from(two(0)?) + i16::from(two(2)?);
+    let second = two(13).map(|second| if second == 60 { 59 } else { second })?;
+    let time = DateTime::new(year, two(4)?, two(6)?, two(9)?, two(11)?, second, 0).ok()?;
+    Offset::UTC.to_timestamp(time).ok()
+}
+
 /// Checks that the signature of a request is still valid. `valid_for` is in seconds.
 fn check_time(text: &str, valid_for: i64, now_ms: u64) -> Result<(), Denial> {
-    let time = DateTime::strptime(TIME, text).ok().filter(|_| text.len() == 16);
-    let time = time.and_then(|time| time.to_zoned(TimeZone::UTC).ok()).ok_or_else(|| {
+    let time = parse_time(text).ok_or_else(|| {
         Denial::incomplete(format!(
             "Date must be in ISO-8601 'basic format'. Got '{text}'. See http://en.wikipedia.org/wiki/ISO_8601"
         ))
     })?;
-    let time = time.timestamp().as_second();
+    let time = time.as_second();
     let now = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
     let show = |second| {
         Timestamp::from_second(second).unwrap_or(Timestamp::MAX).strftime(TIME).to_string()
@@ -286,8 +307,10 @@ struct Credential<'a> {
 
 impl<'a> Credential<'a> {
     fn read(text: &'a str) -> Result<Self, Denial> {
-        let parts: Vec<&str> = text.split('/').take(6).collect();
-        let [id, date, region, service, terminator] = parts[..] else {
+        let mut parts = text.split('/');
+        let [Some(id), Some(date), Some(region), Some(service), Some(terminator), None] =
+            std::array::from_fn(|_| parts.next())
+        else {
             return Err(Denial::incomplete(format!(
                 "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got '{text}'"
             )));
@@ -334,7 +357,7 @@ impl<'a> Credential<'a> {
 
     /// The text whose HMAC is the signature.
     fn to_sign(&self, time: &str, request: &[u8]) -> String {
-        format!("{ALGORITHM}\n{time}\n{}\n{}", self.scope, hex(&Sha256::digest(request)))
+        [ALGORITHM, time, self.scope, &hex(&Sha256::digest(request))].join("\n")
     }
 }
 
@@ -346,8 +369,9 @@ fn mac(key: &[u8], message: &[u8]) -> Hmac<Sha256> {
 
 fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(DIGITS[usize::from(digit)])).collect()
+    let pairs: Vec<_> =
+        bytes.iter().map(|byte| [byte >> 4, byte & 15].map(|it| DIGITS[usize::from(it)])).collect();
+    String::from_utf8(pairs.into_flattened()).unwrap_or_default()
 }
 
 fn unhex(text: &str) -> Option<[u8; 32]> {

@@ -313,3 +313,12 @@ proptest! {
         prop_assert_eq!(fuzz_signature(&data), None);
     }
 }
+
+proptest! {
+    #[test]
+    fn a_time_is_read_as_strptime_reads_it(text in "20[0-9]{2}[01][0-9][0-3][0-9]T[0-2][0-9][0-6][0-9][0-6][0-9]Z") {
+        let expected = jiff::civil::DateTime::strptime(super::TIME, &text).ok();
+        let expected = expected.and_then(|time| jiff::tz::Offset::UTC.to_timestamp(time).ok());
+        prop_assert_eq!(super::parse_time(&text), expected);
+    }
+}

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use stator_tls::files::{ADMIN, AUTHORITY, NODE, Pair, REGIONS, SECRET};
 use stator_tls::{Authority, Certificate, ClusterSecret, Issued, Role};
 
-use crate::cli::output::Failure;
+use crate::cli::output::{Failure, note};
 
 /// How long a new authority is valid.
 pub(in crate::cli) const AUTHORITY_DAYS: u16 = 3653;
@@ -60,6 +60,17 @@ impl<'a> Folder<'a> {
             Authority::load(dir).map_err(|error| Failure::refused(error).and(advice))?
         };
         if !dir.join(SECRET).exists() {
+            // A new secret would not fit the nodes that exist.
+            let mut copies =
+                fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.path().join(SECRET));
+            if let Some(copy) = copies.find(|copy| copy.exists()) {
+                let what = format!(
+                    "{} is missing: copy {} there",
+                    dir.join(SECRET).display(),
+                    copy.display()
+                );
+                return Err(Failure::refused(what));
+            }
             let secret = ClusterSecret::generate().map_err(Failure::refused)?;
             write(&dir.join(SECRET), secret.as_bytes(), PRIVATE)?;
         }
@@ -112,7 +123,12 @@ impl<'a> Folder<'a> {
         if dir != self.dir {
             copy(&AUTHORITY.certificate(self.dir), &AUTHORITY.certificate(dir), PUBLIC)?;
             if role == Role::Node {
-                copy(&self.dir.join(SECRET), &dir.join(SECRET), PRIVATE)?;
+                let (from, to) = (self.dir.join(SECRET), dir.join(SECRET));
+                if fs::read(&to).is_ok_and(|old| fs::read(&from).is_ok_and(|new| new != old)) {
+                    let (from, to) = (from.display(), to.display());
+                    note(format_args!("WARNING: {to} was different, and is replaced by {from}"));
+                }
+                copy(&from, &to, PRIVATE)?;
             }
         }
         let issued = self.authority.issue(role, name, hosts, self.expires_ms);

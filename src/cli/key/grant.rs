@@ -52,6 +52,11 @@ fn table(text: &str) -> Result<String, String> {
 }
 
 impl Grant {
+    /// Whether it has roles for all tables.
+    pub(super) const fn is_for_all_tables(&self) -> bool {
+        !self.role.is_empty() && self.table.is_empty()
+    }
+
     /// The policy that the flags describe, if they describe one.
     pub(super) fn policy(&self) -> Result<Option<String>, Failure> {
         if let Some(file) = &self.policy {
@@ -61,6 +66,11 @@ impl Grant {
             let text = stator_server::text::decode(bytes).map_err(|why| refused(&why))?;
             policy::parse(&text).map_err(|error| refused(error.message()))?;
             return Ok(Some(text));
+        }
+        if !self.table.is_empty() && matches!(self.role[..], [Role::Monitor]) {
+            return Err(Failure::usage(
+                "--table cannot limit the role monitor, which sees the names of all tables",
+            ));
         }
         let roles = self.role.iter().map(|role| match role {
             Role::Read => policy::Role::Read,

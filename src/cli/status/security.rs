@@ -23,7 +23,7 @@ pub(super) fn to_json(state: &NodeSecurity) -> Value {
         "first_expiring_file": state.first_expiring_file,
         "first_expiry": time(state.first_expiry_ms),
         "plain_connections": state.plain_connections,
-        "anonymous_requests": state.anonymous_requests,
+        "insecure_requests": state.insecure_requests,
         "trusted_regions": state.trusted_regions,
         "problems": state.problems,
     })
@@ -65,15 +65,15 @@ fn switch(cluster: &DescribeClusterResponse) -> Option<String> {
     let lacking =
         cluster.nodes.iter().filter(|it| it.security.is_none() && it.liveness() == Liveness::Alive);
     let lacking: Vec<_> = lacking.map(|node| node.node_id).collect();
-    let sum = |of: fn(&NodeSecurity) -> u64| states(cluster).map(of).fold(0, u64::saturating_add);
-    let (plain, anonymous) = (sum(|it| it.plain_connections), sum(|it| it.anonymous_requests));
+    let insecure = states(cluster).map(|it| it.insecure_requests).fold(0, u64::saturating_add);
+    let plain = states(cluster).map(|it| it.plain_connections).fold(0, u64::saturating_add);
     let next = match lacking.is_empty() {
         true => "Once all clients use TLS and a key, run `stator cert require-tls`".to_owned(),
         false => format!("Restart {} with --certs-dir and --insecure", list_nodes(&lacking)),
     };
     Some(format!(
         "WARNING: TLS is not required yet: {plain} connections without TLS, including those between \
-         nodes, and {anonymous} requests without a key since the nodes started. {next}"
+         nodes, and {insecure} requests without TLS or a key since the nodes started. {next}"
     ))
 }
 

@@ -9,8 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use stator::{AccessKey, Client, GrpcTransport};
+use stator_proto::access::Access;
+use stator_proto::channel::Channel;
+use stator_proto::peer::v1::{JoinRequest, peer_client::PeerClient};
 use stator_test_support::process::{Running, directory, eventually, finish, program, program_at};
 use stator_test_support::relay::{Relay, Way};
+use stator_test_support::secure::dialer;
 
 use super::ports::RecordedPorts;
 
@@ -104,6 +108,12 @@ async fn two_regions_switch_to_tls_under_load() {
     assert!(
         regions.run("eu", "key create stranger --role admin").refused(1).contains("Unrecognized")
     );
+    // The switch would not end such a connection, so it is refused as a node even before.
+    let access = Access::new(dialer(&dir.path().join("eu"), false), None);
+    let channel =
+        Channel::connect_lazy_with("http://127.0.0.1:7600".parse().expect("valid"), &access);
+    let status = PeerClient::new(channel).join(JoinRequest::default()).await.expect_err("refused");
+    assert!(status.message().contains("no certificate of a node"), "{status}");
     let early = regions.run("eu", "cert require-tls --certs-dir eu").refused(1);
     assert!(early.contains("lacks the authority of a region, regions/us.crt"), "{early}");
     for (region, other) in [("eu", "us"), ("us", "eu")] {

@@ -201,3 +201,25 @@ async fn behind_a_proxy_a_key_of_the_catalog_must_sign_the_body() {
         assert_eq!(exception(&body_of(&answer)), expected, "{answer}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_counts_each_request_that_the_switch_would_refuse() {
+    let certs = certificates();
+    let mut command = stator_test_support::process::serve(certs.path(), "data");
+    command.args(["--certs-dir", ".", "--insecure"]);
+    command.env("STATOR_ACCESS_KEY_ID", "FILE").env("STATOR_SECRET_ACCESS_KEY", "file");
+    let node = stator_test_support::process::Running::start(command);
+    let address = |name: &str| &node.ready[name].as_str().expect("a URL")["https://".len()..];
+    let run = |line: &str| {
+        super::run(certs.path(), &format!("{line} --endpoints {}", address("endpoint")))
+    };
+    let list =
+        request(&AccessKey::new("FILE", "file").expect("valid"), "ListTables", &json!({}), "close");
+    exchange(&dialer(certs.path(), false), address("endpoint"), &list).await;
+
+    exchange(&Dialer::default(), address("endpoint"), &list).await;
+    stator_test_support::process::http_get(address("admin"), "/metrics");
+    run("table list").ok();
+    let status = run("status --certs-dir .").ok();
+    assert!(status.contains(" 3 requests without TLS or a key"), "{status}");
+}

@@ -57,7 +57,8 @@ async fn a_key_is_created_rotated_and_deleted_and_its_secret_is_stored_nowhere()
 
     let third = key_in(&cluster.run("key rotate app --grace 0s --output json").json());
     assert!(!works(&first).await && !works(&second).await && works(&third).await);
-    cluster.run("key update app --role stream --rate 500").ok();
+    assert!(cluster.run("key update app --role stream").refused(2).contains("--all-tables"));
+    cluster.run("key update app --role stream --all-tables --rate 500").ok();
     assert!(!works(&third).await);
     let shown = cluster.run("key show app --output json").json();
     assert_eq!((&shown["access_key_id"], &shown["rate"]), (&json!(third.id()), &json!(500)));

@@ -12,7 +12,7 @@ use super::{Secure, body_of, client_of, exception, request};
 
 const EXCEEDED: &str = "ProvisionedThroughputExceededException";
 
-fn provisioned(units: u32) -> Value {
+pub(super) fn provisioned(units: u32) -> Value {
     json!({
         "TableName": "small",
         "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],

@@ -88,6 +88,12 @@ async fn a_tenant_reaches_only_its_own_items() {
     assert!(watched.expect_err("denied").is_access_denied());
     assert_eq!(cluster.run("scan shared").lines().len(), 2);
 
+    let creator = json!({"Effect": "Allow", "Action": "dynamodb:CreateTable", "Resource": "*"});
+    let mut create = super::limits::provisioned(1);
+    create["Tags"] = json!([{"Key": "team", "Value": "other"}]);
+    let answer = cluster.call(&cluster.key_with("creator", &creator), "CreateTable", &create).await;
+    assert!(answer.to_string().contains("dynamodb:TagResource"), "{answer}");
+
     let policy = json!({"Statement": {"Effect": "Allow", "Action": "dynamodb:GetItem", "Resource": "*",
         "Condition": {"ForAllValues:StringEquals": {"dynamodb:Attributes": ["id"]}}}});
     std::fs::write(cluster.dir.path().join("policy.json"), format!("\u{feff}{policy}"))

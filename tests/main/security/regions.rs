@@ -82,6 +82,13 @@ async fn a_region_reaches_only_the_tables_that_are_shared_with_it() {
     at(&us, "table update private --add-region eu").refused(1);
     assert!(describe("private").await.is_err_and(|it| it.is_access_denied()));
 
+    at(&eu, &format!("cert revoke {}", node_of_us.path().join("admin.crt").display())).ok();
+    assert!(
+        at(&(eu.0.clone(), node_of_us.path()), "table describe shared")
+            .refused(1)
+            .contains("is revoked")
+    );
+
     let admin_of_us = client_folder(eu.1, us.1, Role::Admin, 1);
     assert!(
         at(&(eu.0.clone(), admin_of_us.path()), "table list")

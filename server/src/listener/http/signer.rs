@@ -82,8 +82,11 @@ impl Signer {
         let signed_by = (key.map(|it| &it.signing), matches!(origin.transport, Transport::Tls(_)));
         let opened = entry.verifier().open(signed_by, head, body, entry.clock().wall_ms());
         let Opened { key: id, joined } = opened.map_err(|it| recorded(entry, conn, key, it))?;
-        if id.is_some() && !conn.admit_as_client() {
-            return Err(Limit::Connection.refuse(entry.metrics()).into());
+        if id.is_some() {
+            entry.access().count_if_plain(origin);
+            if !conn.admit_as_client() {
+                return Err(Limit::Connection.refuse(entry.metrics()).into());
+            }
         }
         let identity = key.map(Key::identity).or(id.map(Identity::FileKey));
         let caller = Caller::Remote(identity.unwrap_or(Identity::Anonymous), origin.address);

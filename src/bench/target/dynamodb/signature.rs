@@ -14,7 +14,10 @@ const HEADERS: &str = "host;x-amz-date;x-amz-target";
 pub(super) struct Signer {
     second: i64,
     time: String,
-    signing_key: Vec<u8>,
+    /// Has consumed the text to sign, up to the hash of the request.
+    signing: Option<Hmac<Sha256>>,
+    /// The header `authorization`, up to the signature.
+    header: String,
 }
 
 impl Signer {
@@ -27,35 +30,52 @@ impl Signer {
         body: &[u8],
     ) -> (&str, String) {
         let now = Timestamp::now();
-        if self.second != now.as_second() {
-            let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
-            let parts = std::iter::once(&time[..8]).chain(SCOPE.split('/'));
-            let first = format!("AWS4{}", key.secret()).into_bytes();
-            let signing_key = parts.fold(first, |key, part| mac(&key, part).into());
-            *self = Self { second: now.as_second(), time, signing_key };
-        }
-        let (time, date, hash) = (&self.time, &self.time[..8], hex(&Sha256::digest(body)));
-        let request = format!(
-            "POST\n/\n\nhost:{host}\nx-amz-date:{time}\nx-amz-target:{target}\n\n{HEADERS}\n{hash}"
+        let signing = match &self.signing {
+            Some(signing) if self.second == now.as_second() => signing.clone(),
+            _ => self.begin(key, now),
+        };
+        let hash = hex(Sha256::digest(body).into());
+        let request = [
+            "POST\n/\n\nhost:",
+            host,
+            "\nx-amz-date:",
+            &self.time,
+            "\nx-amz-target:",
+            target,
+            "\n\n",
+            HEADERS,
+            "\n",
+            &hash,
+        ];
+        let signature =
+            signing.chain_update(hex(Sha256::digest(request.concat()).into())).finalize();
+        (&self.time, [self.header.as_str(), &hex(signature.into_bytes().into())].concat())
+    }
+
+    fn begin(&mut self, key: &AccessKey, now: Timestamp) -> Hmac<Sha256> {
+        let time = now.strftime("%Y%m%dT%H%M%SZ").to_string();
+        let scope = format!("{}/{SCOPE}", &time[..8]);
+        let derive = |key: Vec<u8>, part| mac(&key, part).finalize().into_bytes().to_vec();
+        let signing_key =
+            scope.split('/').fold(format!("AWS4{}", key.secret()).into_bytes(), derive);
+        let signing = mac(&signing_key, &format!("{ALGORITHM}\n{time}\n{scope}\n"));
+        let header = format!(
+            "{ALGORITHM} Credential={}/{scope}, SignedHeaders={HEADERS}, Signature=",
+            key.id()
         );
-        let signed =
-            format!("{ALGORITHM}\n{time}\n{date}/{SCOPE}\n{}", hex(&Sha256::digest(request)));
-        let (id, signature) = (key.id(), hex(&mac(&self.signing_key, &signed)));
-        (
-            time,
-            format!(
-                "{ALGORITHM} Credential={id}/{date}/{SCOPE}, SignedHeaders={HEADERS}, Signature={signature}"
-            ),
-        )
+        *self = Self { second: now.as_second(), time, signing: Some(signing.clone()), header };
+        signing
     }
 }
 
-fn mac(key: &[u8], text: &str) -> [u8; 32] {
-    let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC has keys of any length");
-    mac.chain_update(text).finalize().into_bytes().into()
+fn mac(key: &[u8], text: &str) -> Hmac<Sha256> {
+    Hmac::new_from_slice(key)
+        .map(|mac: Hmac<Sha256>| mac.chain_update(text))
+        .expect("HMAC has keys of any length")
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+fn hex(bytes: [u8; 32]) -> String {
+    let digits =
+        bytes.map(|byte| [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[usize::from(it)]));
+    String::from_utf8(digits.as_flattened().to_vec()).unwrap_or_default()
 }
