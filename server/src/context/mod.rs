@@ -14,9 +14,9 @@ use stator_consensus::{GroupId, NodeId};
 use stator_model::limits::PAGE_BYTES_MAX;
 pub(crate) use stator_replicas::reads::Freshness;
 
+pub(crate) use self::caller::Caller;
 #[cfg(feature = "server")]
-pub(crate) use self::caller::KeyName;
-pub(crate) use self::caller::{Caller, Identity};
+pub(crate) use self::caller::{Identity, KeyName};
 pub(crate) use self::usage::{usage_from_wire, usage_to_wire};
 
 /// How many bytes of the client's largest message are reserved for keys, positions in streams, and
