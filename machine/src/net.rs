@@ -240,6 +240,10 @@ macro_rules! delegate_write {
                 cx: &mut Context<'_>,
                 bufs: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
+                // TLS writes one record at a time, and `send` costs less than `writev`.
+                if let [one] = bufs {
+                    return self.poll_write(cx, one);
+                }
                 match &mut self.0 {
                     $($inner::$variant(it) => Pin::new(it).poll_write_vectored(cx, bufs),)+
                 }

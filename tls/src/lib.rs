@@ -39,8 +39,13 @@ pub use self::{
     secret::{ClusterSecret, are_equal, new_key_id},
 };
 
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    use rustls::CipherSuite as Suite;
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    // It is faster than AES-256, and as strong as the certificates. Browsers prefer it too.
+    provider.cipher_suites.sort_by_key(|it| it.suite() != Suite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+});
 
 /// The name of HTTP/2 in the negotiation of protocols. Lanes use it too.
 const H2: &[u8] = b"h2";

@@ -107,6 +107,7 @@ impl NodeTls {
         // Connections last long, so resumed sessions would save little.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+        config.ignore_client_order = true;
         let acceptor = Arc::new(config).into();
         Ok(Self { acceptor, own, regions, certificate, first_expiry: first_expiry(dir)? })
     }

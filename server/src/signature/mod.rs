@@ -145,7 +145,8 @@ fn open(
         (true, _) => (None, None),
         (false, None) => return Err(Denial::missing()),
         (false, Some(authorization)) => {
-            Some(verify(keys, head, &authorization, form, body, now_ms)?).unzip()
+            let (key, chain) = verify(keys, head, &authorization, form, body, now_ms)?;
+            (Some(key), chain)
         }
     };
     let joined = match form {
@@ -191,7 +192,7 @@ fn verify(
     form: Form,
     body: &[u8],
     now_ms: u64,
-) -> Result<(Arc<str>, Chain), Denial> {
+) -> Result<(Arc<str>, Option<Chain>), Denial> {
     let time = &*authorization.time;
     check_time(time, authorization.valid_for, now_ms)?;
     let signed_names = || authorization.signed_headers.as_bytes().split(|byte| *byte == b';');
@@ -242,7 +243,8 @@ fn verify(
     if !is_known {
         return Err(Denial::unrecognized());
     }
-    Ok((credential.id.into(), Chain::new(signing_key, time, credential.scope, &signature)))
+    let chain = || Chain::new(signing_key, time, credential.scope, &signature);
+    Ok((credential.id.into(), (form == Form::SignedChunks).then(chain)))
 }
 
 fn unsigned(header: &str) -> Denial {
