@@ -61,8 +61,8 @@ impl fmt::Display for Resource<'_> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ResourcePattern {
     All,
-    /// What follows the account in an ARN.
-    Path(String),
+    /// What follows the account in an ARN, and its parts between the slashes.
+    Path(String, Vec<String>),
 }
 
 impl ResourcePattern {
@@ -99,20 +99,21 @@ impl ResourcePattern {
                 );
             }
         }
-        Ok(Self::Path(path.to_owned()))
+        Ok(Self::Path(path.to_owned(), path.split('/').map(str::to_owned).collect()))
     }
 
     /// In IAM a wildcard also matches slashes, so `table/*_test` covers the index `by_test` of every
     /// table. A `Deny` does the same. In an `Allow`, only a `*` at the end matches slashes.
     pub(super) fn matches(&self, resource: Resource<'_>, effect: Effect) -> bool {
-        let Self::Path(path) = self else { return true };
+        let Self::Path(path, parts) = self else { return true };
         resource.with_segments(|segments| match effect {
             _ if segments.is_empty() => false,
             Effect::Deny => matches(path, &segments.join("/")),
             Effect::Allow => {
-                let mut rest = segments.iter();
-                path.split('/').all(|part| rest.next().is_some_and(|it| matches(part, it)))
-                    && (rest.len() == 0 || path.ends_with('*'))
+                let is_longer = segments.len() > parts.len();
+                // All resources begin with `table`, so the last parts differ sooner.
+                (segments.len() == parts.len() || is_longer && path.ends_with('*'))
+                    && parts.iter().zip(segments).rev().all(|(part, it)| matches(part, it))
             }
         })
     }
