@@ -103,7 +103,7 @@ impl Lane {
 }
 
 impl Writer {
-    /// Encodes a batch into the write buffer. False if there is none.
+    /// Encodes a batch into the write buffer. Returns false if `batch` is `None`.
     fn put(&mut self, batch: Option<&MessageBatch>) -> bool {
         // Free the memory of a large batch.
         if self.unsent.capacity() > BUFFER_KEPT {

@@ -48,7 +48,7 @@ impl<'a> Origin<'a> {
 
 impl Security {
     /// Performs the handshake if the caller begins with one. Callers that will be refused get a
-    /// socket too, so that they can be told why.
+    /// socket too, so that the node can send them the error.
     ///
     /// # Errors
     /// The connection broke, or the handshake failed.

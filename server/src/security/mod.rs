@@ -60,7 +60,7 @@ impl Security {
     /// Loads the node's certificates, if it has any.
     ///
     /// # Errors
-    /// They are invalid, or the data directory needs them and there are none.
+    /// The certificates are invalid, or the data directory requires TLS and `certs_dir` is not set.
     pub(crate) fn open(
         config: &NodeConfig,
         stored: &Identity,
