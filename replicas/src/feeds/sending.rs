@@ -14,7 +14,7 @@ mod tasks;
 use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -72,6 +72,8 @@ struct Feeder {
     /// The changes last read for an index, cached so that the feeds to all partitions of the index
     /// share one read.
     shared: tokio::sync::Mutex<Option<Shared>>,
+    /// Whether a receiver has accepted items since the last failure.
+    has_advanced: AtomicBool,
 }
 
 /// The permit to backfill an index. Only one feed of a node holds it at a time.
@@ -111,8 +113,11 @@ impl Feeder {
             let (group, to) = (self.replica.spec.group.0, &self.to.name);
             tracing::debug!(group, ?to, %error, "cannot replicate to another region or an index: will retry");
             self.record_failure();
+            // A busy receiver refuses a delivery now and then. A growing pause would let the lag
+            // grow, too.
+            let has_advanced = self.has_advanced.swap(false, Ordering::Relaxed);
             let was_long = runtime.since(begun) > 2 * FAILED_MAX;
-            pause = if was_long { FAILED_MIN } else { (2 * pause).min(FAILED_MAX) };
+            pause = if has_advanced || was_long { FAILED_MIN } else { (2 * pause).min(FAILED_MAX) };
             runtime.sleep(pause).await;
         }
     }
@@ -335,6 +340,7 @@ impl Feeder {
             let what = "the partition does not accept data from this region yet";
             Error::new(ErrorKind::Unavailable, what)
         })?;
+        self.has_advanced.fetch_or(answer.taken > 0, Ordering::Relaxed);
         Ok((source, answer.taken))
     }
 }

@@ -55,7 +55,15 @@ pub(crate) async fn run(
                 let (feeds, transport, replica) =
                     (feeds.clone(), transport.clone(), replica.clone());
                 let shared = tokio::sync::Mutex::default();
-                Feeder { node: node.clone(), feeds, transport, replica, to, shared }
+                Feeder {
+                    node: node.clone(),
+                    feeds,
+                    transport,
+                    replica,
+                    to,
+                    shared,
+                    has_advanced: false.into(),
+                }
             });
         }
         if is_due {
